@@ -15,6 +15,7 @@ pub struct Datacenters {
     pub home: Ring,
     pub following: Ring,
     epoch: u16,
+    delay: Duration,
 }
 
 impl Datacenters {
@@ -23,17 +24,7 @@ impl Datacenters {
         let shape = shape.with_home("dc1");
         let home = Ring::start_with(program, shape);
         let following = home.neighbour("dc2", program, shape);
-        let mut channels = Vec::new();
-        for rack in following.racks() {
-            let open = |at_home| {
-                Relay::channel(
-                    following.channel_end(rack),
-                    home.channel_end(at_home),
-                    delay,
-                )
-            };
-            channels.extend(home.racks().into_iter().map(open));
-        }
+        let channels = channels(&home, &following, delay);
         for rack in following.racks() {
             eventually("the engine is asked for the order", || {
                 following.facts(rack).wanted
@@ -45,6 +36,7 @@ impl Datacenters {
             home,
             following,
             epoch: 1,
+            delay,
         };
         both.wait_until_settled();
         both
@@ -82,6 +74,15 @@ impl Datacenters {
         self.home.wait_until_equal_to(&[&self.following]);
     }
 
+    /// Closes the channels. A restarted node needs new ones.
+    pub fn disconnect(&mut self) {
+        self.channels.clear();
+    }
+
+    pub fn connect(&mut self) {
+        self.channels = channels(&self.home, &self.following, self.delay);
+    }
+
     pub fn cut(&self) {
         self.channels.iter().for_each(Relay::cut);
     }
@@ -89,4 +90,19 @@ impl Datacenters {
     pub fn mend(&self) {
         self.channels.iter().for_each(Relay::mend);
     }
+}
+
+fn channels(home: &Ring, following: &Ring, delay: Duration) -> Vec<Relay> {
+    let mut channels = Vec::new();
+    for rack in following.racks() {
+        let open = |at_home| {
+            Relay::channel(
+                following.channel_end(rack),
+                home.channel_end(at_home),
+                delay,
+            )
+        };
+        channels.extend(home.racks().into_iter().map(open));
+    }
+    channels
 }

@@ -11,6 +11,7 @@ use crate::rig::eventually;
 use crate::ring::{Ring, Shape};
 use crate::server::programs;
 
+pub const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/applications/app");
 const DELAY: Duration = Duration::from_millis(2);
 
 fn start(shape: Shape) -> Option<Datacenters> {
@@ -33,12 +34,12 @@ fn send(client: &mut Connection, request: &str) {
         .unwrap();
 }
 
-fn next(client: &mut Connection) -> String {
+pub fn next(client: &mut Connection) -> String {
     flat(&client.reply().unwrap())
 }
 
 /// Sends requests that have `; ` between them, and returns the last reply.
-fn ask(client: &mut Connection, requests: &str) -> String {
+pub fn ask(client: &mut Connection, requests: &str) -> String {
     let mut last = String::new();
     for request in requests.split("; ") {
         send(client, request);
@@ -47,7 +48,7 @@ fn ask(client: &mut Connection, requests: &str) -> String {
     last
 }
 
-fn blocked(ring: &Ring, request: &str) -> Connection {
+pub fn blocked(ring: &Ring, request: &str) -> Connection {
     let mut client = ring.client(0);
     send(&mut client, request);
     eventually("the client waits", || {
@@ -57,7 +58,7 @@ fn blocked(ring: &Ring, request: &str) -> Connection {
 }
 
 /// A subscriber at each node of both datacenters.
-fn subscribers(both: &Datacenters, request: &str) -> Vec<Connection> {
+pub fn subscribers(both: &Datacenters, request: &str) -> Vec<Connection> {
     let rings = [&both.home, &both.following].into_iter();
     let mut all: Vec<_> = rings
         .flat_map(|ring| ring.racks().into_iter().map(|it| ring.client(it)))
@@ -69,7 +70,7 @@ fn subscribers(both: &Datacenters, request: &str) -> Vec<Connection> {
 }
 
 #[track_caller]
-fn all_get(subscribers: &mut [Connection], message: &str) {
+pub fn all_get(subscribers: &mut [Connection], message: &str) {
     for subscriber in subscribers {
         assert_eq!(next(subscriber), message);
     }
@@ -286,7 +287,6 @@ fn without_the_home_writes_name_it_and_local_reads_and_messages_go_on() {
 /// The producer is at the home for the first half of the jobs, and the workers are there for the second.
 #[test]
 fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters() {
-    const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/applications/app");
     if std::env::var_os("DYNOMITE_STORES").is_none()
         || Command::new("npm").arg("-v").output().is_err()
     {

@@ -38,6 +38,7 @@ mod forwarding;
 mod heavy;
 mod kvrocks;
 mod load;
+mod local_writes;
 mod measured;
 mod measured_datacenters;
 mod measured_stores;

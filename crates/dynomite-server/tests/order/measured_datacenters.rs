@@ -13,12 +13,12 @@ use crate::measured::processor_seconds;
 use crate::rig::eventually;
 use crate::ring::{Ring, Shape};
 use crate::server::programs;
-use crate::steady_load::{CLOCK, Load, percentiles};
+use crate::steady_load::{CLOCK, Load, Writes, percentiles};
 use crate::threads::set_of;
 use crate::usage;
 
 /// The variable with the parameters: `rate`, `delay_ms`, `load_ms` and `rounds`.
-const WANTED: &str = "DYNOMITE_BENCH_DATACENTERS";
+pub const WANTED: &str = "DYNOMITE_BENCH_DATACENTERS";
 const LAG_INTERVAL: Duration = Duration::from_millis(5);
 
 #[test]
@@ -26,30 +26,47 @@ fn no_write_fails_on_either_side_or_during_a_switchover() {
     let Some(program) = programs().into_iter().next() else {
         return;
     };
-    let short = json!({"rate": 300, "delay_ms": 5, "load_ms": 200, "rounds": 1});
-    let wanted = std::env::var(WANTED).map_or(short, |text| serde_json::from_str(&text).unwrap());
-    let number = |name: &str| wanted[name].as_u64().unwrap();
-    let [delay, time] = ["delay_ms", "load_ms"].map(|it| Duration::from_millis(number(it)));
-    let allowed = sched_getaffinity(None).unwrap();
-    let of_home = if std::env::var_os(WANTED).is_some() {
-        reserve_processors(&allowed)
-    } else {
-        allowed
-    };
-    for _ in 0..number("rounds") {
-        let figures = round(
-            &program,
-            number("rate").try_into().unwrap(),
+    let wanted = Parameters::take();
+    for _ in 0..wanted.rounds {
+        println!("\nmeasured {}", round(&program, &wanted));
+    }
+}
+
+pub struct Parameters {
+    pub rate: u32,
+    pub delay: Duration,
+    pub time: Duration,
+    pub rounds: u64,
+    /// The processors of the ring that is measured.
+    pub reserved: CpuSet,
+}
+
+impl Parameters {
+    /// Reads the parameters, and reserves the processors.
+    pub fn take() -> Self {
+        let short = json!({"rate": 300, "delay_ms": 5, "load_ms": 200, "rounds": 1});
+        let wanted =
+            std::env::var(WANTED).map_or(short, |text| serde_json::from_str(&text).unwrap());
+        let number = |name: &str| wanted[name].as_u64().unwrap();
+        let [delay, time] = ["delay_ms", "load_ms"].map(|it| Duration::from_millis(number(it)));
+        let allowed = sched_getaffinity(None).unwrap();
+        let reserved = if std::env::var_os(WANTED).is_some() {
+            reserve_processors(&allowed)
+        } else {
+            allowed
+        };
+        Self {
+            rate: number("rate").try_into().unwrap(),
             delay,
             time,
-            &of_home,
-        );
-        println!("\nmeasured {figures}");
+            rounds: number("rounds"),
+            reserved,
+        }
     }
 }
 
 /// Keeps this thread, and all that it starts, off half of the processors, and returns that half.
-/// Otherwise the home would wait for the work of the other datacenter.
+/// Otherwise the measured ring would wait for the work of the other datacenter.
 fn reserve_processors(allowed: &CpuSet) -> CpuSet {
     let all: Vec<usize> = (0..CpuSet::MAX_CPU)
         .filter(|it| allowed.is_set(*it))
@@ -60,7 +77,7 @@ fn reserve_processors(allowed: &CpuSet) -> CpuSet {
     set_of(reserved)
 }
 
-fn move_to(processors: &CpuSet, ring: &Ring) {
+pub fn move_to(processors: &CpuSet, ring: &Ring) {
     let programs = ring
         .racks()
         .into_iter()
@@ -75,32 +92,33 @@ fn move_to(processors: &CpuSet, ring: &Ring) {
     }
 }
 
-fn round(program: &Path, rate: u32, delay: Duration, time: Duration, of_home: &CpuSet) -> Value {
+fn round(program: &Path, wanted: &Parameters) -> Value {
+    let (rate, time, of_home) = (wanted.rate, wanted.time, &wanted.reserved);
     let shape = Shape::THREE_AT_QUORUM.on_volumes();
     let wait = |_| thread::sleep(time);
     let single = Ring::start_with(program, shape);
     // The stores' own files would hide what the engines cost.
     single.configure_stores("appendonly", "no");
     move_to(of_home, &single);
-    let alone = measure(&single, &single, rate, wait);
+    let alone = measure(&single, &single, rate, Writes::Sets, wait);
     drop(single);
 
-    let mut both = Datacenters::start(program, shape, delay);
+    let mut both = Datacenters::start(program, shape, wanted.delay);
     both.home.configure_stores("appendonly", "no");
     both.following.configure_stores("appendonly", "no");
     move_to(of_home, &both.home);
     let mut lag = Value::Null;
-    let home = measure(&both.home, &both.home, rate, |start| {
+    let home = measure(&both.home, &both.home, rate, Writes::Sets, |start| {
         lag = lags(both.following.store(0), start, time);
     });
-    let elsewhere = measure(&both.following, &both.home, rate, wait);
+    let elsewhere = measure(&both.following, &both.home, rate, Writes::Sets, wait);
 
     both.cut();
-    let away = measure(&both.home, &both.home, rate, wait);
+    let away = measure(&both.home, &both.home, rate, Writes::Sets, wait);
     let catch_up = away["count"].as_f64().unwrap() / time_to_catch_up(&both).as_secs_f64();
     both.wait_until_settled();
 
-    let loads = [&both.home, &both.following].map(|ring| Load::start(ring, rate / 2));
+    let loads = [&both.home, &both.following].map(|ring| Load::of(ring, rate / 2, Writes::Sets));
     for _ in 0..2 {
         both.switch_over();
         thread::sleep(time / 8);
@@ -114,13 +132,20 @@ fn round(program: &Path, rate: u32, delay: Duration, time: Duration, of_home: &C
 }
 
 /// Writes to `ring` for as long as `meanwhile` runs, which is told the start of the load.
-fn measure(ring: &Ring, home: &Ring, rate: u32, meanwhile: impl FnOnce(Instant)) -> Value {
-    let before = processor_seconds(home);
-    let load = Load::start(ring, rate);
+/// The processor time is that of `busy`.
+pub fn measure(
+    ring: &Ring,
+    busy: &Ring,
+    rate: u32,
+    writes: Writes,
+    meanwhile: impl FnOnce(Instant),
+) -> Value {
+    let before = processor_seconds(busy);
+    let load = Load::of(ring, rate, writes);
     meanwhile(load.started());
     let mut figures = percentiles(load.finish());
     figures["processor"] =
-        json!((processor_seconds(home) - before) * 1e6 / figures["count"].as_f64().unwrap());
+        json!((processor_seconds(busy) - before) * 1e6 / figures["count"].as_f64().unwrap());
     figures
 }
 

@@ -35,6 +35,15 @@ fn write(ring: &Ring, rack: usize, rounds: usize) {
 
 /// Does the sidecar's part for a node that has started again.
 pub fn resume(ring: &Ring, rack: usize) -> Result<(), String> {
+    resume_alone(ring, rack)?;
+    ring.leader();
+    ring.wait_until_level();
+    ring.wait_until_equal();
+    Ok(())
+}
+
+/// The same, without waiting for the other racks.
+pub fn resume_alone(ring: &Ring, rack: usize) -> Result<(), String> {
     eventually("the engine resumes", || {
         let resumption = ring.facts(rack).resumption;
         if resumption.is_none() {
@@ -46,9 +55,6 @@ pub fn resume(ring: &Ring, rack: usize) -> Result<(), String> {
         return Err(why);
     }
     ring.node(rack).get("/state/normal").unwrap();
-    ring.leader();
-    ring.wait_until_level();
-    ring.wait_until_equal();
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -44,6 +44,7 @@ fn take_turn() -> Rc<MutexGuard<'static, ()>> {
 pub struct Shape {
     datacenter: &'static str,
     home: Option<HomeWish>,
+    local_writes: Option<u64>,
     racks: usize,
     level: &'static str,
     ordered: bool,
@@ -61,6 +62,7 @@ impl Shape {
     pub const TWO_AT_ONE: Self = Self {
         datacenter: "dc1",
         home: None,
+        local_writes: None,
         racks: 2,
         level: "dc_one",
         ordered: true,
@@ -117,6 +119,13 @@ impl Shape {
     pub fn with_home(self, datacenter: &str) -> Self {
         Self {
             home: HomeWish::new(datacenter, 1, false),
+            ..self
+        }
+    }
+
+    pub fn writing_locally(self, limit: Option<u64>) -> Self {
+        Self {
+            local_writes: limit,
             ..self
         }
     }
@@ -348,6 +357,11 @@ impl Ring {
         self.provide(true);
     }
 
+    pub fn set_local_writes(&mut self, limit: Option<u64>) {
+        self.shape.local_writes = limit;
+        self.provide(true);
+    }
+
     /// Where a sidecar opens a rack's channels, and the name of this datacenter.
     pub fn channel_end(&self, rack: usize) -> (SocketAddr, &'static str) {
         (
@@ -369,6 +383,7 @@ impl Ring {
                 let wish = OrderWish {
                     backlog: BacklogSize::OnVolume(256 << 20),
                     home: self.shape.home,
+                    local_writes: self.shape.local_writes,
                     ..OrderWish::default()
                 };
                 headers.push(format!("{ORDER_HEADER}: {wish}"));
@@ -529,6 +544,14 @@ impl Ring {
         self.members[rack].killed.set(true);
     }
 
+    pub fn wait_for_exit(&mut self, rack: usize) {
+        self.members[rack].node.wait();
+    }
+
+    pub fn volume(&self, rack: usize) -> PathBuf {
+        self.dir.join(name_of(rack))
+    }
+
     /// Replaces a rack's engine and store of an ordered ring. The new node is empty and on standby.
     pub fn replace(&mut self, rack: usize, program: &Path) {
         self.restart(rack, program, |_| ());
@@ -537,7 +560,7 @@ impl Ring {
     /// Waits until a rack's backlog has so many bytes. A slow volume would otherwise leave a gap in it.
     pub fn wait_for_backlog(&self, rack: usize, bytes: u64) {
         eventually("the backlog is written", || {
-            let files = std::fs::read_dir(self.dir.join(name_of(rack)).join("log/backlog"))
+            let files = std::fs::read_dir(self.volume(rack).join("log/backlog"))
                 .into_iter()
                 .flatten()
                 .flatten();
@@ -548,7 +571,7 @@ impl Ring {
     /// Kills a rack's engine and store, and starts them on standby after `harm` to their volume.
     pub fn restart(&mut self, rack: usize, program: &Path, harm: impl FnOnce(&Path)) {
         drop(self.members.remove(rack));
-        harm(&self.dir.join(name_of(rack)));
+        harm(&self.volume(rack));
         let member = Member::start(OWN_ENGINE, program, &self.dir, self.shape, rack, "standby");
         for (.., relay) in self.relays.iter_mut().filter(|it| it.1 == rack) {
             *relay = Relay::start(member.node.peers, Duration::ZERO);

@@ -49,6 +49,11 @@ pub fn is_kvrocks(program: &Path) -> bool {
         .is_some_and(|it| it.as_encoded_bytes().starts_with(b"kvrocks"))
 }
 
+pub fn is_redis_6(program: &Path) -> bool {
+    let version = Command::new(program).arg("--version").output().unwrap();
+    String::from_utf8_lossy(&version.stdout).contains(" v=6.")
+}
+
 pub struct Server {
     child: Child,
     pub socket: PathBuf,
@@ -72,9 +77,8 @@ impl Server {
             socket.display(),
             dir.display()
         );
-        let version = Command::new(program).arg("--version").output().unwrap();
         // Redis 6 always has `DEBUG`, and does not know this setting.
-        if !String::from_utf8_lossy(&version.stdout).contains(" v=6.") {
+        if !is_redis_6(program) {
             settings += "enable-debug-command yes\n";
         }
         // A copy leaves this file, and the next store of the rack must begin empty.

@@ -66,6 +66,28 @@ fn set_at(due: Instant, caller: &mut Caller, protocol: Protocol, key: u32) {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Writes {
+    Sets,
+    Increments { keys: u32 },
+}
+
+impl Writes {
+    pub fn key(self, count: u32) -> String {
+        match self {
+            Self::Sets => format!("key:{}", count % 1000),
+            Self::Increments { keys } => format!("counter:{}", count % keys),
+        }
+    }
+
+    pub fn words<'a>(self, key: &'a str, value: &'a str) -> Vec<&'a str> {
+        match self {
+            Self::Sets => vec!["SET", key, value],
+            Self::Increments { .. } => vec!["INCR", key],
+        }
+    }
+}
+
 /// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a
 /// slow ring does not lower the load.
 pub struct Load {
@@ -75,16 +97,29 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(ring: &Ring, rate: u32) -> Self {
+    pub fn of(ring: &Ring, rate: u32, writes: Writes) -> Self {
         let nodes = ring.racks().into_iter().map(|it| ring.node(it).clients);
-        Self::with_prefix(&nodes.collect::<Vec<_>>(), rate, "")
+        Self::start(&nodes.collect::<Vec<_>>(), rate, writes, "")
     }
 
     /// All keys begin with `prefix`.
     pub fn with_prefix(nodes: &[SocketAddr], rate: u32, prefix: &str) -> Self {
+        Self::start(nodes, rate, Writes::Sets, prefix)
+    }
+
+    fn start(nodes: &[SocketAddr], rate: u32, writes: Writes, prefix: &str) -> Self {
         let start = Arc::new(Instant::now());
         let interval = Duration::from_secs(nodes.len() as u64) / rate;
-        let connect = |&node| write(node, &start, interval, prefix.to_owned(), node == nodes[0]);
+        let connect = |&node| {
+            write(
+                node,
+                &start,
+                interval,
+                writes,
+                prefix.to_owned(),
+                writes == Writes::Sets && node == nodes[0],
+            )
+        };
         Self {
             connections: nodes.iter().map(connect).collect(),
             start,
@@ -109,6 +144,7 @@ fn write(
     node: SocketAddr,
     start: &Arc<Instant>,
     interval: Duration,
+    writes: Writes,
     prefix: String,
     sets_clock: bool,
 ) -> JoinHandle<Vec<Duration>> {
@@ -124,18 +160,19 @@ fn write(
             let key = if sets_clock && count % 5 == 0 {
                 format!("{prefix}{CLOCK}")
             } else {
-                format!("{prefix}key:{}", count % 1000)
+                format!("{prefix}{}", writes.key(count))
             };
             let value = format!("{:0100}", due.as_micros());
             sent.send(start + due).unwrap();
             stream
-                .write_all(Request::from_args(&["SET", &key, &value]).raw())
+                .write_all(Request::from_args(&writes.words(&key, &value)).raw())
                 .unwrap();
         }
     });
     thread::spawn(move || {
         let latencies = due_times.into_iter().zip(answers).map(|(due, answer)| {
-            assert_eq!(answer.unwrap(), "+OK");
+            let answer = answer.unwrap();
+            assert!(answer == "+OK" || answer.starts_with(':'), "{answer}");
             due.elapsed()
         });
         latencies.collect()

@@ -1,0 +1,144 @@
+//! Both datacenters write one key during a partition.
+
+use std::time::Duration;
+
+use super::{clients, settle, start_with, stores, wait_for_all};
+use crate::connection::Connection;
+use crate::following::ask;
+use crate::rig::eventually;
+use crate::ring::Shape;
+
+/// The state of the key `@` before the partition, the earlier write, the later write, a question, and its answer.
+type Conflict = [&'static str; 5];
+
+/// These end alike, whichever side writes first.
+#[rustfmt::skip]
+const SYMMETRIC: &[Conflict] = &[
+    ["SET @ 1", "INCRBY @ 10", "DECRBY @ 3", "GET @", "8"],
+    ["DEL @", "HINCRBY @ a 1", "HINCRBY @ a 2", "HGET @ a", "3"],
+    ["HSET @ a 0", "HSET @ b 1", "HSET @ c 2; HDEL @ a", "HMGET @ a b c", "nil 1 2"],
+    ["SADD @ 1", "SADD @ 2", "SREM @ 1; SADD @ 3", "SMEMBERS @", "2 3"],
+    ["DEL @", "ZADD @ 1 a", "ZADD @ 2 b", "ZRANGE @ 0 -1", "a b"],
+    ["RPUSH @ b", "LPUSH @ a", "RPUSH @ c", "LRANGE @ 0 -1", "a b c"],
+    ["DEL @", "PFADD @ a", "PFADD @ b", "PFCOUNT @", "2"],
+    ["DEL @", "SETBIT @ 1 1", "SETBIT @ 9 1", "BITCOUNT @", "2"],
+    ["SET @ 1", "SET @ early", "SET @ late", "GET @", "late"],
+    ["SET @ 1", "SET @ early", "DEL @", "GET @", "nil"],
+    ["SET @ 1", "DEL @", "SET @ late", "GET @", "late"],
+    ["SET @ 1", "INCR @", "SET @ 7", "GET @", "7"],
+    ["HSET @ a 1", "HSET @ b 2", "DEL @", "EXISTS @", "0"],
+    ["SET @ 1", "MSET @ early @2 early", "SET @ late", "MGET @ @2", "late early"],
+    // A logout against a touch, and a write against a touch.
+    ["SET @ 1 EX 900", "DEL @", "EXPIRE @ 2000", "EXISTS @", "0"],
+    ["SET @ 1 EX 900", "EXPIRE @ 2000", "DEL @", "EXISTS @", "0"],
+    ["SET @ 1 EX 900", "SET @ new EX 900", "EXPIRE @ 2000", "GET @", "new"],
+    ["SET @ 1 EX 900", "EXPIREAT @ 4000000001", "EXPIREAT @ 4000000002", "EXPIRETIME @", "4000000002"],
+    ["SET @ 1 EX 900", "EXPIREAT @ 4000000002", "EXPIREAT @ 4000000001", "EXPIRETIME @", "4000000002"],
+    // The time `BRIEF` passes during the partition.
+    ["SET @ 1 PX BRIEF", "EXPIRE @ 900", "GET @", "GET @", "1"],
+    ["SET @ 1 PX BRIEF", "PERSIST @", "GET @", "TTL @", "-1"],
+    ["HSET @ a 1; PEXPIRE @ BRIEF", "HINCRBY @ a 1; EXPIRE @ 900", "HLEN @", "HGET @ a", "2"],
+    ["SET @ 1 PX BRIEF", "DEL @", "EXPIRE @ 900", "EXISTS @", "0"],
+    ["SET @ 1 PX BRIEF", "EXPIRE @ 900", "DEL @", "EXISTS @", "0"],
+    // The window of a rate limit ends.
+    ["SET @ 1 PX BRIEF", "INCR @", "INCR @", "EXISTS @", "0"],
+    ["DEL @", "INCR @; PEXPIRE @ 100", "GET @", "EXISTS @", "0"],
+];
+
+#[rustfmt::skip]
+const HOME_IS_LATER: &[Conflict] = &[
+    ["SET @ 1", "SET @ 7", "INCR @", "GET @", "2"],
+    ["HSET @ a 1", "DEL @", "HSET @ b 2", "HMGET @ a b", "1 2"],
+    ["DEL @", "HSET @ a early", "HSET @ a late", "HGET @ a", "early"],
+    ["DEL @", "SADD @ a", "RPUSH @ b", "TYPE @", "list"],
+];
+
+#[rustfmt::skip]
+const HOME_IS_EARLIER: &[Conflict] = &[
+    ["SET @ 1", "SET @ 7", "INCR @", "GET @", "8"],
+    ["HSET @ a 1", "DEL @", "HSET @ b 2", "HMGET @ a b", "nil 2"],
+    ["DEL @", "HSET @ a early", "HSET @ a late", "HGET @ a", "late"],
+    ["DEL @", "SADD @ a", "RPUSH @ b", "TYPE @", "set"],
+];
+
+/// Milliseconds, in which a busy machine sends all writes.
+const BRIEF: &str = "4000";
+
+/// Writes are compared by the millisecond.
+pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
+    std::thread::sleep(Duration::from_millis(3));
+    ask(client, requests)
+}
+
+/// Each conflict on its own key, with the index of the client that writes first.
+fn conflicts() -> Vec<(usize, [String; 5])> {
+    let tables = [
+        (0, SYMMETRIC),
+        (1, SYMMETRIC),
+        (0, HOME_IS_LATER),
+        (1, HOME_IS_EARLIER),
+    ];
+    let rows = tables
+        .into_iter()
+        .flat_map(|(first, rows)| rows.iter().map(move |row| (first, row)));
+    let mut all = Vec::new();
+    for (number, (first, row)) in rows.enumerate() {
+        all.push((
+            first,
+            row.map(|it| {
+                it.replace('@', &format!("{number}:"))
+                    .replace("BRIEF", BRIEF)
+            }),
+        ));
+    }
+    all
+}
+
+#[test]
+fn each_conflict_ends_as_the_manual_says() {
+    let conflicts = conflicts();
+    for program in stores() {
+        let both = start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+        let mut sides = clients(&both);
+        for (_, [before, ..]) in &conflicts {
+            ask(&mut sides[1], before);
+        }
+        ask(
+            &mut sides[1],
+            &format!("SET session 1 PX {BRIEF}; SET window 5 PX {BRIEF}"),
+        );
+        both.wait_until_equal();
+        both.cut();
+        for (first, [_, earlier, later, ..]) in &conflicts {
+            ask(&mut sides[*first], earlier);
+            ask_later(&mut sides[1 - first], later);
+        }
+        assert_eq!(ask(&mut sides[0], "EXPIRE session 900; INCR window"), "6");
+        eventually("the brief keys have expired", || {
+            sides.iter_mut().all(|it| ask(it, "EXISTS window") == "0")
+        });
+        assert_eq!(
+            ask(
+                &mut both.following.client(1),
+                "INCR window; INCR session; MGET session window"
+            ),
+            "2 1"
+        );
+        settle(&both);
+        for side in &mut sides {
+            let answered = conflicts
+                .iter()
+                .map(|(first, row)| (first, row, ask(side, &row[3])));
+            let wrong: Vec<_> = answered
+                .filter(|(_, row, answer)| row[4] != *answer)
+                .collect();
+            assert!(wrong.is_empty(), "{wrong:?}");
+            assert_eq!(ask(side, "MGET session window"), "2 1");
+        }
+        wait_for_all(
+            &both.following,
+            "the overwritten writes are counted",
+            |it| it.overwritten > 0,
+        );
+    }
+}

@@ -1,0 +1,112 @@
+//! The second part of `cargo xtask bench datacenters`. Without its parameters, long runs have one short round.
+
+use std::path::Path;
+use std::thread;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use super::{is_long, settle, stores, wait_for_all};
+use crate::connection::{Connection, Reply};
+use crate::datacenters::Datacenters;
+use crate::measured_datacenters::{Parameters, WANTED, measure, move_to};
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::steady_load::{Load, Writes};
+
+const KEYS: u32 = 1000;
+const PIPELINE: usize = 50;
+/// No rate fills it during the partition.
+const JOURNAL_BYTES: u64 = 1 << 30;
+
+#[test]
+fn no_write_fails_and_a_key_of_both_sides_becomes_equal_in_long_runs() {
+    let is_wanted = is_long() || std::env::var_os(WANTED).is_some();
+    let Some(program) = stores().next().filter(|_| is_wanted) else {
+        return;
+    };
+    let wanted = Parameters::take();
+    for _ in 0..wanted.rounds {
+        println!("\nmeasured {}", round(&program, &wanted));
+    }
+}
+
+fn round(program: &Path, wanted: &Parameters) -> Value {
+    let shape = Shape::THREE_AT_QUORUM.on_volumes();
+    let single = Ring::start_with(program, shape);
+    single.configure_stores("appendonly", "no");
+    move_to(&wanted.reserved, &single);
+    let alone = sets_and_increments(&single, wanted, || ());
+    drop(single);
+
+    let both = Datacenters::start(
+        program,
+        shape.writing_locally(Some(JOURNAL_BYTES)),
+        wanted.delay,
+    );
+    wait_for_all(&both.following, "local writes are on", |it| it.is_on);
+    both.home.configure_stores("appendonly", "no");
+    both.following.configure_stores("appendonly", "no");
+    move_to(&wanted.reserved, &both.following);
+    let equal_after = milliseconds_until_equal(&both, wanted);
+    let deliver = || wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
+    let linked = sets_and_increments(&both.following, wanted, deliver);
+    both.cut();
+    let cut = sets_and_increments(&both.following, wanted, || ());
+    settle(&both);
+    json!({"alone": alone, "linked": linked, "cut": cut, "equal_after": equal_after})
+}
+
+/// `rest` keeps the remaining work of one load out of the next load.
+fn sets_and_increments(ring: &Ring, wanted: &Parameters, rest: impl Fn()) -> [Value; 2] {
+    [Writes::Sets, Writes::Increments { keys: KEYS }].map(|writes| {
+        let mut figures = measure(ring, ring, wanted.rate, writes, |_| {
+            thread::sleep(wanted.time);
+        });
+        rest();
+        figures["burst"] = json!(burst_rate(ring, writes, wanted.rate));
+        rest();
+        figures
+    })
+}
+
+/// Writes per second, when one connection to each node sends `count` writes as fast as it can.
+fn burst_rate(ring: &Ring, writes: Writes, count: u32) -> f64 {
+    let value = "x".repeat(100);
+    let keys: Vec<_> = (0..count).map(|it| writes.key(it)).collect();
+    let requests: Vec<_> = keys.iter().map(|key| writes.words(key, &value)).collect();
+    let requests: Vec<_> = requests.iter().map(Vec::as_slice).collect();
+    let send = |mut client: Connection| {
+        for reply in requests
+            .chunks(PIPELINE)
+            .flat_map(|it| client.pipeline(it).unwrap())
+        {
+            assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        }
+    };
+    let (clients, start) = ([0, 1, 2].map(|rack| ring.client(rack)), Instant::now());
+    thread::scope(|scope| {
+        for client in clients {
+            scope.spawn(|| send(client));
+        }
+    });
+    f64::from(3 * count) / start.elapsed().as_secs_f64()
+}
+
+fn milliseconds_until_equal(both: &Datacenters, wanted: &Parameters) -> f64 {
+    let (rings, writes) = (
+        [&both.home, &both.following],
+        Writes::Increments { keys: 1 },
+    );
+    let loads = rings.map(|it| Load::of(it, wanted.rate / 2, writes));
+    thread::sleep(wanted.time);
+    let stop = Instant::now();
+    let count: usize = loads.map(|it| it.finish().len()).iter().sum();
+    eventually("every store has counted each increment once", || {
+        let mut counts = rings
+            .iter()
+            .flat_map(|it| it.ask_stores(&["GET", &writes.key(0)]));
+        counts.all(|it| it.text() == count.to_string())
+    });
+    stop.elapsed().as_secs_f64() * 1e3
+}

@@ -1,0 +1,104 @@
+//! Local writes in a following datacenter, on real stores.
+
+mod applications;
+mod commands;
+mod conflicts;
+mod faults;
+mod measured;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use dynomite_protocol::home::LocalWriteFacts;
+
+use crate::connection::Connection;
+use crate::datacenters::Datacenters;
+use crate::following::ask;
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::server::{is_redis_6, programs};
+
+const JOURNAL_BYTES: u64 = 64 << 20;
+
+fn is_long() -> bool {
+    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
+}
+
+/// The first store that can write locally, or all such stores in a long run.
+fn stores() -> impl Iterator<Item = PathBuf> {
+    let able = programs().into_iter().filter(|it| !is_redis_6(it));
+    able.take(if is_long() { usize::MAX } else { 1 })
+}
+
+fn start() -> Option<Datacenters> {
+    Some(start_with(
+        &stores().next()?,
+        Shape::THREE_AT_QUORUM.on_volumes(),
+    ))
+}
+
+fn start_in_long_runs() -> Option<Datacenters> {
+    is_long().then(start)?
+}
+
+fn start_with(program: &Path, shape: Shape) -> Datacenters {
+    println!("{}", program.display());
+    let both = Datacenters::start(
+        program,
+        shape.writing_locally(Some(JOURNAL_BYTES)),
+        Duration::from_millis(2),
+    );
+    wait_for_all(&both.following, "local writes are on", |it| it.is_on);
+    both
+}
+
+fn facts(ring: &Ring, rack: usize) -> Option<LocalWriteFacts> {
+    ring.facts(rack).home?.local_writes
+}
+
+fn wait_for_all(ring: &Ring, what: &str, holds: impl Fn(LocalWriteFacts) -> bool) {
+    eventually(what, || {
+        ring.racks()
+            .into_iter()
+            .all(|rack| facts(ring, rack).is_some_and(&holds))
+    });
+}
+
+/// A client of the following datacenter, and a client of the home.
+fn clients(both: &Datacenters) -> [Connection; 2] {
+    [both.following.client(0), both.home.client(0)]
+}
+
+/// Ends a partition, and waits until all stores have all writes, with equal expiry times.
+fn settle(both: &Datacenters) {
+    both.mend();
+    wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
+    both.wait_until_equal();
+    for key in both.home.store(0).ask(&["KEYS", "*"]).texts() {
+        eventually(&format!("{key} has one expiry time"), || {
+            let times = [&both.home, &both.following]
+                .map(|it| it.ask_stores(&["PEXPIRETIME", &key]))
+                .concat();
+            times.iter().all(|it| *it == times[0])
+        });
+    }
+}
+
+#[track_caller]
+fn assert_everywhere(both: &Datacenters, request: &str, expected: &str) {
+    for ring in [&both.home, &both.following] {
+        for rack in ring.racks() {
+            assert_eq!(ask(&mut ring.client(rack), request), expected, "{request}");
+        }
+    }
+}
+
+fn wait_until_drafts_are_gone(both: &Datacenters) {
+    for ring in [&both.home, &both.following] {
+        eventually("the drafts are gone", || {
+            ring.racks()
+                .into_iter()
+                .all(|it| ring.store(it).info("db2").is_empty())
+        });
+    }
+}
