@@ -11,6 +11,8 @@ use crate::{image, workspace};
 
 /// The length of each load. Engines hang up after 5 s of silence, so catching up includes a reconnect.
 const LOAD_SECONDS: u32 = 8;
+/// The same for local writes, which have more loads.
+const LOCAL_LOAD_SECONDS: u32 = 2;
 
 #[derive(Args)]
 pub(crate) struct DatacentersBenchOptions {
@@ -40,7 +42,7 @@ struct Percentiles {
 struct WriteFigures {
     #[serde(flatten)]
     latency: Percentiles,
-    /// Microseconds of the home's engines and stores per write.
+    /// Microseconds of the measured ring's engines and stores per write.
     processor: f64,
 }
 
@@ -55,17 +57,35 @@ struct DatacentersRound {
     switchover: Percentiles,
 }
 
+#[derive(Deserialize)]
+struct LocalFigures {
+    #[serde(flatten)]
+    steady: WriteFigures,
+    /// Writes per second.
+    burst: f64,
+}
+
+/// Each pair is for `SET` and `INCR`.
+#[derive(Deserialize)]
+struct LocalRound {
+    alone: [LocalFigures; 2],
+    linked: [LocalFigures; 2],
+    cut: [LocalFigures; 2],
+    /// Milliseconds.
+    equal_after: f64,
+}
+
 /// Measures, prints, and writes the page.
 pub(super) fn run(options: &DatacentersBenchOptions) -> Result<()> {
     let mut stages = Stages::new();
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
-    let measurement = Measurement {
+    let mut measurement = Measurement {
         test: "measured_datacenters::",
         variable: "DYNOMITE_BENCH_DATACENTERS",
         is_optimised: !options.quick,
     };
-    let wanted = serde_json::json!({
+    let mut wanted = serde_json::json!({
         "rate": options.rate,
         "delay_ms": options.delay_ms,
         "load_ms": LOAD_SECONDS * 1000,
@@ -73,6 +93,9 @@ pub(super) fn run(options: &DatacentersBenchOptions) -> Result<()> {
     });
 
     let rounds: Vec<DatacentersRound> = measurement.run(store, &wanted, &mut stages)?;
+    measurement.test = "local_writes::measured::";
+    wanted["load_ms"] = (LOCAL_LOAD_SECONDS * 1000).into();
+    let local = local_table(&measurement.run(store, &wanted, &mut stages)?);
     let section = format!(
         "Medians of {} rounds, at {} writes a second and with {} ms each way. {} processors; programs that \
          ran or waited in the last minute: {}.\n\n{}",
@@ -83,12 +106,13 @@ pub(super) fn run(options: &DatacentersBenchOptions) -> Result<()> {
         load(),
         table(options.rate, &rounds)
     );
-    println!("\n{section}");
+    println!("\n{section}\n{local}");
     if options.quick {
         return Ok(());
     }
     let page = workspace::root().join("docs/reference/performance.md");
-    replace_section(&page, "datacenters", &section)
+    replace_section(&page, "datacenters", &section)?;
+    replace_section(&page, "local-writes", &local)
 }
 
 fn table(rate: u32, rounds: &[DatacentersRound]) -> String {
@@ -121,4 +145,32 @@ fn table(rate: u32, rounds: &[DatacentersRound]) -> String {
         ),
     ]
     .concat()
+}
+
+fn local_table(rounds: &[LocalRound]) -> String {
+    let mut lines = vec![
+        "| a write | p50, ms | p99, ms | µs of its ring's processors | writes a second in a burst |\n|---|---|---|---|---|\n".to_owned(),
+    ];
+    for (index, command) in ["SET", "INCR"].into_iter().enumerate() {
+        let row = |name: &str, of: fn(&LocalRound) -> &[LocalFigures; 2]| {
+            let p50 = median(rounds, |it| of(it)[index].steady.latency.p50);
+            format!(
+                "| `{command}` {name} | {p50:.2} ({:.0} %) | {:.1} | {:.0} | {:.0} |\n",
+                100.0 * p50 / median(rounds, |it| it.alone[index].steady.latency.p50),
+                median(rounds, |it| of(it)[index].steady.latency.p99),
+                median(rounds, |it| of(it)[index].steady.processor),
+                median(rounds, |it| of(it)[index].burst)
+            )
+        };
+        lines.extend([
+            row("without a remote datacenter", |it| &it.alone),
+            row("as a local write", |it| &it.linked),
+            row("as a local write in a partition", |it| &it.cut),
+        ]);
+    }
+    lines.push(format!(
+        "\nA key that both sides write is equal {:.0} ms after the writes stop, in the slowest round.\n",
+        rounds.iter().map(|it| it.equal_after).fold(0.0, f64::max)
+    ));
+    lines.concat()
 }
