@@ -25,7 +25,7 @@ pub(crate) enum KeyCounts {
 pub(super) fn merged(counts: KeyCounts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
     let own = as_primary(own);
     if counts == KeyCounts::Own || reply::is_error(&own) {
-        return own;
+        return without_other_databases(own);
     }
     let error = tokens.iter().find(|answer| reply::is_error(answer));
     match (error, tokens.is_empty(), counts) {
@@ -34,6 +34,25 @@ pub(super) fn merged(counts: KeyCounts, own: &Bytes, tokens: &[Bytes]) -> Bytes 
         (None, _, KeyCounts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
         _ => with_counts(&own, None),
     }
+}
+
+/// Clients have only database 0. The engine keeps its own keys in the other databases.
+fn without_other_databases(info: Bytes) -> Bytes {
+    let is_other = |line: &str| is_count(line) && !line.starts_with("db0:");
+    let text = reply::string(&info).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    if !text.lines().any(is_other) {
+        return info;
+    }
+    let kept: String = text
+        .split_inclusive('\n')
+        .filter(|line| !is_other(line))
+        .collect();
+    write::bulk_reply(kept.as_bytes())
+}
+
+fn is_count(line: &str) -> bool {
+    line.starts_with("db") && line.contains(":keys=")
 }
 
 /// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
@@ -68,7 +87,6 @@ pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
         return info.clone();
     };
     // Kvrocks has further lines in this section, before and after the counts.
-    let is_count = |line: &str| line.starts_with("db") && line.contains(":keys=");
     let after: String = rest
         .split_inclusive('\n')
         .filter(|line| !is_count(line))

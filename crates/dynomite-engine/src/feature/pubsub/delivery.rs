@@ -104,6 +104,10 @@ impl Topics {
             } = publication;
             let is_event =
                 channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
+            // With a home, the other databases hold the ledger and the drafts of local writes.
+            if is_event && has_home && !channel[b"__keyspace@".len()..].starts_with(b"0__") {
+                continue;
+            }
             // The copy of a move and the deletions of a sweep are no news for clients.
             let key = channel.strip_prefix(b"__keyspace@0__:").unwrap_or(payload);
             if is_event && owned.as_ref().is_some_and(|it| !it.contains(key)) {
