@@ -1,8 +1,9 @@
 //! Every oracle can fail: with a protection left out of the world, some seed shows it.
 
 use dynomite_engine::Protection;
+use dynomite_order::Protection as Rule;
 use dynomite_sim::mutation::Without;
-use dynomite_sim::scenario::{Scenario, run};
+use dynomite_sim::scenario::{Scenario, run, seeds_of_local_trouble};
 use dynomite_sim::world::{World, WorldConfig};
 
 /// Some seed fails with one of these complaints.
@@ -15,8 +16,28 @@ fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
         Without::Engine(_) => (1, 4),
         _ => (1, 1),
     };
+    expect_among((first..60).step_by(step), scenario, without, expected);
+}
+
+/// A trouble shows that local writes need a rule.
+#[track_caller]
+fn expect_need(rule: Rule, trouble: &str, expected: &str) {
+    let (seeds, without) = (
+        seeds_of_local_trouble(trouble).take(20),
+        Without::Engine(Protection::Local(rule)),
+    );
+    expect_among(seeds, Scenario::LocalTrouble, without, &[expected]);
+}
+
+#[track_caller]
+fn expect_among(
+    seeds: impl Iterator<Item = u64>,
+    scenario: Scenario,
+    without: Without,
+    expected: &[&str],
+) {
     let mut others = Vec::new();
-    for seed in (first..60).step_by(step) {
+    for seed in seeds {
         match run(scenario, seed, without) {
             Err(broken) if expected.iter().any(|it| broken.what.contains(it)) => {
                 return println!("seed {seed}: {}", broken.what);
@@ -224,4 +245,58 @@ fn a_world_that_never_settles() {
         .until("settled", 20_000, |world| world.operator.quiet >= 2)
         .expect_err("nobody can be asked");
     assert!(what.contains("not within 20 s"), "{what}");
+}
+
+#[test]
+fn local_writes_that_only_their_author_has() {
+    expect_need(Rule::Sharing, "a lost volume", "the end lacks");
+}
+
+#[test]
+fn local_writes_in_memory_only() {
+    expect_need(Rule::Journal, "a power cut at a side", "the end lacks");
+}
+
+#[test]
+fn local_writes_that_the_home_does_not_remember() {
+    expect_need(Rule::Ledger, "flapping links", "the end repeats");
+}
+
+#[test]
+fn local_writes_that_pass_a_lost_delivery() {
+    expect_need(Rule::Sequence, "killed leaders", "the end lacks");
+}
+
+#[test]
+fn local_writes_that_are_forgotten_on_delivery() {
+    expect_need(Rule::Keeping, "a power cut at the home", "the end lacks");
+}
+
+#[test]
+fn local_writes_that_ignore_later_writes() {
+    expect_need(
+        Rule::Rivals,
+        "a partition",
+        "the end is not the result of the latest write",
+    );
+}
+
+#[test]
+fn local_writes_that_outlive_their_key() {
+    expect_need(Rule::Lifetime, "a partition", "in a single store Nil");
+}
+
+#[test]
+fn local_writes_that_extend_a_lifetime_too_late() {
+    expect_need(Rule::Rescue, "a partition", "gives Nil");
+}
+
+#[test]
+fn local_writes_on_a_stale_draft() {
+    expect_need(Rule::Drafts, "a partition", "a quorum read lacks");
+}
+
+#[test]
+fn local_writes_that_a_pop_overtakes() {
+    expect_need(Rule::Precedence, "a partition", "LPOP solo");
 }

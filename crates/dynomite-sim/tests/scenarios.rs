@@ -249,6 +249,11 @@ fn emptied_home() {
 }
 
 #[test]
+fn local_writes() {
+    seeds(Scenario::LocalWrites, 5);
+}
+
+#[test]
 fn rescale() {
     seeds(Scenario::Rescale, 2);
 }
