@@ -249,7 +249,7 @@ fn a_world_that_never_settles() {
 
 #[test]
 fn local_writes_that_only_their_author_has() {
-    expect_need(Rule::Sharing, "a lost volume", "the end lacks");
+    expect_need(Rule::Sharing, "a lost volume", "a quorum read");
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn local_writes_in_memory_only() {
 
 #[test]
 fn local_writes_that_the_home_does_not_remember() {
-    expect_need(Rule::Ledger, "flapping links", "the end repeats");
+    expect_need(Rule::Ledger, "flapping links", "has repeated a write");
 }
 
 #[test]

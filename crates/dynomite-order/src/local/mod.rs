@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `write`, `ledger` | a local write, and which writes the home has |
 //! | `journal`, `sharing`, `files` | the writes that a replica has, for its peers and on its volume |
-//! | `chain`, `rivals`, `delivery` | the rules for one key: lifetimes and conflicts |
+//! | `chain`, `rivals`, `replacements`, `delivery` | the rules for one key: lifetimes and conflicts |
 //! | `request`, `queues`, `executor`, `drafts` | from a coordinator's operation to its answer |
 //! | `courier`, `reception`, `observer` | the way to the home, and back |
 //!
@@ -28,6 +28,7 @@ mod ledger;
 mod observer;
 mod queues;
 mod reception;
+mod replacements;
 mod request;
 mod rivals;
 mod sharing;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::delivery::Delivery;
 use super::ledger::Ledger;
+use super::replacements::Replacements;
 use super::rivals::{Receipt, Rivals, Row, written_at};
 use crate::log::Log;
 use crate::view::View;
@@ -39,16 +40,24 @@ enum Stage {
 pub(crate) struct Reception {
     waiting: VecDeque<(Recipient, Delivery)>,
     stage: Stage,
+    replacements: Replacements,
 }
 
 impl Reception {
     pub(crate) fn push(&mut self, from: Recipient, mut delivery: Delivery, clock_shift: i64) {
         for item in &mut delivery.items {
             item.shift(clock_shift);
+            item.rivals
+                .note(WriteKind::Replace, self.replacements.after(&item.write));
         }
         if self.waiting.len() < MOST_WAITING {
             self.waiting.push_back((from, delivery));
         }
+    }
+
+    /// Every replica reads its log, because it may lead next.
+    pub(crate) fn read_log(&mut self, log: &Log, format: &dyn LocalFormat, is_wished: bool) {
+        self.replacements.read(log, format, is_wished);
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -197,9 +206,11 @@ fn catch_up(
         return None;
     }
     let mut ledger = delivery.ledger.clone();
+    // The oldest write of a key has the most rivals.
     let mut rivals: BTreeMap<_, _> = delivery
         .items
         .iter()
+        .rev()
         .map(|it| (it.write.key.clone(), it.rivals))
         .collect();
     for entry in log.after(delivery.seen.entry.number) {

@@ -75,7 +75,7 @@ impl Rivals {
         }
     }
 
-    fn note(&mut self, kind: WriteKind, time: u64) {
+    pub(super) fn note(&mut self, kind: WriteKind, time: u64) {
         self.touched_at = self.touched_at.max(time);
         if matches!(kind, WriteKind::Replace | WriteKind::Change) {
             self.changed_at = self.changed_at.max(time);

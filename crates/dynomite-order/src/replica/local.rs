@@ -85,6 +85,10 @@ impl<S: Store> Replica<S> {
         }) else {
             return;
         };
+        if let Some((format, log)) = self.store().local_format().zip(self.life.log()) {
+            let is_wished = self.config.wish.is_some_and(|it| it.local_writes.is_some());
+            self.reception.read_log(log, format, is_wished);
+        }
         for (owner, transaction) in work.transactions {
             self.transact(owner, transaction);
         }

@@ -1,5 +1,6 @@
-//! Deleting a missing key has no effect, but must win against an earlier local write of another datacenter.
-//! So in a ring with a home, its entry names the key in an `EXISTS`, which changes no store.
+//! A client's deletion must win against an earlier local write of another datacenter. But its effect looks like
+//! an expiry, and it has none if the key is missing. So in a ring with a home, its entry also names the keys
+//! in an `EXISTS`, which changes no store.
 
 use bytes::Bytes;
 use dynomite_protocol::limits::Limits;
@@ -17,9 +18,8 @@ impl Deletion {
             .map(Self)
     }
 
-    /// The further effect, if the answer shows that a key was missing.
+    /// The further effect, unless the store has refused the request.
     pub(super) fn trace(&self, answer: &[u8]) -> Option<Bytes> {
-        let deleted = usize::try_from(reply::integer(answer)?).ok()?;
-        (deleted + 1 < self.0.len()).then(|| self.0.with_arg(0, b"EXISTS").raw().clone())
+        reply::integer(answer).map(|_| self.0.with_arg(0, b"EXISTS").raw().clone())
     }
 }

@@ -2,10 +2,9 @@
 
 use super::super::faults::{LARGE_VALUE_BYTES, overflow_backlog};
 use super::super::promotion::LAG_MS;
-use super::{JOURNAL_BYTES, local_in};
+use super::JOURNAL_BYTES;
 use crate::federation::Federation;
 use crate::history::check;
-use crate::history::regions::Excuse;
 use crate::ring::Reply;
 use crate::time::ms;
 use crate::world::DATACENTERS;
@@ -68,13 +67,10 @@ fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     })
 }
 
-/// The side copies the home. It cannot know the rivals of its writes, but it loses none.
+/// The side copies the home. It loses no write, and the home knows their rivals.
 pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
-    let (side, since) = (all.any_side(), all.now);
-    overflow_backlog(all, side)?;
-    all.recover()?;
-    all.excuse(Excuse::UnknownRivals, since - LAG_MS, local_in(side));
-    Ok(())
+    let side = all.any_side();
+    overflow_backlog(all, side)
 }
 
 pub(super) fn full_journal(all: &mut Federation) -> Result<(), String> {
