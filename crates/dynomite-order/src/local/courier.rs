@@ -141,7 +141,7 @@ impl Courier {
                 write: Arc::clone(write),
                 rivals: chain.rivals(),
                 until: life.map_or(write.after, Life::until),
-                is_own_life: life.is_some_and(Life::is_own),
+                birth: life.filter(|it| it.is_own()).map(|it| it.first().id),
                 is_rescued: life.is_some_and(|it| it.has_rescue_after(write.id)),
                 deadline: if is_at_risk && !is_near {
                     write.before

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::ledger::Ledger;
 use super::rivals::Rivals;
-use super::write::{Author, LocalWrite};
+use super::write::{Author, LocalWrite, WriteId};
 use crate::{Cursor, Expiry, Step, WriteKind};
 
 /// A key with less time left may expire between the home's question and its transaction: probably, and at worst.
@@ -30,7 +30,8 @@ pub(crate) struct Item {
     pub(crate) write: Arc<LocalWrite>,
     pub(crate) rivals: Rivals,
     pub(crate) until: Expiry,
-    pub(crate) is_own_life: bool,
+    /// The pending write that has begun its life, if one has.
+    pub(crate) birth: Option<WriteId>,
     /// A later rescue has the result of this write.
     pub(crate) is_rescued: bool,
     /// An extension that gets a rescue unless it arrives before this time.
@@ -56,11 +57,14 @@ impl Item {
     pub(super) fn steps(
         &self,
         rivals: &Rivals,
+        executed: &Ledger,
         expiry: &mut Expiry,
         unix_millis: u64,
     ) -> Vec<Step> {
         let (write, until) = (&*self.write, self.until);
         let (is_over, is_absent) = (until.has_passed(unix_millis), *expiry == Expiry::ABSENT);
+        // The sender may not know yet that an earlier delivery has begun the life here.
+        let is_new_life = self.birth.is_some_and(|it| !executed.has(it));
         let run = Step::Run(write.command.clone());
         let set = |time| Step::SetExpiry(write.key.clone(), time);
         let is_ending = expiry.has_passed(unix_millis + EXPIRES_NOW_MS);
@@ -72,9 +76,9 @@ impl Item {
             WriteKind::Replace => true,
             WriteKind::Rescue if is_ending && !is_over => true,
             WriteKind::Rescue => return Vec::new(),
-            _ if self.is_rescued && is_ending && !self.is_own_life => return Vec::new(),
+            _ if self.is_rescued && is_ending && !is_new_life => return Vec::new(),
             // Otherwise the key lives on at the home, because another datacenter has extended its life.
-            _ if is_over && (is_absent || self.is_own_life || rivals.has_expired) => {
+            _ if is_over && (is_absent || is_new_life || rivals.has_expired) => {
                 return Vec::new();
             }
             WriteKind::Expire if is_absent => return Vec::new(),

@@ -123,6 +123,7 @@ impl Reception {
         if !ledger.has_all(&delivery.after) && has(Protection::Sequence) {
             return None;
         }
+        let executed = ledger.clone();
         let (mut steps, mut rows, mut starts, mut expiries) =
             (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
         for (item, found) in delivery.items.iter().zip(outcomes) {
@@ -139,7 +140,7 @@ impl Reception {
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten {
-                steps.extend(item.steps(rivals, expiry, now));
+                steps.extend(item.steps(rivals, &executed, expiry, now));
             }
             ledger.add(write.id);
             starts.push(start);

@@ -63,7 +63,7 @@ fields! {
     Record { writes delivered }
     Share { from to after end record has_more round confirms wants }
     Rivals { replaced_at changed_at touched_at expiry has_expired }
-    Item { write rivals until is_own_life is_rescued deadline missed }
+    Item { write rivals until birth is_rescued deadline missed }
     Delivery { sender seen ledger after items }
     Row { id key kind expiry is_executed is_overwritten }
     Receipt { ledger rows }
