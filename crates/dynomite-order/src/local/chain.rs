@@ -45,6 +45,9 @@ impl Chain {
     }
 
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
+        if write.kind == WriteKind::Replace || write.after == Expiry::ABSENT {
+            self.rivals.note_own_end(write.id);
+        }
         if has_whole_value(&write) {
             self.last_whole = self.last_whole.max(write.id);
         }
@@ -203,10 +206,6 @@ impl<'a> Life<'a> {
         self.writes[0]
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> {
-        self.writes.iter().map(|it| it.id)
-    }
-
     pub(super) fn until(&self) -> Expiry {
         self.until
     }
@@ -227,11 +226,7 @@ impl<'a> Life<'a> {
             .iter()
             .take_while(|it| rescue.kind == WriteKind::Rescue && it.id < rescue.id);
         earlier
-            .filter(|it| {
-                it.kind == WriteKind::Change
-                    && it.id.author != rescue.id.author
-                    && !rescue.includes.has(it.id)
-            })
+            .filter(|it| it.kind == WriteKind::Change && !rescue.has_seen(it.id))
             .map(|it| it.command.clone())
             .collect()
     }

@@ -67,7 +67,10 @@ impl Item {
         let is_new_life = self.birth.is_some_and(|it| !executed.has(it));
         let run = Step::Run(write.command.clone());
         let set = |time| Step::SetExpiry(write.key.clone(), time);
-        let is_ending = expiry.has_passed(unix_millis + EXPIRES_NOW_MS);
+        // A key that is gone before its time was emptied, as by a pop, and must stay away.
+        let soon = unix_millis + EXPIRES_NOW_MS;
+        let is_ending =
+            expiry.has_passed(soon) && (rivals.has_expired || rivals.expiry.has_passed(soon));
         let creates = match write.kind {
             WriteKind::Replace if is_over => {
                 *expiry = Expiry::ABSENT;

@@ -226,7 +226,7 @@ impl Executor {
                 Purpose::Rescue {
                     key,
                     time,
-                    includes: life.ids().collect(),
+                    includes: journal.known(life.first().id.author),
                 },
             );
         }

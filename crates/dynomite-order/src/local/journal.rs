@@ -246,6 +246,15 @@ impl Journal {
             .map(|it| it.id)
     }
 
+    /// All writes of the datacenter of `own` that this replica has or had.
+    pub(super) fn known(&self, own: Author) -> Ledger {
+        let delivered = self
+            .ledger
+            .ids()
+            .filter(|it| it.author.datacenter() == own.datacenter());
+        delivered.chain(self.last_pending()).collect()
+    }
+
     /// The oldest pending writes that were not `sent`.
     pub(super) fn next_pending(&self, sent: &Ledger, most: usize) -> Vec<&Arc<LocalWrite>> {
         let unsent = self.pending.iter().flat_map(|(author, it)| {

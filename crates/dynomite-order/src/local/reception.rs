@@ -47,8 +47,7 @@ impl Reception {
     pub(crate) fn push(&mut self, from: Recipient, mut delivery: Delivery, clock_shift: i64) {
         for item in &mut delivery.items {
             item.shift(clock_shift);
-            item.rivals
-                .note(WriteKind::Replace, self.replacements.after(&item.write));
+            self.replacements.complete(&item.write, &mut item.rivals);
         }
         if self.waiting.len() < MOST_WAITING {
             self.waiting.push_back((from, delivery));

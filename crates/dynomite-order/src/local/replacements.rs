@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::rivals::written_at;
-use super::write::{Author, LocalWrite};
+use super::rivals::{Rivals, written_at};
+use super::write::{LocalWrite, WriteId};
 use crate::log::Log;
 use crate::{Effect, Expiry, LocalFormat, WriteKind, identify_bytes};
 
@@ -16,9 +16,9 @@ pub(crate) struct Replacements {
     /// Rings without local writes do not pay for the table.
     is_needed: bool,
     read: u64,
-    /// By the hash of the key: the time, and the datacenter of a delivered write.
-    newer: BTreeMap<u64, (u64, Author)>,
-    older: BTreeMap<u64, (u64, Author)>,
+    /// By the hash of the key: the time, and the id of a delivered write.
+    newer: BTreeMap<u64, (u64, WriteId)>,
+    older: BTreeMap<u64, (u64, WriteId)>,
     flushed_at: u64,
 }
 
@@ -45,11 +45,7 @@ impl Replacements {
                     .iter()
                     .filter(|it| it.is_executed && it.kind == WriteKind::Replace)
                 {
-                    self.note(
-                        &row.key,
-                        row.id.unix_millis().min(time),
-                        row.id.author.datacenter(),
-                    );
+                    self.note(&row.key, row.id.unix_millis().min(time), row.id);
                 }
                 continue;
             }
@@ -59,7 +55,7 @@ impl Replacements {
                     Effect::Write(write, expiry)
                         if write.kind == WriteKind::Replace && expiry != Some(Expiry::ABSENT) =>
                     {
-                        self.note(&write.key, time, Author::default());
+                        self.note(&write.key, time, WriteId::default());
                     }
                     Effect::Write(..) | Effect::LedgerLost => {}
                     Effect::Flush => self.flushed_at = time,
@@ -68,23 +64,26 @@ impl Replacements {
         }
     }
 
-    fn note(&mut self, key: &[u8], time: u64, datacenter: Author) {
+    fn note(&mut self, key: &[u8], time: u64, id: WriteId) {
         if self.newer.len() >= KEYS {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(identify_bytes(key), (time, datacenter));
+        self.newer.insert(identify_bytes(key), (time, id));
     }
 
-    /// When another datacenter has replaced the key after this write; 0 if that is not known.
-    pub(super) fn after(&self, write: &LocalWrite) -> u64 {
+    /// Adds what the sender of a write may have missed.
+    pub(super) fn complete(&self, write: &LocalWrite, rivals: &mut Rivals) {
         let hash = identify_bytes(&write.key);
-        let found = self.newer.get(&hash).or_else(|| self.older.get(&hash));
-        let foreign = found.filter(|(_, datacenter)| *datacenter != write.id.author.datacenter());
-        let time = foreign.map_or(0, |(time, _)| *time).max(self.flushed_at);
-        if time > write.id.unix_millis() {
-            time
-        } else {
-            0
+        let mut latest = self.flushed_at;
+        match self.newer.get(&hash).or_else(|| self.older.get(&hash)) {
+            Some(&(_, id)) if id.author.datacenter() == write.id.author.datacenter() => {
+                rivals.note_own_end(id)
+            }
+            Some(&(time, _)) => latest = latest.max(time),
+            None => {}
+        }
+        if latest > write.id.unix_millis() {
+            rivals.note(WriteKind::Replace, latest);
         }
     }
 }

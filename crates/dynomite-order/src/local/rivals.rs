@@ -41,6 +41,8 @@ pub(crate) struct Rivals {
     /// The key's expiry time at the home. An expiry looks like a deletion, and only this tells them apart.
     pub(crate) expiry: Expiry,
     pub(crate) has_expired: bool,
+    /// The last write of the own datacenter that has replaced or emptied the key.
+    pub(crate) ended_by: WriteId,
 }
 
 impl Rivals {
@@ -85,7 +87,15 @@ impl Rivals {
         }
     }
 
+    pub(super) fn note_own_end(&mut self, id: WriteId) {
+        self.ended_by = self.ended_by.max(id);
+    }
+
     pub(super) fn overwrite(&self, write: &LocalWrite) -> bool {
+        // One rack may rescue a key while another deletes it.
+        if write.kind == WriteKind::Rescue && !write.has_seen(self.ended_by) {
+            return true;
+        }
         let latest = if write.kind == WriteKind::Replace {
             self.changed_at
         } else {

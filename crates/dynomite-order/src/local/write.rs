@@ -79,6 +79,11 @@ impl LocalWrite {
         (self.key.len() + self.command.len()) as u64 + OVERHEAD
     }
 
+    /// Of a rescue: whether its value has the result of this write.
+    pub(super) fn has_seen(&self, id: WriteId) -> bool {
+        self.includes.has(id) || id.author == self.id.author && id < self.id
+    }
+
     pub(super) fn is_extension(&self) -> bool {
         self.kind == WriteKind::Expire && self.after > self.before
     }

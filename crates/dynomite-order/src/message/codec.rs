@@ -62,7 +62,7 @@ fields! {
     LocalWrite { id time key kind command before after includes }
     Record { writes delivered }
     Share { from to after end record has_more round confirms wants }
-    Rivals { replaced_at changed_at touched_at expiry has_expired }
+    Rivals { replaced_at changed_at touched_at expiry has_expired ended_by }
     Item { write rivals until birth is_rescued deadline missed }
     Delivery { sender seen ledger after items }
     Row { id key kind expiry is_executed is_overwritten }
