@@ -13,6 +13,8 @@ use crate::output::Outbox;
 use crate::volume::{Job, give, record};
 
 const FILE_BYTES: u64 = 4 << 20;
+/// A volume that is so many files behind gets no more appends, which would wait in memory without a limit.
+const MOST_UNWRITTEN_FILES: u32 = 4;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -30,6 +32,8 @@ pub(crate) enum JournalJob {
         record: Record,
     },
     Remove(u64),
+    /// Shows that all earlier jobs are done.
+    Confirm,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +42,7 @@ pub(crate) enum JournalEvent {
     Loaded(Vec<(u64, Record)>),
     /// The writes from this place on may not be on the volume.
     Failed(u64),
+    Confirmed,
 }
 
 fn name(serial: u64) -> String {
@@ -66,6 +71,7 @@ impl JournalJob {
                 record,
             } => (!files.append(&name(serial), &record::seal(&record)))
                 .then_some(JournalEvent::Failed(place)),
+            Self::Confirm => Some(JournalEvent::Confirmed),
             Self::Remove(serial) => {
                 files.remove(&name(serial));
                 None
@@ -118,6 +124,7 @@ pub(super) struct JournalFiles {
     bytes: u64,
     saved: u64,
     saved_ledger: Ledger,
+    unwritten_files: u32,
 }
 
 impl JournalFiles {
@@ -127,6 +134,7 @@ impl JournalFiles {
 
     pub(super) fn has_failed(&self) -> bool {
         matches!(self.stage, Stage::Resting | Stage::Retrying)
+            || self.unwritten_files >= MOST_UNWRITTEN_FILES
     }
 
     pub(super) fn load(&mut self, out: &mut Outbox) {
@@ -149,6 +157,7 @@ impl JournalFiles {
                 }
                 (self.stage, self.saved) = (Stage::Open, journal.end());
             }
+            JournalEvent::Confirmed => return self.unwritten_files -= 1,
             JournalEvent::Failed(place) => {
                 (self.stage, self.saved) = (Stage::Resting, self.saved.min(place));
             }
@@ -173,9 +182,12 @@ impl JournalFiles {
     pub(super) fn save(&mut self, journal: &Journal, out: &mut Outbox) {
         while matches!(self.stage, Stage::Open | Stage::Retrying)
             && !journal.is_empty()
+            && self.unwritten_files < MOST_UNWRITTEN_FILES
             && (self.saved < journal.end() || self.saved_ledger != *journal.remembered())
         {
             if self.bytes >= FILE_BYTES {
+                self.unwritten_files += 1;
+                give(Job::Journal(JournalJob::Confirm), out);
                 self.begin_file();
             }
             let (writes, end) = journal.piece(self.saved, None);
@@ -250,6 +262,31 @@ mod tests {
 
     fn writes_in(file: Vec<u8>) -> Vec<Arc<LocalWrite>> {
         read(&BTreeMap::from([(name(1), file)]), &name(1)).writes
+    }
+
+    #[test]
+    fn a_hanging_volume_gets_a_bounded_queue_and_later_the_rest() {
+        let (mut files, mut journal, mut out) = (
+            JournalFiles::default(),
+            Journal::default(),
+            Outbox::default(),
+        );
+        files.take_event(JournalEvent::Loaded(Vec::new()), &mut journal);
+        let mut write = LocalWrite {
+            command: vec![0; 1 << 20].into(),
+            ..(*writes()[0]).clone()
+        };
+        for _ in 0..24 {
+            write.id.stamp += 1;
+            journal.insert(&Arc::new(write.clone()), 0);
+        }
+        files.save(&journal, &mut out);
+        assert!(files.has_failed() && files.saved == 17);
+        for _ in 0..MOST_UNWRITTEN_FILES {
+            files.take_event(JournalEvent::Confirmed, &mut journal);
+        }
+        files.save(&journal, &mut out);
+        assert!(!files.has_failed() && files.saved == 24);
     }
 
     #[test]

@@ -426,10 +426,9 @@ impl LocalWrites {
             .executor
             .obstacle()
             .map(|it| format!("the store refuses local writes: {}", text_of(it)));
-        let of_volume = self
-            .files
-            .has_failed()
-            .then(|| "the pending writes cannot be saved: the volume is full or broken".to_owned());
+        let of_volume = self.files.has_failed().then(|| {
+            "the pending writes cannot be saved: the volume is full, broken or too slow".to_owned()
+        });
         let oldest = self.journal.oldest_pending();
         LocalWriteFacts {
             is_on: is_on(view),
