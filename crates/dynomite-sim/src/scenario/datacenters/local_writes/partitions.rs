@@ -2,9 +2,10 @@
 
 use super::super::faults::{LARGE_VALUE_BYTES, overflow_backlog};
 use super::super::promotion::LAG_MS;
-use super::JOURNAL_BYTES;
+use super::{JOURNAL_BYTES, local_in};
 use crate::federation::Federation;
 use crate::history::check;
+use crate::history::regions::Excuse;
 use crate::ring::Reply;
 use crate::time::ms;
 use crate::world::DATACENTERS;
@@ -67,10 +68,15 @@ fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     })
 }
 
-/// The side copies the home. It loses no write, and the home knows their rivals.
+/// The side copies the home. It loses no write, and the home knows their rivals unless it was rolled too.
 pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
-    let side = all.any_side();
-    overflow_backlog(all, side)
+    let (side, since) = (all.any_side(), all.now);
+    overflow_backlog(all, side)?;
+    all.recover()?;
+    if !all.config(side).persistent {
+        all.excuse(Excuse::UnknownRivals, since - LAG_MS, local_in(side));
+    }
+    Ok(())
 }
 
 pub(super) fn full_journal(all: &mut Federation) -> Result<(), String> {
