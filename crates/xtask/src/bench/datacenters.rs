@@ -95,7 +95,14 @@ pub(super) fn run(options: &DatacentersBenchOptions) -> Result<()> {
     let rounds: Vec<DatacentersRound> = measurement.run(store, &wanted, &mut stages)?;
     measurement.test = "local_writes::measured::";
     wanted["load_ms"] = (LOCAL_LOAD_SECONDS * 1000).into();
-    let local = local_table(&measurement.run(store, &wanted, &mut stages)?);
+    let mut tables = Vec::new();
+    // At the full rate, writes mostly wait for a processor.
+    for rate in [options.rate.div_ceil(5), options.rate] {
+        wanted["rate"] = rate.into();
+        let table = local_table(&measurement.run(store, &wanted, &mut stages)?);
+        tables.push(format!("At {rate} writes a second:\n\n{table}"));
+    }
+    let local = tables.join("\n");
     let section = format!(
         "Medians of {} rounds, at {} writes a second and with {} ms each way. {} processors; programs that \
          ran or waited in the last minute: {}.\n\n{}",
