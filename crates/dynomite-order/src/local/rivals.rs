@@ -71,8 +71,16 @@ impl Rivals {
 
     /// Takes a delivered write. Those from the datacenter of `own` are no rivals.
     pub(super) fn note_row(&mut self, row: &Row, own: Author) {
+        let is_own = row.id.author.datacenter() == own.datacenter();
+        // The key that the home has now is that of the pending writes again.
+        if row.is_executed
+            && is_own
+            && (self.expiry == Expiry::ABSENT || row.kind == WriteKind::Replace)
+        {
+            self.has_expired = false;
+        }
         self.expiry = row.expiry;
-        if row.is_executed && row.id.author.datacenter() != own.datacenter() {
+        if row.is_executed && !is_own {
             self.note(row.kind, row.id.unix_millis());
         }
     }
