@@ -65,11 +65,16 @@ impl Experience {
             .map(|it| self.streaks.get(&it.token).filter(is_clear));
         let mut served = streaks.map(|streak| Some(streak?.succeeds)).peekable();
         served.peek()?;
+        // A node that is not ready still holds local writes, but the condition does not count on it.
+        let writes_locally = status
+            .home
+            .as_ref()
+            .is_some_and(|it| it.local_writes.is_some());
         match available.status.as_str() {
             "True" if served.any(|it| it == Some(false)) => {
                 Some("Available is True while every write of a token fails".to_owned())
             }
-            "False" if served.all(|it| it == Some(true)) => {
+            "False" if !writes_locally && served.all(|it| it == Some(true)) => {
                 Some("Available is False while every write succeeds".to_owned())
             }
             _ => None,
