@@ -103,6 +103,16 @@ fn follows(view: &View) -> bool {
     epoch::mandate(view).is_none()
 }
 
+/// Whether this datacenter has become the home, and only other racks know it. Their writes are in no journal.
+fn has_missed_promotion(view: &View) -> bool {
+    let mut terms = view
+        .group
+        .stances()
+        .filter_map(|it| it.leads.or(it.follows));
+    terms.any(|it| it.epoch().home == view.remotes.own() && it.epoch() >= epoch::in_force(view))
+        && follows(view)
+}
+
 /// Whether plain writes are to be answered locally.
 pub(crate) fn is_on(view: &View) -> bool {
     view.config.wish.is_some_and(|it| it.local_writes.is_some()) && follows(view)
@@ -356,7 +366,11 @@ impl LocalWrites {
         }
         self.executor.begin_turn(feed);
         let limit = self.limit.unwrap_or(LOG_BYTES);
-        if !view.is_available() || view.health.is_stuck || view.life.log().is_none() {
+        if !view.is_available()
+            || view.health.is_stuck
+            || view.life.log().is_none()
+            || has_missed_promotion(view)
+        {
             self.queues.return_all();
         } else if !follows(view) && self.executor.is_idle() {
             self.queues.hold_all();
