@@ -125,11 +125,17 @@ impl Queues {
                 None => journal.last_pending().collect(),
             });
         }
-        let is_hopeless = view.refuses_quorum() || !view.is_available();
-        let goes_anyway = is_hopeless || !view.protections.has(Protection::Precedence);
+        let goes_anyway = !view.is_available() || !view.protections.has(Protection::Precedence);
+        // At the home, an operation at `DC_ONE` would be executed even without a majority.
+        let fails = |it: &Held| {
+            view.refuses_quorum()
+                && (it.submission.operation.quorum || view.role.reader().is_some())
+        };
         let are_delivered =
             |ids: &Vec<WriteId>| ids.iter().all(|it| journal.pending(*it).is_none());
-        let may_go = |it: &mut Held| goes_anyway || it.awaited.as_ref().is_some_and(are_delivered);
+        let may_go = |it: &mut Held| {
+            goes_anyway || fails(it) || it.awaited.as_ref().is_some_and(are_delivered)
+        };
         std::iter::from_fn(|| self.held.pop_front_if(may_go))
             .map(|it| it.submission)
             .collect()
