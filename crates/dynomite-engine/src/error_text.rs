@@ -39,7 +39,7 @@ pub const VOLUME_FULL: &[u8] =
     b"-OOM Dynomite: Not executed: the store's volume is nearly full: delete keys, or grow the volume (spec.storage.size)\r\n";
 
 /// The journal of local writes has reached its limit.
-pub const JOURNAL_FULL: &[u8] = b"-OOM Dynomite: Not executed: the writes that wait for the home datacenter would exceed spec.home.journalSize: repair the link to the home, or raise that size\r\n";
+pub const JOURNAL_FULL: &[u8] = b"-OOM Dynomite: Not executed: this write and those that wait for the home datacenter would exceed spec.home.journalSize: raise that size, write less at once, or repair the link if it is down\r\n";
 pub const NO_DRAFTS: &[u8] = b"-ERR Dynomite: Not executed: local writes need a store with 3 databases: raise the store's setting databases\r\n";
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 
@@ -109,7 +109,9 @@ pub fn no_home(name: Option<&str>) -> Bytes {
     let name = name.map(|it| format!(" {it}")).unwrap_or_default();
     dynomite_protocol::resp::write::error_reply(&format!(
         "ERR Dynomite: the home datacenter{name} is unreachable, or this datacenter has not caught up \
-         with it; only reads at DC_ONE work here until then, and plain writes with spec.home.localWrites"
+         with it; this request needs the home, or followed one that does, and it may have been \
+         executed if the link has only just failed; reads at DC_ONE work without the home, and with \
+         spec.home.localWrites so do plain writes and all reads of keys"
     ))
 }
 

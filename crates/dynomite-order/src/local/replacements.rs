@@ -77,7 +77,7 @@ impl Replacements {
         let mut latest = self.flushed_at;
         match self.newer.get(&hash).or_else(|| self.older.get(&hash)) {
             Some(&(_, id)) if id.author.datacenter() == write.id.author.datacenter() => {
-                rivals.note_own_end(id)
+                rivals.note_own_end(id);
             }
             Some(&(time, _)) => latest = latest.max(time),
             None => {}
