@@ -12,12 +12,16 @@ use super::rivals::Rivals;
 use super::write::{LocalWrite, WriteId};
 use crate::{Expiry, Step, WriteKind};
 
+const MOST_RESERVED: u64 = 1 << 20;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Chain {
     writes: VecDeque<Arc<LocalWrite>>,
     rivals: Rivals,
     /// The last write that has the whole value.
     last_whole: WriteId,
+    /// The last extension, and the room that its rescue needs.
+    reservation: Option<(WriteId, u64)>,
 }
 
 impl Chain {
@@ -44,7 +48,17 @@ impl Chain {
         &mut self.rivals
     }
 
+    pub(super) fn reserved(&self) -> u64 {
+        self.reservation
+            .filter(|(id, _)| *id > self.last_whole)
+            .map_or(0, |(_, bytes)| bytes)
+    }
+
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
+        // One very large key must not stop all other writes.
+        if (1..=MOST_RESERVED).contains(&write.reserves) {
+            self.reservation = self.reservation.max(Some((write.id, write.reserves)));
+        }
         if write.kind == WriteKind::Replace || write.after == Expiry::ABSENT {
             self.rivals.note_own_end(write.id);
         }
@@ -56,6 +70,7 @@ impl Chain {
     }
 
     pub(super) fn remove(&mut self, id: WriteId) {
+        self.reservation.take_if(|(it, _)| *it == id);
         if let Ok(at) = self.writes.binary_search_by_key(&id, |it| it.id) {
             self.writes.remove(at);
         }

@@ -11,7 +11,7 @@ use super::drafts::Drafts;
 use super::journal::Journal;
 use super::ledger::Ledger;
 use super::request::Request;
-use super::write::{LocalWrite, WriteId};
+use super::write::{LocalWrite, OVERHEAD, WriteId};
 use crate::limits::LOCAL_TRANSACTIONS;
 use crate::{Expiry, Now, Outcome, Outcomes, Step, Transaction, WriteKind};
 
@@ -276,6 +276,7 @@ impl Executor {
                             before: expiry,
                             after: expiry,
                             includes,
+                            reserves: 0,
                         }),
                         0,
                     );
@@ -311,7 +312,11 @@ impl Executor {
         let answer = request.answer(&outcomes);
         if let Outcome::Answer(_) = answer {
             for index in 0..request.plain.writes.len() {
-                if let Some(write) = request.write(index, next_id(journal), &outcomes, journal) {
+                if let Some(mut write) = request.write(index, next_id(journal), &outcomes, journal)
+                {
+                    if write.is_extension() {
+                        write.reserves = self.drafts.bytes_of(&write.key).unwrap_or(0) + OVERHEAD;
+                    }
                     journal.insert(&Arc::new(write.detached()), 0);
                 }
             }

@@ -250,6 +250,7 @@ mod tests {
             command: format!("write {stamp}").into(),
             before: Expiry(60),
             after: Expiry::NEVER,
+            reserves: 9,
             includes: std::iter::once(id(stamp - 1)).collect(),
         };
         kinds

@@ -33,6 +33,8 @@ pub(super) struct Journal {
     remembered: Ledger,
     pending: BTreeMap<Author, BTreeMap<u64, Arc<LocalWrite>>>,
     pending_bytes: u64,
+    /// The room that is kept for rescues, so that clients get an error before a key is lost.
+    reserved: u64,
     chains: BTreeMap<Bytes, Chain>,
     /// The pending extensions, by the expiry time that they replace.
     extensions: BTreeSet<(u64, WriteId)>,
@@ -83,15 +85,17 @@ impl Journal {
             .or_default()
             .insert(write.id.stamp, Arc::clone(write));
         self.pending_bytes += write.bytes();
-        let chain = self.chains.entry(write.key.clone());
-        chain
-            .or_insert_with(|| {
-                Chain::new(Rivals {
-                    expiry: write.before,
-                    ..Rivals::default()
-                })
-            })
-            .insert(Arc::clone(write));
+        let rivals = Rivals {
+            expiry: write.before,
+            ..Rivals::default()
+        };
+        let chain = self
+            .chains
+            .entry(write.key.clone())
+            .or_insert_with(|| Chain::new(rivals));
+        self.reserved -= chain.reserved();
+        chain.insert(Arc::clone(write));
+        self.reserved += chain.reserved();
         if write.is_extension() {
             self.extensions.insert((write.before.0, write.id));
         }
@@ -109,9 +113,13 @@ impl Journal {
         self.pending.retain(|_, it| !it.is_empty());
         self.pending_bytes -= write.bytes();
         self.extensions.remove(&(write.before.0, id));
-        match self.chains.get_mut(&write.key) {
-            Some(chain) if chain.len() > 1 => chain.remove(id),
-            _ => drop(self.chains.remove(&write.key)),
+        if let Some(chain) = self.chains.get_mut(&write.key) {
+            self.reserved -= chain.reserved();
+            chain.remove(id);
+            self.reserved += chain.reserved();
+            if chain.last().is_none() {
+                self.chains.remove(&write.key);
+            }
         }
     }
 
@@ -226,8 +234,13 @@ impl Journal {
         self.pending.values().map(BTreeMap::len).sum()
     }
 
+    /// What counts against the limit for clients.
     pub(super) fn pending_bytes(&self) -> u64 {
-        self.pending_bytes
+        self.pending_bytes + self.reserved
+    }
+
+    pub(super) fn room_for_rescues(&self, limit: u64) -> u64 {
+        with_reserve(limit).saturating_sub(self.pending_bytes)
     }
 
     pub(super) fn oldest_pending(&self) -> Option<WriteId> {
@@ -314,6 +327,45 @@ impl Journal {
 }
 
 /// Rescues and the writes of peers may exceed the limit for clients.
-pub(super) fn with_reserve(limit: u64) -> u64 {
+fn with_reserve(limit: u64) -> u64 {
     limit.saturating_add(limit / 4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::write::OVERHEAD;
+    use crate::{Expiry, WriteKind};
+
+    #[test]
+    fn extensions_keep_room_for_one_rescue_until_it_comes_or_they_are_delivered() {
+        let id = |stamp| WriteId {
+            stamp,
+            author: Author { number: 7 },
+        };
+        let mut journal = Journal::default();
+        let steps = [
+            (WriteKind::Expire, 4000),
+            (WriteKind::Expire, 5000),
+            (WriteKind::Rescue, 0),
+            (WriteKind::Expire, 3000),
+        ];
+        for (stamp, (kind, reserves)) in (1..).zip(steps) {
+            let write = LocalWrite {
+                id: id(stamp),
+                time: 0,
+                key: "k".into(),
+                kind,
+                command: Bytes::new(),
+                before: Expiry(stamp),
+                after: Expiry(stamp + 1),
+                includes: Ledger::default(),
+                reserves,
+            };
+            journal.insert(&Arc::new(write), 0);
+            assert_eq!(journal.pending_bytes(), stamp * (1 + OVERHEAD) + reserves);
+        }
+        journal.settle(&std::iter::once(id(4)).collect());
+        assert_eq!((journal.pending_bytes(), journal.key_count()), (0, 0));
+    }
 }

@@ -43,7 +43,7 @@ use self::executor::Executor;
 pub(crate) use self::executor::Feed;
 use self::files::JournalFiles;
 pub(crate) use self::files::{JournalEvent, JournalJob, Record};
-use self::journal::{Journal, with_reserve};
+use self::journal::Journal;
 pub(crate) use self::ledger::Ledger;
 use self::observer::Observer;
 use self::queues::Queues;
@@ -385,7 +385,7 @@ impl LocalWrites {
             self.executor.rescue(
                 view.now,
                 &self.journal,
-                with_reserve(limit).saturating_sub(self.journal.pending_bytes()),
+                self.journal.room_for_rescues(limit),
             );
         }
     }

@@ -110,6 +110,7 @@ impl Request {
             before,
             after,
             includes: Ledger::default(),
+            reserves: 0,
         })
     }
 }

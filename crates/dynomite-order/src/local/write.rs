@@ -72,6 +72,8 @@ pub(crate) struct LocalWrite {
     pub(crate) after: Expiry,
     /// Of a rescue: the writes of other authors that its value has.
     pub(crate) includes: Ledger,
+    /// Of an extension: the room that the journal keeps for a rescue of the key.
+    pub(crate) reserves: u64,
 }
 
 impl LocalWrite {

@@ -59,7 +59,7 @@ fields! {
     Piece { attempt run origins }
     Author { number }
     WriteId { stamp author }
-    LocalWrite { id time key kind command before after includes }
+    LocalWrite { id time key kind command before after includes reserves }
     Record { writes delivered }
     Share { from to after end record has_more round confirms wants }
     Rivals { replaced_at changed_at touched_at expiry has_expired ended_by }
