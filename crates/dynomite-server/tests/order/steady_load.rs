@@ -172,7 +172,10 @@ fn write(
     thread::spawn(move || {
         let latencies = due_times.into_iter().zip(answers).map(|(due, answer)| {
             let answer = answer.unwrap();
-            assert!(answer == "+OK" || answer.starts_with(':'), "{answer}");
+            match writes {
+                Writes::Sets => assert_eq!(answer, "+OK"),
+                Writes::Increments { .. } => assert!(answer.starts_with(':'), "{answer}"),
+            }
             due.elapsed()
         });
         latencies.collect()
