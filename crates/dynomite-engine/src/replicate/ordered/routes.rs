@@ -133,8 +133,8 @@ impl Routes {
             id: self.last_id,
             quorum: found.needs_quorum(),
             write: found.question.access == Access::Write,
-            // A watch has a state at its store.
             local: handling.is_local,
+            // A watch has a state at its store.
             repeatable: handling.is_repeatable && !is_block(&found.payload),
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
