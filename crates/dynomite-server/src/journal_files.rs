@@ -16,6 +16,8 @@ pub(crate) struct JournalFiles {
     folder: PathBuf,
     /// The files that were written since the last sync began.
     unsynced: Mutex<BTreeMap<String, Arc<File>>>,
+    /// The next append returns this error of a sync, so that the status shows it.
+    failure: Mutex<Option<io::ErrorKind>>,
 }
 
 impl JournalFiles {
@@ -23,11 +25,16 @@ impl JournalFiles {
         Self {
             folder,
             unsynced: Mutex::default(),
+            failure: Mutex::default(),
         }
     }
 
     fn unsynced(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
         self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn failure(&self) -> MutexGuard<'_, Option<io::ErrorKind>> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn append(&self, name: &str, pieces: &[Bytes]) -> io::Result<()> {
@@ -40,7 +47,7 @@ impl JournalFiles {
         writer.flush()?;
         // A sync may have taken the file meanwhile.
         self.unsynced().insert(name.to_owned(), Arc::clone(&file));
-        Ok(())
+        self.failure().take().map_or(Ok(()), |it| Err(it.into()))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<File>> {
@@ -66,6 +73,9 @@ impl JournalFiles {
         let mut outcome = Ok(());
         for file in files.values() {
             outcome = outcome.and(file.sync_data());
+        }
+        if let Err(error) = &outcome {
+            *self.failure() = Some(error.kind());
         }
         for directory in std::path::absolute(&self.folder)?
             .ancestors()
@@ -93,8 +103,11 @@ mod tests {
 
         // This device takes writes and refuses syncs, which makes a sync visible.
         std::os::unix::fs::symlink("/dev/null", folder.join("device")).unwrap();
-        for _ in 0..2 {
-            files.append("device", &["c".into()]).unwrap();
+        for follows_failure in [false, true] {
+            assert_eq!(
+                files.append("device", &["c".into()]).is_err(),
+                follows_failure
+            );
             assert!(files.sync().is_err());
             files.sync().unwrap();
         }

@@ -53,6 +53,14 @@ impl Item {
         self.deadline.has_passed(unix_millis + EXPIRES_NOW_MS)
     }
 
+    /// Whether it should have kept a key alive that the home no longer has, and no rescue follows.
+    pub(super) fn is_lost_extension(&self, found: Expiry, unix_millis: u64) -> bool {
+        self.write.is_extension()
+            && found == Expiry::ABSENT
+            && !self.is_rescued
+            && !self.until.has_passed(unix_millis)
+    }
+
     /// The steps that execute the write at the home, where its key has this `expiry`. That changes with them.
     pub(super) fn steps(
         &self,

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dynomite_protocol::order::JOURNAL_PREFIX;
 
 use super::journal::Journal;
@@ -38,8 +39,8 @@ pub(crate) enum JournalJob {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum JournalEvent {
-    /// The serial and the content of each file.
-    Loaded(Vec<(u64, Record)>),
+    /// The serial of each file, and its content if it can be read.
+    Loaded(Vec<(u64, Option<Record>)>),
     /// The writes from this place on may not be on the volume.
     Failed(u64),
     Confirmed,
@@ -54,16 +55,18 @@ impl JournalJob {
         match self {
             Self::Load => {
                 let names = files.list().into_iter();
-                let mut serials: Vec<u64> = names
-                    .filter_map(|(it, _)| it.strip_prefix(JOURNAL_PREFIX)?.parse().ok())
+                let mut found: Vec<(u64, u64)> = names
+                    .filter_map(|(it, bytes)| {
+                        Some((it.strip_prefix(JOURNAL_PREFIX)?.parse().ok()?, bytes))
+                    })
                     .collect();
-                serials.sort_unstable();
-                Some(JournalEvent::Loaded(
-                    serials
-                        .into_iter()
-                        .map(|it| (it, read(files, &name(it))))
-                        .collect(),
-                ))
+                found.sort_unstable();
+                let load = |(serial, bytes)| {
+                    let content =
+                        Some(files.read(&name(serial))).filter(|it| it.len() as u64 == bytes);
+                    (serial, content.map(|it| parse(it, &name(serial))))
+                };
+                Some(JournalEvent::Loaded(found.into_iter().map(load).collect()))
             }
             Self::Append {
                 serial,
@@ -81,8 +84,8 @@ impl JournalJob {
 }
 
 /// All intact records of a file, also those behind a damaged one.
-fn read(files: &impl Files, name: &str) -> Record {
-    let (mut content, mut whole, mut damaged) = (files.read(name), Record::default(), 0_u64);
+fn parse(mut content: Bytes, name: &str) -> Record {
+    let (mut whole, mut damaged) = (Record::default(), 0_u64);
     while !content.is_empty() {
         let mut rest = content.clone();
         if let Some(record) = record::unseal::<Record>(&mut rest) {
@@ -125,6 +128,8 @@ pub(super) struct JournalFiles {
     saved: u64,
     saved_ledger: Ledger,
     unwritten_files: u32,
+    /// A file that could not be read. It stays for the next start.
+    unreadable: Option<u64>,
 }
 
 impl JournalFiles {
@@ -132,7 +137,20 @@ impl JournalFiles {
         !matches!(self.stage, Stage::Unread | Stage::Loading)
     }
 
-    pub(super) fn has_failed(&self) -> bool {
+    pub(super) fn obstacle(&self) -> Option<String> {
+        if self.has_failed() {
+            return Some(
+                "the pending writes cannot be saved: the volume is full, broken or too slow"
+                    .to_owned(),
+            );
+        }
+        let name = name(self.unreadable?);
+        Some(format!(
+            "the journal file {name} cannot be read, so only other racks have its writes: repair or delete it, and restart the pod"
+        ))
+    }
+
+    fn has_failed(&self) -> bool {
         matches!(self.stage, Stage::Resting | Stage::Retrying)
             || self.unwritten_files >= MOST_UNWRITTEN_FILES
     }
@@ -148,12 +166,16 @@ impl JournalFiles {
         match event {
             JournalEvent::Loaded(files) => {
                 for (serial, record) in files {
+                    self.serial = serial;
+                    let Some(record) = record else {
+                        self.unreadable = Some(serial);
+                        continue;
+                    };
                     journal.settle(&record.delivered);
                     for write in &record.writes {
                         journal.insert(write, 0);
                     }
                     self.ends.push_back((serial, journal.end()));
-                    self.serial = serial;
                 }
                 (self.stage, self.saved) = (Stage::Open, journal.end());
             }
@@ -223,7 +245,6 @@ impl JournalFiles {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
     use crate::local::{Author, WriteId};
@@ -262,7 +283,7 @@ mod tests {
     }
 
     fn writes_in(file: Vec<u8>) -> Vec<Arc<LocalWrite>> {
-        read(&BTreeMap::from([(name(1), file)]), &name(1)).writes
+        parse(file.into(), &name(1)).writes
     }
 
     #[test]

@@ -440,9 +440,7 @@ impl LocalWrites {
             .executor
             .obstacle()
             .map(|it| format!("the store refuses local writes: {}", text_of(it)));
-        let of_volume = self.files.has_failed().then(|| {
-            "the pending writes cannot be saved: the volume is full, broken or too slow".to_owned()
-        });
+
         let oldest = self.journal.oldest_pending();
         LocalWriteFacts {
             is_on: is_on(view),
@@ -455,7 +453,7 @@ impl LocalWrites {
             overwritten: self.observer.overwritten(),
             refused: self.queues.refused(),
             obstacle: of_store
-                .or(of_volume)
+                .or_else(|| self.files.obstacle())
                 .or_else(|| self.courier.obstacle())
                 .unwrap_or_default(),
         }

@@ -76,6 +76,12 @@ impl Reception {
         }
     }
 
+    /// The store's open transactions do not count. What the log has shown of keys stays true.
+    pub(crate) fn forget_store(&mut self) {
+        (self.waiting, self.stage) = Default::default();
+        self.replacements.rewind();
+    }
+
     /// The next transaction for an idle store whose effects are all in the log.
     pub(crate) fn next(
         &mut self,
@@ -135,7 +141,8 @@ impl Reception {
             }
             let (rivals, start) = (&rivals[&write.key], steps.len());
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
-            let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals);
+            let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals)
+                || item.is_lost_extension(*expiry, now);
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten {

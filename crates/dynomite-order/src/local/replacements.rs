@@ -64,6 +64,11 @@ impl Replacements {
         }
     }
 
+    /// The next log may have other entries under the same numbers.
+    pub(super) fn rewind(&mut self) {
+        self.read = 0;
+    }
+
     fn note(&mut self, key: &[u8], time: u64, id: WriteId) {
         if self.newer.len() >= KEYS {
             self.older = std::mem::take(&mut self.newer);

@@ -168,7 +168,7 @@ impl<S: Store> Replica<S> {
     /// The store has other data, or is about to undo entries.
     pub(super) fn forget_transactions(&mut self) {
         self.generation += 1;
-        self.reception = local::Reception::default();
+        self.reception.forget_store();
         self.with_local(|local, _, _, _| local.forget_store());
     }
 }

@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use dynomite_protocol::order::JOURNAL_PREFIX;
 use rustix::process::Signal;
 
+use super::conflicts::ask_later;
 use super::{
     JOURNAL_BYTES, assert_everywhere, clients, facts, settle, start, start_in_long_runs,
     start_with, stores, wait_for_all, wait_until_drafts_are_gone,
 };
 use crate::connection::Reply;
 use crate::datacenters::Datacenters;
+use crate::each_store::copy;
 use crate::following::ask;
 use crate::restarts::resume_alone;
 use crate::rig::eventually;
@@ -167,6 +169,65 @@ fn killed_racks_fill_the_gaps_in_each_others_damaged_journals_in_long_runs() {
         }
         fs::write(path, bytes).unwrap();
     });
+}
+
+#[test]
+fn an_unreadable_journal_file_is_reported_and_kept_in_long_runs() {
+    let Some(mut both) = start_in_long_runs() else {
+        return;
+    };
+    write_into_partition(&mut both);
+    // Not even root can read through this link.
+    let link = |volume: &Path| volume.join(format!("log/backlog/{JOURNAL_PREFIX}0000000000"));
+    restart_all_and_deliver(&mut both, Signal::TERM, |_, volume| {
+        std::os::unix::fs::symlink("missing", link(volume)).unwrap()
+    });
+    assert!(link(&both.following.volume(0)).is_symlink());
+    wait_for_all(&both.following, "the file is reported", |it| {
+        it.obstacle.contains("0000000000 cannot be read")
+    });
+}
+
+#[test]
+fn a_deleted_key_stays_away_after_copies_on_both_sides_in_long_runs() {
+    let Some(mut both) = start_in_long_runs() else {
+        return;
+    };
+    both.disconnect();
+    let [here, home] = &mut clients(&both);
+    ask(here, "MSET deleted old kept old");
+    ask_later(home, "SET deleted new; DEL deleted");
+    both.home.wait_until_equal_to(&[]);
+    for ring in [&both.home, &both.following] {
+        for rack in 0..3 {
+            copy(ring, rack, &both.home, (rack + 1) % 3);
+            both.home.leader();
+        }
+    }
+    both.connect();
+    both.wait_until_settled();
+    settle(&both);
+    assert_everywhere(&both, "MGET deleted kept", "nil old");
+}
+
+#[test]
+fn an_extension_whose_value_finds_no_room_counts_as_overwritten_in_long_runs() {
+    let Some(mut both) = start_in_long_runs() else {
+        return;
+    };
+    switch(&mut both.following, None);
+    switch(&mut both.following, Some(100_000));
+    let [here, home] = &mut clients(&both);
+    ask(home, "SETRANGE large 2000000 x; PEXPIRE large 4000");
+    both.wait_until_equal();
+    both.cut();
+    assert_eq!(ask(here, "EXPIRE large 900"), "1");
+    eventually("the key has expired at the home", || {
+        ask(home, "EXISTS large") == "0"
+    });
+    settle(&both);
+    assert_everywhere(&both, "EXISTS large", "0");
+    assert_eq!(facts(&both.following, 0).unwrap().overwritten, 1);
 }
 
 #[test]
