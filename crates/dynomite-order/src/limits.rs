@@ -61,7 +61,7 @@ pub const MESSAGE_BYTES: usize = 1 << 20;
 /// Keys of an uncommitted suffix that are repaired; a store with a longer suffix is copied.
 pub(crate) const REPAIR_KEYS: usize = 100_000;
 
-/// Transactions of local requests in a store at a time, and writes in one delivery.
+/// Local requests and builds of drafts in a store at a time, and writes in one delivery.
 pub(crate) const LOCAL_TRANSACTIONS: usize = 256;
 pub(crate) const DELIVERED_WRITES: usize = 1024;
 /// Ticks without progress after which pending writes are delivered again, and by every replica.

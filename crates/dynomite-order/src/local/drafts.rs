@@ -1,13 +1,13 @@
 //! Which drafts the store has, and whether each still shows the home's value with the pending writes.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::chain::Chain;
 use super::journal::Journal;
-use crate::{Now, Step};
+use crate::{Expiry, KeyWrite, Now, Step};
 
 /// Estimates of a store's speed, for the cost of building a draft.
 const MICROS_PER_WRITE: u64 = 2;
@@ -26,6 +26,10 @@ struct Draft {
     writes: usize,
     open: usize,
     is_stale: bool,
+    /// Whether the store may have a value for it.
+    is_stored: bool,
+    /// A blind write with its expiry time. The store gets it only if the draft is used.
+    unsent: Option<(Bytes, Expiry)>,
     /// Since when it may have had its writes in the wrong order.
     mixed_at: Option<Duration>,
     used_at: Duration,
@@ -40,7 +44,7 @@ impl Draft {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Drafts {
-    by_key: BTreeMap<Bytes, Draft>,
+    by_key: HashMap<Bytes, Draft>,
     /// What the store must execute before it uses a draft again.
     upkeep: Vec<Step>,
 }
@@ -58,27 +62,51 @@ impl Drafts {
         self.by_key.get(key)?.bytes
     }
 
-    /// Returns false if the draft must be built first.
-    pub(super) fn try_use(&mut self, now: Now, key: &[u8], chain: Option<&Chain>) -> bool {
-        self.by_key.get_mut(key).is_some_and(|it| {
-            it.used_at = now.since_start;
-            !it.is_stale
-                && it
-                    .mixed_at
-                    .is_none_or(|at| now.since_start < at + it.cost(chain) * LASTS)
-        })
+    /// Returns false if the draft must be built first. Otherwise it is right after the upkeep.
+    pub(super) fn try_use(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> bool {
+        let Some(it) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
+            return false;
+        };
+        if let Some((command, expiry)) = it.unsent.take() {
+            self.upkeep.push(Step::Run(command));
+            self.upkeep
+                .extend((expiry != Expiry::NEVER).then(|| Step::SetExpiry(key.clone(), expiry)));
+        }
+        (it.used_at, it.is_stored) = (now.since_start, true);
+        it.mixed_at
+            .is_none_or(|at| now.since_start < at + it.cost(chain) * LASTS)
     }
 
-    /// The store was sent a whole value, and so many writes on top of it.
-    pub(super) fn note_whole(&mut self, now: Now, key: &[u8], writes: usize, bytes: Option<u64>) {
-        let draft = self.by_key.entry(Bytes::copy_from_slice(key)).or_default();
+    fn renew(&mut self, now: Now, key: Bytes) -> &mut Draft {
+        let draft = self.by_key.entry(key).or_default();
         *draft = Draft {
-            bytes,
-            writes,
             open: draft.open,
+            is_stored: draft.is_stored,
             used_at: now.since_start,
             ..Draft::default()
         };
+        draft
+    }
+
+    /// The steps that build a draft. The last one reads its size.
+    pub(super) fn build(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> Vec<Step> {
+        let draft = self.renew(now, Bytes::copy_from_slice(key));
+        let mut steps = chain.map_or_else(
+            || vec![Step::Copy(key.clone())],
+            |it| it.draft(key, now.unix_millis),
+        );
+        if std::mem::replace(&mut draft.is_stored, true) {
+            steps.insert(0, Step::Delete(key.clone()));
+        }
+        steps.push(Step::ReadSize(key.clone()));
+        draft.writes = steps.len();
+        steps
+    }
+
+    pub(super) fn note_blind_write(&mut self, now: Now, write: &KeyWrite, expiry: Expiry) {
+        let draft = self.renew(now, write.key.clone());
+        draft.bytes = Some(write.command.len() as u64);
+        draft.unsent = Some((write.command.clone(), expiry));
     }
 
     pub(super) fn note_bytes(&mut self, key: &[u8], bytes: u64) {
@@ -112,7 +140,8 @@ impl Drafts {
             return;
         };
         // A draft of unknown size may be large, and must not be copied for each write.
-        let Some(step) = step.filter(|_| draft.bytes.is_none() || draft.cost(chain) > CHEAP) else {
+        let is_costly = draft.bytes.is_none() || draft.cost(chain) > CHEAP;
+        let Some(step) = step.filter(|_| is_costly && draft.unsent.is_none()) else {
             draft.is_stale = true;
             return;
         };
@@ -129,15 +158,20 @@ impl Drafts {
 
     /// Gives the store's memory back.
     pub(super) fn drop_unused(&mut self, now: Now, journal: &Journal) {
+        let mut stored = Vec::new();
         self.by_key.retain(|key, it| {
             let idle = now.since_start.saturating_sub(it.used_at);
             let stays = it.open > 0
                 || idle < UNUSED
                 || !it.is_stale && idle < it.cost(journal.chain(key)) * LASTS;
-            if !stays {
-                self.upkeep.push(Step::Delete(key.clone()));
+            if !stays && it.is_stored {
+                stored.push(key.clone());
             }
             stays
         });
+        self.by_key.shrink_to(4 * self.by_key.len());
+        // A simulation must repeat itself, whatever the order of the table.
+        stored.sort_unstable();
+        self.upkeep.extend(stored.into_iter().map(Step::Delete));
     }
 }

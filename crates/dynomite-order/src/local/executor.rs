@@ -15,7 +15,7 @@ use super::write::{LocalWrite, OVERHEAD, WriteId};
 use crate::limits::LOCAL_TRANSACTIONS;
 use crate::{Expiry, Now, Outcome, Outcomes, Step, Transaction, WriteKind};
 
-/// What a transaction in the store is for.
+/// What some steps of a transaction are for.
 #[derive(Debug, Clone)]
 enum Purpose {
     Reset,
@@ -28,6 +28,24 @@ enum Purpose {
         time: u64,
         includes: Ledger,
     },
+}
+
+impl Purpose {
+    /// A read may be unknown to the store, which would then refuse the whole transaction.
+    fn may_share(&self) -> bool {
+        match self {
+            Self::Upkeep | Self::Build(_) => true,
+            Self::Request(request) => request.operation().write,
+            Self::Reset | Self::Rescue { .. } => false,
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Part {
+    purpose: Purpose,
+    /// The index of its first step, or `None` if it begins its transaction.
+    start: Option<usize>,
 }
 
 /// How far the store is with the log.
@@ -46,7 +64,7 @@ pub(super) struct Executor {
     is_open: bool,
     drafts: Drafts,
     unsent: Vec<Transaction>,
-    open: VecDeque<Purpose>,
+    open: VecDeque<Part>,
     /// The room that the open requests need in the journal.
     open_bytes: u64,
     /// The store has failed to prepare the drafts, so all open transactions fail with this error.
@@ -88,9 +106,19 @@ impl Executor {
         std::mem::take(&mut self.unsent)
     }
 
+    /// The work of one turn on the drafts shares a transaction, which saves four commands for each part.
     fn send(&mut self, transaction: Transaction, purpose: Purpose) {
-        self.unsent.push(transaction);
-        self.open.push_back(purpose);
+        let shares =
+            purpose.may_share() && self.open.back().is_some_and(|it| it.purpose.may_share());
+        let mut start = None;
+        match (self.unsent.last_mut(), transaction) {
+            (Some(Transaction::Drafts(earlier)), Transaction::Drafts(steps)) if shares => {
+                start = Some(earlier.len());
+                earlier.extend(steps);
+            }
+            (_, transaction) => self.unsent.push(transaction),
+        }
+        self.open.push_back(Part { purpose, start });
     }
 
     /// Begins or ends the use of drafts. A copy or a restart may have brought old ones.
@@ -106,7 +134,7 @@ impl Executor {
         std::mem::take(self)
             .open
             .into_iter()
-            .filter_map(|it| match it {
+            .filter_map(|it| match it.purpose {
                 Purpose::Request(request) => Some(request),
                 _ => None,
             })
@@ -116,6 +144,10 @@ impl Executor {
     pub(super) fn begin_turn(&mut self, feed: Feed) {
         self.may_build = feed == Feed::Level || feed == Feed::Due && self.awaits_feed;
         self.awaits_feed = false;
+        self.send_upkeep();
+    }
+
+    fn send_upkeep(&mut self) {
         let upkeep = self.drafts.take_upkeep();
         if !upkeep.is_empty() {
             self.send(Transaction::Drafts(upkeep), Purpose::Upkeep);
@@ -130,6 +162,7 @@ impl Executor {
     fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
         let chain = journal.chain(key);
         if self.drafts.try_use(now, key, chain) {
+            self.send_upkeep();
             return true;
         }
         if self.drafts.has_open_write(key) {
@@ -139,31 +172,26 @@ impl Executor {
             self.awaits_feed = self.builds == 0;
             return false;
         }
-        let mut steps = vec![Step::Delete(key.clone())];
-        steps.extend(chain.map_or_else(
-            || vec![Step::Copy(key.clone())],
-            |it| it.draft(key, now.unix_millis),
-        ));
-        steps.push(Step::ReadSize(key.clone()));
-        self.drafts.note_whole(now, key, steps.len(), None);
+        let steps = self.drafts.build(now, key, chain);
         self.builds += 1;
         self.send(Transaction::Drafts(steps), Purpose::Build(key.clone()));
         true
     }
 
     fn uses_drafts(&self, request: &Request, journal: &Journal) -> bool {
-        request.operation().write
-            || request
-                .keys
-                .iter()
-                .any(|it| journal.chain(it).is_some() || self.drafts.has_open_write(it))
+        if request.operation().write {
+            return request.plain.blind.is_none();
+        }
+        request
+            .keys
+            .iter()
+            .any(|it| journal.chain(it).is_some() || self.drafts.has_open_write(it))
     }
 
     /// Builds the drafts that a request needs. Returns whether it may be executed now.
     pub(super) fn prepare(&mut self, now: Now, request: &Request, journal: &Journal) -> bool {
         self.has_room()
-            && (request.plain.is_blind
-                || !self.uses_drafts(request, journal)
+            && (!self.uses_drafts(request, journal)
                 || request
                     .keys
                     .iter()
@@ -172,9 +200,8 @@ impl Executor {
 
     pub(super) fn execute(&mut self, now: Now, request: Request, journal: &Journal) {
         for write in &request.plain.writes {
-            if request.plain.is_blind {
-                self.drafts
-                    .note_whole(now, &write.key, 0, Some(write.command.len() as u64));
+            if let Some((_, expiry)) = request.plain.blind {
+                self.drafts.note_blind_write(now, write, expiry);
             }
             self.drafts.begin_write(&write.key);
         }
@@ -232,15 +259,36 @@ impl Executor {
         }
     }
 
-    /// Takes the outcomes of the oldest transaction. Returns its request with the answer, if it has one.
+    /// Takes the outcomes of the oldest transaction. Each of its requests goes to `executed`, with its answer and the id of its first write.
     pub(super) fn finish(
         &mut self,
-        outcomes: Outcomes,
+        outcomes: &Outcomes,
+        journal: &mut Journal,
+        next_id: impl Fn(&Journal) -> WriteId,
+        mut executed: impl FnMut((Request, Bytes), WriteId),
+    ) {
+        while let Some(Part { purpose, start }) = self.open.pop_front() {
+            let (end, first) = (self.open.front().and_then(|it| it.start), next_id(journal));
+            let own = match (&self.failure, outcomes) {
+                (Some(error), _) | (_, Err(error)) => Err(error.clone()),
+                (None, Ok(all)) => Ok(&all[start.unwrap_or(0)..end.unwrap_or(all.len())]),
+            };
+            if let Some(answered) = self.finish_part(purpose, own, journal, &next_id) {
+                executed(answered, first);
+            }
+            if end.is_none() {
+                break;
+            }
+        }
+    }
+
+    fn finish_part(
+        &mut self,
+        purpose: Purpose,
+        outcomes: Result<&[Outcome], Bytes>,
         journal: &mut Journal,
         next_id: impl Fn(&Journal) -> WriteId,
     ) -> Option<(Request, Bytes)> {
-        let purpose = self.open.pop_front()?;
-        let outcomes = self.failure.clone().map_or(outcomes, Err);
         self.builds -= usize::from(matches!(purpose, Purpose::Build(_)));
         let mut answered = None;
         match (purpose, outcomes) {
@@ -259,7 +307,7 @@ impl Executor {
                 },
                 Ok(outcomes),
             ) => {
-                if let [Outcome::Answer(command), Outcome::Number(expiry @ 1..)] = &outcomes[..] {
+                if let [Outcome::Answer(command), Outcome::Number(expiry @ 1..)] = outcomes {
                     let (id, kind, command, expiry) = (
                         next_id(journal),
                         WriteKind::Rescue,
@@ -295,7 +343,7 @@ impl Executor {
     fn finish_request(
         &mut self,
         request: &Request,
-        outcomes: Outcomes,
+        outcomes: Result<&[Outcome], Bytes>,
         journal: &mut Journal,
         next_id: impl Fn(&Journal) -> WriteId,
     ) -> Bytes {
@@ -309,15 +357,14 @@ impl Executor {
             Err(error) if request.operation().write => return self.failure.insert(error).clone(),
             Err(error) => return error,
         };
-        let answer = request.answer(&outcomes);
+        let answer = request.answer(outcomes);
         if let Outcome::Answer(_) = answer {
             for index in 0..request.plain.writes.len() {
-                if let Some(mut write) = request.write(index, next_id(journal), &outcomes, journal)
-                {
+                if let Some(mut write) = request.write(index, next_id(journal), outcomes, journal) {
                     if write.is_extension() {
                         write.reserves = self.drafts.bytes_of(&write.key).unwrap_or(0) + OVERHEAD;
                     }
-                    journal.insert(&Arc::new(write.detached()), 0);
+                    journal.insert(&Arc::new(write), 0);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The local writes of a datacenter that one replica has, in their order of arrival, and which of them are pending.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub(super) struct Journal {
     pending_bytes: u64,
     /// The room that is kept for rescues, so that clients get an error before a key is lost.
     reserved: u64,
-    chains: BTreeMap<Bytes, Chain>,
+    chains: HashMap<Bytes, Chain>,
     /// The pending extensions, by the expiry time that they replace.
     extensions: BTreeSet<(u64, WriteId)>,
 }
@@ -188,6 +188,7 @@ impl Journal {
 
     /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
     pub(super) fn age(&mut self, kept: usize) {
+        self.chains.shrink_to(4 * self.chains.len());
         let known = self
             .delivered
             .back()

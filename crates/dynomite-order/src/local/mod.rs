@@ -194,9 +194,9 @@ impl LocalWrites {
         self.courier = Courier::default();
     }
 
-    pub(crate) fn take_outcomes(&mut self, view: &View, owner: Owner, outcomes: Outcomes) {
+    pub(crate) fn take_outcomes(&mut self, view: &View, owner: Owner, outcomes: &Outcomes) {
         if owner == Owner::Ledger {
-            return self.observer.take_ledger(&outcomes, &mut self.journal);
+            return self.observer.take_ledger(outcomes, &mut self.journal);
         }
         // A write is later than all that it has seen, whatever the clocks say.
         let seen = view
@@ -205,11 +205,12 @@ impl LocalWrites {
             .map_or(0, |it| it.tally_at(view.applied).written_at);
         let next_id =
             |journal: &Journal| journal.next_id(author(view), view.now.unix_millis.max(seen));
-        let (first, end) = (next_id(&self.journal), self.journal.end());
-        if let Some(answered) = self.executor.finish(outcomes, &mut self.journal, next_id) {
-            self.queues
-                .note_executed(view, answered, first, &mut self.sharing);
-        }
+        let end = self.journal.end();
+        self.executor
+            .finish(outcomes, &mut self.journal, next_id, |answered, first| {
+                self.queues
+                    .note_executed(view, answered, first, &mut self.sharing);
+            });
         self.has_written |= self.journal.end() > end;
     }
 

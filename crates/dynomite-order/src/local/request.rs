@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::chain::Chain;
 use super::journal::Journal;
 use super::ledger::Ledger;
 use super::write::{LocalWrite, OVERHEAD, WriteId};
@@ -32,7 +33,7 @@ impl Request {
     pub(super) fn of(submission: &Submission, format: &dyn LocalFormat) -> Option<Self> {
         let Operation { write, payload, .. } = &submission.operation;
         let (keys, plain) = if *write {
-            let plain = format.plain_write(payload)?;
+            let plain = format.plain_write(payload, submission.at.unix_millis)?;
             (
                 plain.writes.iter().map(|it| it.key.clone()).collect(),
                 plain,
@@ -61,24 +62,26 @@ impl Request {
             .sum()
     }
 
-    /// The request, between the questions for the expiry times of the keys that it writes.
+    /// The request, between the questions for the expiry times of the keys that it writes. A blind write needs only the first questions.
     pub(super) fn steps(&self) -> Vec<Step> {
-        let keys = || self.plain.writes.iter().map(|it| it.key.clone());
-        let before = if self.plain.is_blind {
-            Step::ReadHomeExpiry
-        } else {
-            Step::ReadExpiry
+        let questions = || {
+            self.plain
+                .writes
+                .iter()
+                .map(|it| Step::ReadExpiry(it.key.clone()))
         };
+        if self.plain.blind.is_some() {
+            return questions().collect();
+        }
         let request = Step::Run(self.operation().payload.clone());
-        keys()
-            .map(before)
-            .chain([request])
-            .chain(keys().map(Step::ReadExpiry))
-            .collect()
+        questions().chain([request]).chain(questions()).collect()
     }
 
-    pub(super) fn answer<'a>(&self, outcomes: &'a [Outcome]) -> &'a Outcome {
-        &outcomes[self.plain.writes.len()]
+    pub(super) fn answer(&self, outcomes: &[Outcome]) -> Outcome {
+        match &self.plain.blind {
+            Some((answer, _)) => Outcome::Answer(answer.clone()),
+            None => outcomes[self.plain.writes.len()].clone(),
+        }
     }
 
     /// The write to one of its keys, from the outcomes of its steps; `None` if it has changed nothing.
@@ -90,12 +93,17 @@ impl Request {
         journal: &Journal,
     ) -> Option<LocalWrite> {
         let KeyWrite { key, kind, command } = self.plain.writes[index].clone();
-        let last = journal
-            .chain(&key)
-            .filter(|_| self.plain.is_blind)
-            .and_then(|it| it.last());
-        let before = last.map_or(Expiry(outcomes[index].number()), |it| it.after);
-        let after = Expiry(outcomes[self.plain.writes.len() + 1 + index].number());
+        let found = |at: usize| Expiry(outcomes[at].number());
+        let (before, after) = match self.plain.blind {
+            Some((_, after)) => (
+                journal
+                    .chain(&key)
+                    .and_then(Chain::last)
+                    .map_or(found(index), |it| it.after),
+                after,
+            ),
+            None => (found(index), found(self.plain.writes.len() + 1 + index)),
+        };
         let kind = match kind {
             WriteKind::Expire if after == before => return None,
             WriteKind::Expire if after == Expiry::ABSENT => WriteKind::Replace,

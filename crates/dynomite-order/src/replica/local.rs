@@ -159,7 +159,7 @@ impl<S: Store> Replica<S> {
             return;
         }
         if ticket.owner != Owner::Reception {
-            self.with_local(|local, view, _, _| local.take_outcomes(view, ticket.owner, outcomes));
+            self.with_local(|local, view, _, _| local.take_outcomes(view, ticket.owner, &outcomes));
         } else if let Some((sender, error)) = self.reception.finish(outcomes) {
             self.send_to(sender, Body::Undelivered(error));
         }

@@ -41,9 +41,10 @@ pub struct KeyWrite {
 /// A request that a following datacenter may execute itself.
 #[derive(Debug, Clone, Default)]
 pub struct PlainWrite {
+    /// They share no memory with the request, whose buffer may be much larger.
     pub writes: Vec<KeyWrite>,
-    /// Neither its result nor its answer depends on what the keys held, and it cannot fail.
-    pub is_blind: bool,
+    /// The answer and the keys' new expiry time, if the request cannot fail and does not depend on what the keys held.
+    pub blind: Option<(Bytes, Expiry)>,
 }
 
 /// One effect in an entry.
@@ -62,7 +63,7 @@ pub trait LocalFormat {
     fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>>;
 
     /// `None` if the request needs the home's decision.
-    fn plain_write(&self, request: &Bytes) -> Option<PlainWrite>;
+    fn plain_write(&self, request: &Bytes, unix_millis: u64) -> Option<PlainWrite>;
 
     /// What these effects do to the keys of clients.
     fn effects(&self, effects: &[u8]) -> Vec<Effect>;
@@ -75,8 +76,7 @@ pub enum Step {
     Delete(Bytes),
     SetExpiry(Bytes, Expiry),
     ReadExpiry(Bytes),
-    /// The expiry time in the replicated data, also in a transaction on the drafts.
-    ReadHomeExpiry(Bytes),
+
     /// About how many bytes the key takes.
     ReadSize(Bytes),
     /// Its answer is the command that restores the value; empty for a missing key.

@@ -32,7 +32,10 @@ pub struct Request {
 
 impl Request {
     pub fn from_args<A: AsRef<[u8]>>(args: &[A]) -> Self {
-        let mut out = BytesMut::new();
+        const FRAME_BYTES: usize = 12;
+        // Growing past a large argument would copy it, and double the buffer.
+        let bytes: usize = args.iter().map(|it| it.as_ref().len() + FRAME_BYTES).sum();
+        let mut out = BytesMut::with_capacity(bytes + FRAME_BYTES);
         write::array(&mut out, args.len());
         let mut spans = SmallVec::with_capacity(args.len());
         for arg in args {

@@ -78,11 +78,15 @@ impl OwnStore {
         }
         let mut commands = Commands::of(transaction);
         let bytes = commands.take_bytes();
-        self.links.send_transaction(
-            &bytes,
+        let (count, expected) = (
             commands.count(),
             Expected::Transaction(ticket, Box::new(commands)),
         );
+        if count == 1 {
+            self.links.send_as_it_is(&bytes, expected);
+        } else {
+            self.links.send_transaction(&bytes, count, expected);
+        }
         if is_batch {
             self.batches.add(&bytes, Some(true), true);
             self.end_batch();

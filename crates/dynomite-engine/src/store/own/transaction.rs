@@ -20,7 +20,7 @@ enum Reading {
     Value(Bytes),
 }
 
-/// The commands between `MULTI` and `EXEC`.
+/// The commands between `MULTI` and `EXEC`. A single command needs neither.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
     bytes: BytesMut,
@@ -94,7 +94,7 @@ impl Commands {
                 Reading::Answer,
             ),
             Step::ReadExpiry(key) => self.add(database, &[b"PEXPIRETIME", &key], Reading::Expiry),
-            Step::ReadHomeExpiry(key) => self.add(0, &[b"PEXPIRETIME", &key], Reading::Expiry),
+
             Step::ReadSize(key) => {
                 self.add(database, &[b"MEMORY", b"USAGE", &key], Reading::Number);
             }
@@ -128,9 +128,13 @@ impl Commands {
     }
 
     pub(super) fn outcomes(self, answer: Bytes) -> Outcomes {
-        let answers = reply::elements(&answer)
-            .filter(|it| it.len() == self.readings.len())
-            .ok_or(answer)?;
+        let answers = if self.count() == 1 {
+            vec![answer]
+        } else {
+            reply::elements(&answer)
+                .filter(|it| it.len() == self.readings.len())
+                .ok_or(answer)?
+        };
         let mut outcomes = Vec::with_capacity(answers.len());
         for (reading, answer) in self.readings.into_iter().zip(answers) {
             let number = reply::integer(&answer);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
 use dynomite_protocol::order::LEDGER_KEY;
-use dynomite_protocol::resp::Request;
+use dynomite_protocol::resp::{Request, write};
 
 use super::effects::{Commands, expiry_place, key_places};
 use crate::command::{self, Class};
@@ -26,7 +26,7 @@ impl LocalFormat for Commands {
         )
     }
 
-    fn plain_write(&self, payload: &Bytes) -> Option<PlainWrite> {
+    fn plain_write(&self, payload: &Bytes, unix_millis: u64) -> Option<PlainWrite> {
         let request = commands(payload).next()?;
         let command = command::lookup(request.arg(0))?;
         let kind = command::plain_kind(command, &request)?;
@@ -39,29 +39,20 @@ impl LocalFormat for Commands {
             key: Bytes::copy_from_slice(request.arg(at)),
             kind,
             command: match command.name {
+                "set" if request.len() == 3 => request.raw().clone(),
                 "set" | "mset" => set(at, at + 1),
                 "setex" | "psetex" => set(at, at + 2),
-                _ if kind == WriteKind::Change => payload.clone(),
+                _ if kind == WriteKind::Change => request.raw().clone(),
                 _ => Bytes::new(),
             },
         };
-        let is_time = |at| {
-            request
-                .number(at)
-                .is_some_and(|it| (1..SAFE_TIME).contains(&it))
-        };
-        let is_blind = match command.name {
-            "set" => request.len() == 3 || is_time(4),
-            "setex" | "psetex" => is_time(2),
-            "mset" => !request.len().is_multiple_of(2),
-            _ => false,
-        };
+
         Some(PlainWrite {
             writes: command::all_keys_of(command, &request)?
                 .into_iter()
                 .map(write)
                 .collect(),
-            is_blind,
+            blind: blind_expiry(command.name, &request, unix_millis).map(|it| (write::OK, it)),
         })
     }
 
@@ -81,6 +72,27 @@ impl LocalFormat for Commands {
         }
         found
     }
+}
+
+/// The expiry time that a plain write gives its keys, if the write is [blind](PlainWrite::blind).
+fn blind_expiry(name: &str, request: &Request, now: u64) -> Option<Expiry> {
+    let (at, unit, from) = match name {
+        "set" if request.len() == 3 => return Some(Expiry::NEVER),
+        "mset" if !request.len().is_multiple_of(2) => return Some(Expiry::NEVER),
+        "set" if request.arg_is(3, "ex") => (4, 1000, now),
+        "set" if request.arg_is(3, "px") => (4, 1, now),
+        "set" if request.arg_is(3, "exat") => (4, 1000, 0),
+        "set" if request.arg_is(3, "pxat") => (4, 1, 0),
+        "setex" => (2, 1000, now),
+        "psetex" => (2, 1, now),
+        _ => return None,
+    };
+    // Only the store can say whether it takes a sign or a leading zero.
+    let is_usual = matches!(request.arg(at), [b'1'..=b'9', ..]);
+    let time = request
+        .number(at)
+        .filter(|it| is_usual && *it < SAFE_TIME)?;
+    Some(Expiry(from + time.unsigned_abs() * unit)).filter(|it| it.0 > now)
 }
 
 fn arg(request: &Request, at: usize) -> Bytes {
@@ -161,19 +173,26 @@ mod tests {
             "LPOP k",
             "INCRBYFLOAT k 1",
         ] {
-            assert!(Commands.plain_write(&raw(text)).is_none(), "{text}");
+            assert!(Commands.plain_write(&raw(text), 0).is_none(), "{text}");
         }
-        for (text, is_blind) in [
-            ("SET k nx", true),
-            ("SET k v EX 0", false),
-            ("SET k v KEEPTTL", false),
-            ("ZADD k GT 1 nx", false),
+        for (text, expiry) in [
+            ("SET k nx", Some(u64::MAX)),
+            ("SET k v ex 2", Some(2500)),
+            ("SET k v PX 2", Some(502)),
+            ("SET k v EXAT 2", Some(2000)),
+            ("SET k v PXAT 501", Some(501)),
+            ("SETEX k 2 v", Some(2500)),
+            ("PSETEX k 2 v", Some(502)),
+            ("SET k v PXAT 500", None),
+            ("SET k v EX 0", None),
+            ("SET k v EX 02", None),
+            ("SET k v EX 9223372036854775807", None),
+            ("SET k v KEEPTTL", None),
+            ("MSET k v l", None),
+            ("ZADD k GT 1 nx", None),
         ] {
-            assert_eq!(
-                Commands.plain_write(&raw(text)).unwrap().is_blind,
-                is_blind,
-                "{text}"
-            );
+            let blind = Commands.plain_write(&raw(text), 500).unwrap().blind;
+            assert_eq!(blind.map(|(_, it)| it.0), expiry, "{text}");
         }
     }
 
