@@ -12,7 +12,7 @@ use crate::{image, workspace};
 /// The length of each load. Engines hang up after 5 s of silence, so catching up includes a reconnect.
 const LOAD_SECONDS: u32 = 8;
 /// The same for local writes, which have more loads.
-const LOCAL_LOAD_SECONDS: u32 = 2;
+const LOCAL_LOAD_SECONDS: u32 = 1;
 
 #[derive(Args)]
 pub(crate) struct DatacentersBenchOptions {
@@ -57,18 +57,17 @@ struct DatacentersRound {
     switchover: Percentiles,
 }
 
+/// Each pair is for a ring without a remote datacenter, and for local writes.
 #[derive(Deserialize)]
 struct LocalFigures {
-    #[serde(flatten)]
-    steady: WriteFigures,
+    turns: Vec<[WriteFigures; 2]>,
     /// Writes per second.
-    burst: f64,
+    burst: [f64; 2],
 }
 
 /// Each pair is for `SET` and `INCR`.
 #[derive(Deserialize)]
 struct LocalRound {
-    alone: [LocalFigures; 2],
     linked: [LocalFigures; 2],
     cut: [LocalFigures; 2],
     /// Milliseconds.
@@ -156,23 +155,29 @@ fn table(rate: u32, rounds: &[DatacentersRound]) -> String {
 
 fn local_table(rounds: &[LocalRound]) -> String {
     let mut lines = vec![
-        "| a write | p50, ms | p99, ms | µs of its ring's processors | writes a second in a burst |\n|---|---|---|---|---|\n".to_owned(),
+        "| a write | p50, ms | ratio of the p50 | p99, ms | µs of its ring's processors | thousand writes a second in a burst |\n|---|---|---|---|---|---|\n".to_owned(),
     ];
     for (index, command) in ["SET", "INCR"].into_iter().enumerate() {
         let row = |name: &str, of: fn(&LocalRound) -> &[LocalFigures; 2]| {
-            let p50 = median(rounds, |it| of(it)[index].steady.latency.p50);
+            let turns: Vec<_> = rounds.iter().flat_map(|it| &of(it)[index].turns).collect();
+            let cell = |digits: usize, figure: fn(&WriteFigures) -> f64| {
+                let [alone, local] = [0, 1].map(|ring| median(&turns, |it| figure(&it[ring])));
+                format!("{alone:.digits$} / {local:.digits$}")
+            };
+            let [alone, local] =
+                [0, 1].map(|ring| median(rounds, |it| of(it)[index].burst[ring]) / 1e3);
             format!(
-                "| `{command}` {name} | {p50:.2} ({:.0} %) | {:.1} | {:.0} | {:.0} |\n",
-                100.0 * p50 / median(rounds, |it| it.alone[index].steady.latency.p50),
-                median(rounds, |it| of(it)[index].steady.latency.p99),
-                median(rounds, |it| of(it)[index].steady.processor),
-                median(rounds, |it| of(it)[index].burst)
+                "| `{command}`{name} | {} | {:.2} | {} | {} | {alone:.0} / {local:.0} |\n",
+                cell(2, |it| it.latency.p50),
+                median(&turns, |[alone, local]| local.latency.p50
+                    / alone.latency.p50),
+                cell(1, |it| it.latency.p99),
+                cell(0, |it| it.processor)
             )
         };
         lines.extend([
-            row("without a remote datacenter", |it| &it.alone),
-            row("as a local write", |it| &it.linked),
-            row("as a local write in a partition", |it| &it.cut),
+            row("", |it| &it.linked),
+            row(" in a partition", |it| &it.cut),
         ]);
     }
     lines.push(format!(

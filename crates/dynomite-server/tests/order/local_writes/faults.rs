@@ -200,6 +200,10 @@ fn a_deleted_key_stays_away_after_copies_on_both_sides_in_long_runs() {
     both.home.wait_until_equal_to(&[]);
     for ring in [&both.home, &both.following] {
         for rack in 0..3 {
+            ring.node(rack).get("/state/standby").unwrap();
+            eventually("the replica does not lead", || {
+                ring.store(rack).info("role") == "slave"
+            });
             copy(ring, rack, &both.home, (rack + 1) % 3);
             both.home.leader();
         }

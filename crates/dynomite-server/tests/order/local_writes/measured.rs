@@ -15,6 +15,7 @@ use crate::ring::{Ring, Shape};
 use crate::steady_load::{Load, Writes};
 
 const KEYS: u32 = 1000;
+const TURNS: usize = 3;
 const PIPELINE: usize = 50;
 /// No rate fills it during the partition.
 const JOURNAL_BYTES: u64 = 1 << 30;
@@ -36,8 +37,6 @@ fn round(program: &Path, wanted: &Parameters) -> Value {
     let single = Ring::start_with(program, shape);
     single.configure_stores("appendonly", "no");
     move_to(&wanted.reserved, &single);
-    let alone = sets_and_increments(&single, wanted, || ());
-    drop(single);
 
     let both = Datacenters::start(
         program,
@@ -50,23 +49,29 @@ fn round(program: &Path, wanted: &Parameters) -> Value {
     move_to(&wanted.reserved, &both.following);
     let equal_after = milliseconds_until_equal(&both, wanted);
     let deliver = || wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
-    let linked = sets_and_increments(&both.following, wanted, deliver);
+    let linked = sets_and_increments([&single, &both.following], wanted, deliver);
     both.cut();
-    let cut = sets_and_increments(&both.following, wanted, || ());
+    let cut = sets_and_increments([&single, &both.following], wanted, || ());
     settle(&both);
-    json!({"alone": alone, "linked": linked, "cut": cut, "equal_after": equal_after})
+    json!({ "linked": linked, "cut": cut, "equal_after": equal_after})
 }
 
-/// `rest` keeps the remaining work of one load out of the next load.
-fn sets_and_increments(ring: &Ring, wanted: &Parameters, rest: impl Fn()) -> [Value; 2] {
+/// The rings take turns, because a machine's speed changes within seconds. `rest` keeps the remaining work of one
+/// load out of the next load.
+fn sets_and_increments(rings: [&Ring; 2], wanted: &Parameters, rest: impl Fn()) -> [Value; 2] {
     [Writes::Sets, Writes::Increments { keys: KEYS }].map(|writes| {
-        let mut figures = measure(ring, ring, wanted.rate, writes, |_| {
-            thread::sleep(wanted.time);
-        });
+        let steady = |ring| {
+            measure(ring, ring, wanted.rate, writes, |_| {
+                thread::sleep(wanted.time)
+            })
+        };
+        let turns: Vec<_> = (0..TURNS)
+            .map(|_| rings.map(steady))
+            .inspect(|_| rest())
+            .collect();
+        let burst = rings.map(|it| burst_rate(it, writes, wanted.rate));
         rest();
-        figures["burst"] = json!(burst_rate(ring, writes, wanted.rate));
-        rest();
-        figures
+        json!({"turns": turns, "burst": burst})
     })
 }
 
