@@ -42,6 +42,18 @@ impl Draft {
     }
 }
 
+/// Returns whether `earlier` now stands for `next` too. In a long partition, a counter has many equal writes.
+fn absorb(earlier: &mut Step, next: &Step) -> bool {
+    match (&mut *earlier, next) {
+        (Step::Run(command), Step::Run(same)) if command == same => {
+            *earlier = Step::Repeat(same.clone(), 2)
+        }
+        (Step::Repeat(command, times), Step::Run(same)) if command == same => *times += 1,
+        _ => return false,
+    }
+    true
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Drafts {
     by_key: HashMap<Bytes, Draft>,
@@ -100,6 +112,7 @@ impl Drafts {
         }
         steps.push(Step::ReadSize(key.clone()));
         draft.writes = steps.len();
+        steps.dedup_by(|next, earlier| absorb(earlier, next));
         steps
     }
 

@@ -144,10 +144,9 @@ impl Executor {
     pub(super) fn begin_turn(&mut self, feed: Feed) {
         self.may_build = feed == Feed::Level || feed == Feed::Due && self.awaits_feed;
         self.awaits_feed = false;
-        self.send_upkeep();
     }
 
-    fn send_upkeep(&mut self) {
+    pub(super) fn send_upkeep(&mut self) {
         let upkeep = self.drafts.take_upkeep();
         if !upkeep.is_empty() {
             self.send(Transaction::Drafts(upkeep), Purpose::Upkeep);
@@ -161,8 +160,9 @@ impl Executor {
     /// Returns whether the key's draft is right for the next transaction.
     fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
         let chain = journal.chain(key);
-        if self.drafts.try_use(now, key, chain) {
-            self.send_upkeep();
+        let is_right = self.drafts.try_use(now, key, chain);
+        self.send_upkeep();
+        if is_right {
             return true;
         }
         if self.drafts.has_open_write(key) {

@@ -325,8 +325,13 @@ impl LocalWrites {
             work.transactions
                 .push((Owner::Ledger, Transaction::Read(vec![Step::ReadLedger])));
         }
+        let has_entries = self.observer.position() != Some(view.applied);
         self.observer
             .read(view, format, &mut self.journal, self.executor.drafts_mut());
+        // The writes of peers alone do not wake the store. They wait until a draft is used.
+        if has_entries || self.has_ticked {
+            self.executor.send_upkeep();
+        }
         self.execute::<D>(view, feed);
         work.transactions.extend(
             self.executor

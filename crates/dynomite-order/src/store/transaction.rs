@@ -73,6 +73,8 @@ pub trait LocalFormat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Run(Bytes),
+    /// Runs a command so many times, and has the last answer.
+    Repeat(Bytes, u32),
     Delete(Bytes),
     SetExpiry(Bytes, Expiry),
     ReadExpiry(Bytes),

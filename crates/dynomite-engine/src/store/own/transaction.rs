@@ -8,11 +8,15 @@ use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
 use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, LEDGER_KEY};
 use dynomite_protocol::resp::{Request, reply, write};
 
+use super::{commands, is_any};
+
 /// How to read the answer to one command.
 #[derive(Debug)]
 enum Reading {
     /// It is no step, and must succeed.
     Success,
+    /// It is no step, and may fail.
+    Nothing,
     Answer,
     Text,
     Number,
@@ -76,13 +80,23 @@ impl Commands {
         self.readings.push(reading);
     }
 
+    fn run(&mut self, database: u32, command: &[u8], reading: Reading) {
+        self.select(database);
+        self.bytes.extend_from_slice(command);
+        self.readings.push(reading);
+    }
+
     fn add_step(&mut self, step: Step, database: u32) {
         let ledger = LEDGER_KEY.as_bytes();
         match step {
-            Step::Run(command) => {
-                self.select(database);
-                self.bytes.extend_from_slice(&command);
-                self.readings.push(Reading::Answer);
+            Step::Run(command) => self.run(database, &command, Reading::Answer),
+            Step::Repeat(command, times) => {
+                let (command, times) = multiplied(&command, times)
+                    .map_or((command, times), |it| (it.raw().clone(), 1));
+                for _ in 1..times {
+                    self.run(database, &command, Reading::Nothing);
+                }
+                self.run(database, &command, Reading::Answer);
             }
             Step::Delete(key) => self.add(database, &[b"UNLINK", &key], Reading::Answer),
             Step::SetExpiry(key, Expiry::NEVER) => {
@@ -139,6 +153,7 @@ impl Commands {
         for (reading, answer) in self.readings.into_iter().zip(answers) {
             let number = reply::integer(&answer);
             outcomes.push(match reading {
+                Reading::Nothing => continue,
                 Reading::Answer | Reading::Text if reply::is_error(&answer) => {
                     Outcome::Error(answer)
                 }
@@ -161,5 +176,52 @@ impl Commands {
             });
         }
         Ok(outcomes)
+    }
+}
+
+/// One increment that does what this increment does so many times.
+fn multiplied(command: &[u8], times: u32) -> Option<Request> {
+    let request = commands(command).next()?;
+    if is_any(&request, &["incr", "decr"]) {
+        let name = [request.arg(0), b"BY"].concat();
+        return Some(Request::from_args(&[
+            &name,
+            request.arg(1),
+            times.to_string().as_bytes(),
+        ]));
+    }
+    let last = is_any(&request, &["incrby", "decrby", "hincrby"]).then(|| request.len() - 1)?;
+    let sum = request.number(last)?.checked_mul(times.into())?;
+    Some(request.with_arg(last, sum.to_string().as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_increments_become_one_command_and_other_repetitions_have_one_outcome() {
+        let raw = |text: &str| write::strings_reply(text.split(' '));
+        let huge = "INCRBY k 9000000000000000000";
+        for (command, sent, count) in [
+            ("INCR k", "INCRBY k 3", 1),
+            ("DECR k", "DECRBY k 3", 1),
+            ("HINCRBY k 1 -2", "HINCRBY k 1 -6", 1),
+            (huge, huge, 3),
+            ("RPUSH k 1", "RPUSH k 1", 3),
+        ] {
+            let mut commands =
+                Commands::of(Transaction::Batch(vec![Step::Repeat(raw(command), 3)]));
+            assert_eq!(commands.take_bytes(), raw(sent).repeat(count));
+            let answer = if count == 1 {
+                ":3\r\n"
+            } else {
+                "*3\r\n-ERR\r\n:2\r\n:3\r\n"
+            };
+            assert_eq!(
+                commands.outcomes(answer.into()),
+                Ok(vec![Outcome::Answer(":3\r\n".into())])
+            );
+        }
     }
 }
