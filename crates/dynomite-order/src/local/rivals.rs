@@ -112,3 +112,39 @@ impl Rivals {
         latest > write.time
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::*;
+    use crate::wire::Field as _;
+
+    #[test]
+    fn the_recorded_receipt_opens_and_is_still_what_a_home_writes() {
+        let recorded = Bytes::from_static(include_bytes!("../tests/recorded/receipt"));
+        let id = WriteId {
+            stamp: 11,
+            author: Author { number: 7 },
+        };
+        let row = Row {
+            id,
+            key: "key".into(),
+            kind: WriteKind::Change,
+            expiry: Expiry(60),
+            is_executed: true,
+            is_overwritten: false,
+        };
+        let (receipt, mut written) = (
+            Receipt {
+                ledger: std::iter::once(id).collect(),
+                rows: vec![row],
+            },
+            BytesMut::new(),
+        );
+        receipt.put(&mut written);
+        assert_eq!(written, recorded);
+        assert!((0..recorded.len()).all(|end| Receipt::take(&mut recorded.slice(..end)).is_none()));
+        assert_eq!(Receipt::take(&mut recorded.clone()), Some(receipt));
+    }
+}
