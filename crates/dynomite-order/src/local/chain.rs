@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::rivals::Rivals;
-use super::write::{LocalWrite, WriteId};
+use super::write::{LocalWrite, OVERHEAD, WriteId};
 use crate::{Expiry, Step, WriteKind};
 
 const MOST_RESERVED: u64 = 1 << 20;
@@ -22,6 +22,15 @@ pub(super) struct Chain {
     last_whole: WriteId,
     /// The last extension, and the room that its rescue needs.
     reservation: Option<(WriteId, u64)>,
+    after_rescue: Option<Box<AfterRescue>>,
+}
+
+/// What rivals have changed while a rescue was pending. The home loses that if it lets the key expire.
+#[derive(Debug, Clone, Default)]
+struct AfterRescue {
+    last_rescue: WriteId,
+    changes: Vec<(WriteId, Bytes)>,
+    bytes: u64,
 }
 
 impl Chain {
@@ -52,6 +61,50 @@ impl Chain {
         self.reservation
             .filter(|(id, _)| *id > self.last_whole)
             .map_or(0, |(_, bytes)| bytes)
+            + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
+    }
+
+    /// Keeps a rival's change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
+    pub(super) fn keep_change(&mut self, entry: u64, command: &[u8], room: u64) -> u64 {
+        let bytes = command.len() as u64 + OVERHEAD / 4;
+        let Some(kept) = self.after_rescue.as_mut().filter(|_| bytes <= room) else {
+            return 0;
+        };
+        kept.changes
+            .push((WriteId::of_entry(entry), Bytes::copy_from_slice(command)));
+        kept.bytes += bytes;
+        bytes
+    }
+
+    /// The log may be read again, and no change must count twice. Returns the bytes that are free now.
+    pub(super) fn forget_changes(&mut self) -> u64 {
+        self.after_rescue.as_mut().map_or(0, |it| {
+            it.changes = Vec::new();
+            std::mem::take(&mut it.bytes)
+        })
+    }
+
+    /// The changes that a rescue's value lacks: earlier ones that were on their way from other racks, and those of rivals.
+    pub(super) fn missed_by(&self, rescue: &LocalWrite, life: &Life) -> Vec<Bytes> {
+        if rescue.kind != WriteKind::Rescue {
+            return Vec::new();
+        }
+        let earlier = life
+            .writes
+            .iter()
+            .take_while(|it| it.id < rescue.id)
+            .filter(|it| it.kind == WriteKind::Change);
+        let of_rivals = self
+            .after_rescue
+            .iter()
+            .filter(|_| !life.is_own())
+            .flat_map(|it| &it.changes);
+        earlier
+            .map(|it| (it.id, &it.command))
+            .chain(of_rivals.map(|(id, command)| (*id, command)))
+            .filter(|(id, _)| !rescue.has_seen(*id))
+            .map(|(_, command)| command.clone())
+            .collect()
     }
 
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
@@ -62,6 +115,10 @@ impl Chain {
         if write.kind == WriteKind::Replace || write.after == Expiry::ABSENT {
             self.rivals.note_own_end(write.id);
         }
+        if write.kind == WriteKind::Rescue {
+            let kept = self.after_rescue.get_or_insert_default();
+            kept.last_rescue = kept.last_rescue.max(write.id);
+        }
         if has_whole_value(&write) {
             self.last_whole = self.last_whole.max(write.id);
         }
@@ -71,6 +128,7 @@ impl Chain {
 
     pub(super) fn remove(&mut self, id: WriteId) {
         self.reservation.take_if(|(it, _)| *it == id);
+        self.after_rescue.take_if(|it| it.last_rescue == id);
         if let Ok(at) = self.writes.binary_search_by_key(&id, |it| it.id) {
             self.writes.remove(at);
         }
@@ -136,7 +194,7 @@ impl Chain {
             .filter(|it| !it.command.is_empty())
         {
             steps.push(Step::Run(write.command.clone()));
-            steps.extend(life.missed_by(write).into_iter().map(Step::Run));
+            steps.extend(self.missed_by(write, &life).into_iter().map(Step::Run));
         }
         if life.expiry_set_at.is_some() || life.until != Expiry::NEVER {
             steps.push(Step::SetExpiry(key.clone(), life.until));
@@ -232,17 +290,5 @@ impl<'a> Life<'a> {
 
     pub(super) fn has_rescue_after(&self, id: WriteId) -> bool {
         self.last_rescue > id
-    }
-
-    /// The earlier changes that were still on their way from other racks when a rescue read its value.
-    pub(super) fn missed_by(&self, rescue: &LocalWrite) -> Vec<Bytes> {
-        let earlier = self
-            .writes
-            .iter()
-            .take_while(|it| rescue.kind == WriteKind::Rescue && it.id < rescue.id);
-        earlier
-            .filter(|it| it.kind == WriteKind::Change && !rescue.has_seen(it.id))
-            .map(|it| it.command.clone())
-            .collect()
     }
 }

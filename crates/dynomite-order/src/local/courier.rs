@@ -141,14 +141,18 @@ impl Courier {
                 write: Arc::clone(write),
                 rivals: chain.rivals(),
                 until: life.map_or(write.after, Life::until),
-                birth: life.filter(|it| it.is_own()).map(|it| it.first().id),
+                birth: life
+                    .filter(|it| it.is_own() && !it.first().keeps_expiry())
+                    .map(|it| it.first().id),
                 is_rescued: life.is_some_and(|it| it.has_rescue_after(write.id)),
                 deadline: if is_at_risk && !is_near {
                     write.before
                 } else {
                     Expiry::NEVER
                 },
-                missed: life.map(|it| it.missed_by(write)).unwrap_or_default(),
+                missed: life
+                    .map(|it| chain.missed_by(write, it))
+                    .unwrap_or_default(),
             });
         }
         self.open.push_back((items.last()?.write.id, bytes));

@@ -69,7 +69,13 @@ impl Item {
         expiry: &mut Expiry,
         unix_millis: u64,
     ) -> Vec<Step> {
-        let (write, until) = (&*self.write, self.until);
+        let write = &*self.write;
+        let follows_home = write.keeps_expiry() && self.until == write.after;
+        let until = if follows_home {
+            self.until.max(*expiry)
+        } else {
+            self.until
+        };
         let (is_over, is_absent) = (until.has_passed(unix_millis), *expiry == Expiry::ABSENT);
         // The sender may not know yet that an earlier delivery has begun the life here.
         let is_new_life = self.birth.is_some_and(|it| !executed.has(it));

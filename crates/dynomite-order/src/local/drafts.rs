@@ -46,7 +46,7 @@ impl Draft {
 fn absorb(earlier: &mut Step, next: &Step) -> bool {
     match (&mut *earlier, next) {
         (Step::Run(command), Step::Run(same)) if command == same => {
-            *earlier = Step::Repeat(same.clone(), 2)
+            *earlier = Step::Repeat(same.clone(), 2);
         }
         (Step::Repeat(command, times), Step::Run(same)) if command == same => *times += 1,
         _ => return false,

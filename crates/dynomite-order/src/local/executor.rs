@@ -219,7 +219,7 @@ impl Executor {
     }
 
     /// Reads the values of the keys that wait for a rescue, if the journal has `room` for them.
-    pub(super) fn rescue(&mut self, now: Now, journal: &Journal, mut room: u64) {
+    pub(super) fn rescue(&mut self, now: Now, applied: u64, journal: &Journal, mut room: u64) {
         // Clients keep the other half of the store's transactions.
         let most = (LOCAL_TRANSACTIONS / 2).saturating_sub(self.open.len());
         for key in self.rescues.iter().take(most).cloned().collect::<Vec<_>>() {
@@ -247,13 +247,15 @@ impl Executor {
                     .rivals()
                     .replaced_at
                     .max(if life.is_own() { life.first().time } else { 0 });
+            let mut includes = journal.known(life.first().id.author);
+            includes.add(WriteId::of_entry(applied));
             let steps = vec![Step::ReadValue(key.clone()), Step::ReadExpiry(key.clone())];
             self.send(
                 Transaction::Drafts(steps),
                 Purpose::Rescue {
                     key,
                     time,
-                    includes: journal.known(life.first().id.author),
+                    includes,
                 },
             );
         }

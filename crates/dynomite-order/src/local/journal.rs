@@ -9,6 +9,7 @@ use super::chain::Chain;
 use super::ledger::Ledger;
 use super::rivals::Rivals;
 use super::write::{Author, LocalWrite, WriteId};
+use crate::KeyWrite;
 use crate::limits::{MESSAGE_BYTES, RESCUE_AHEAD_MS};
 
 #[derive(Debug, Clone)]
@@ -35,6 +36,8 @@ pub(super) struct Journal {
     pending_bytes: u64,
     /// The room that is kept for rescues, so that clients get an error before a key is lost.
     reserved: u64,
+    /// The last limit of [`make_room`](Self::make_room).
+    limit: u64,
     chains: HashMap<Bytes, Chain>,
     /// The pending extensions, by the expiry time that they replace.
     extensions: BTreeSet<(u64, WriteId)>,
@@ -183,6 +186,11 @@ impl Journal {
             self.add_if_pending(&write);
         }
         self.delivered.clear();
+        self.reserved -= self
+            .chains
+            .values_mut()
+            .map(Chain::forget_changes)
+            .sum::<u64>();
         self.settle(ledger);
     }
 
@@ -207,6 +215,7 @@ impl Journal {
 
     /// Forgets delivered writes early. A replica whose own store has fallen far behind trusts its peers.
     pub(super) fn make_room(&mut self, limit: u64) {
+        self.limit = limit;
         self.forget_while(|it, id| {
             it.bytes > limit && it.ledger.has(id)
                 || it.bytes > with_reserve(limit) && it.remembered.has(id)
@@ -291,6 +300,16 @@ impl Journal {
 
     pub(super) fn rivals_mut(&mut self, key: &[u8]) -> Option<&mut Rivals> {
         self.chains.get_mut(key).map(Chain::rivals_mut)
+    }
+
+    /// Takes a rival's write in this entry, for the pending rescues of its key.
+    pub(super) fn keep_change(&mut self, entry: u64, write: &KeyWrite) {
+        let room = with_reserve(self.limit).saturating_sub(self.pending_bytes());
+        if let Some(command) = write.change()
+            && let Some(chain) = self.chains.get_mut(&write.key)
+        {
+            self.reserved += chain.keep_change(entry, command, room);
+        }
     }
 
     pub(super) fn note_flush(&mut self, time: Option<u64>) {

@@ -390,6 +390,7 @@ impl LocalWrites {
             );
             self.executor.rescue(
                 view.now,
+                view.applied,
                 &self.journal,
                 self.journal.room_for_rescues(limit),
             );

@@ -1,10 +1,12 @@
 //! Reads the entries that the own store has executed, for what they mean to the pending writes and the drafts.
 
+use std::collections::BTreeSet;
+
 use super::drafts::Drafts;
 use super::journal::Journal;
 use super::ledger::Ledger;
 use super::rivals::{Receipt, written_at};
-use super::write::Author;
+use super::write::{Author, LocalWrite};
 use crate::log::{Entry, Log};
 use crate::view::View;
 use crate::{Effect, LocalFormat, Now, Outcomes, WriteKind};
@@ -100,7 +102,7 @@ impl Observer {
                     view.now,
                     (log, entry),
                     format,
-                    receipt.is_none(),
+                    receipt.as_ref(),
                     journal,
                     drafts,
                 );
@@ -118,15 +120,24 @@ impl Observer {
         now: Now,
         (log, entry): (&Log, &Entry),
         format: &dyn LocalFormat,
-        are_rivals: bool,
+        receipt: Option<&Receipt>,
         journal: &mut Journal,
         drafts: &mut Drafts,
     ) {
         let time = written_at(log, entry.id.number);
+        // The rescue of a third datacenter repeats changes that the log has shown before.
+        let rows = receipt.iter().flat_map(|it| &it.rows);
+        let rescued: BTreeSet<_> = rows
+            .filter(|it| it.is_executed && it.kind == WriteKind::Rescue)
+            .map(|it| &it.key)
+            .collect();
         for effect in format.effects(&entry.effects) {
             match effect {
                 Effect::Write(write, expiry) => {
-                    let rivals = journal.rivals_mut(&write.key).filter(|_| are_rivals);
+                    if !rescued.contains(&write.key) {
+                        journal.keep_change(entry.id.number, &write);
+                    }
+                    let rivals = journal.rivals_mut(&write.key).filter(|_| receipt.is_none());
                     // A draft with pending writes has its own expiry time, and may have the only value for a rescue.
                     if rivals.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
                         let step = super::step_for(&write.key, write.kind, &write.command, expiry);
@@ -157,7 +168,9 @@ impl Observer {
             }
             if row.id.author.datacenter() == own.datacenter() {
                 self.overwritten += u64::from(row.is_overwritten && row.kind != WriteKind::Rescue);
-                if row.is_overwritten || journal.pending(row.id).is_none() {
+                let may_differ =
+                    |it: &LocalWrite| it.kind == WriteKind::Rescue || it.keeps_expiry();
+                if row.is_overwritten || journal.pending(row.id).is_none_or(may_differ) {
                     drafts.note_missing(now, &row.key, None, None);
                 }
             }

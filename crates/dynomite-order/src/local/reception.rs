@@ -14,6 +14,7 @@ use super::delivery::Delivery;
 use super::ledger::Ledger;
 use super::replacements::Replacements;
 use super::rivals::{Receipt, Rivals, Row, written_at};
+use super::write::WriteId;
 use crate::log::Log;
 use crate::view::View;
 use crate::volume::Recipient;
@@ -100,8 +101,8 @@ impl Reception {
                 self.stage = Stage::Asking(from, delivery);
                 Some(Transaction::Read(steps))
             }
-            Stage::Ready(from, delivery, outcomes) => self
-                .decide(view, log, format, from, &delivery, &outcomes)
+            Stage::Ready(from, mut delivery, outcomes) => self
+                .decide(view, log, format, from, &mut delivery, &outcomes)
                 .or_else(|| self.next(view, log, format)),
             stage => {
                 self.stage = stage;
@@ -116,7 +117,7 @@ impl Reception {
         log: &Log,
         format: &dyn LocalFormat,
         from: Recipient,
-        delivery: &Delivery,
+        delivery: &mut Delivery,
         outcomes: &[Outcome],
     ) -> Option<Transaction> {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
@@ -204,8 +205,9 @@ impl Reception {
 }
 
 /// The sender's ledger and rivals, with the entries that it has not seen; `None` if the log lacks some of those.
+/// The rescues get the changes in those entries.
 fn catch_up(
-    delivery: &Delivery,
+    delivery: &mut Delivery,
     log: &Log,
     format: &dyn LocalFormat,
 ) -> Option<(Ledger, BTreeMap<Bytes, Rivals>)> {
@@ -219,6 +221,11 @@ fn catch_up(
         .iter()
         .rev()
         .map(|it| (it.write.key.clone(), it.rivals))
+        .collect();
+    let mut rescues: Vec<_> = delivery
+        .items
+        .iter_mut()
+        .filter(|it| it.write.kind == WriteKind::Rescue)
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
         if let Some(receipt) = entry.receipt() {
@@ -236,6 +243,13 @@ fn catch_up(
                 Effect::Write(write, expiry) => {
                     if let Some(rivals) = rivals.get_mut(&write.key) {
                         rivals.note_effect(write.kind, expiry, time);
+                        let id = WriteId::of_entry(entry.id.number);
+                        for rescue in rescues
+                            .iter_mut()
+                            .filter(|it| it.write.key == write.key && !it.write.has_seen(id))
+                        {
+                            rescue.missed.extend(write.change().cloned());
+                        }
                     }
                 }
                 Effect::Flush => rivals.values_mut().for_each(|it| it.note_flush(time)),

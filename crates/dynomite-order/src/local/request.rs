@@ -73,7 +73,12 @@ impl Request {
         if self.plain.blind.is_some() {
             return questions().collect();
         }
-        let request = Step::Run(self.operation().payload.clone());
+        let payload = self
+            .plain
+            .substitute
+            .as_ref()
+            .unwrap_or(&self.operation().payload);
+        let request = Step::Run(payload.clone());
         questions().chain([request]).chain(questions()).collect()
     }
 

@@ -53,6 +53,14 @@ impl WriteId {
         }
     }
 
+    /// Stands for an entry of the home's log in [`LocalWrite::includes`]. No datacenter has its author.
+    pub(super) fn of_entry(number: u64) -> Self {
+        Self {
+            stamp: number,
+            author: Author::default(),
+        }
+    }
+
     pub(super) fn unix_millis(self) -> u64 {
         self.stamp >> COUNTER_BITS
     }
@@ -70,7 +78,7 @@ pub(crate) struct LocalWrite {
     /// The key's expiry time in the author's draft.
     pub(crate) before: Expiry,
     pub(crate) after: Expiry,
-    /// Of a rescue: the writes of other authors that its value has.
+    /// Of a rescue: the writes of other authors, and the entries of the log, that its value has.
     pub(crate) includes: Ledger,
     /// Of an extension: the room that the journal keeps for a rescue of the key.
     pub(crate) reserves: u64,
@@ -84,6 +92,13 @@ impl LocalWrite {
     /// Of a rescue: whether its value has the result of this write.
     pub(super) fn has_seen(&self, id: WriteId) -> bool {
         self.includes.has(id) || id.author == self.id.author && id < self.id
+    }
+
+    /// Whether it replaces the value and leaves the expiry time, so that an extension elsewhere still holds.
+    pub(super) fn keeps_expiry(&self) -> bool {
+        self.kind == WriteKind::Replace
+            && self.after == self.before
+            && ![Expiry::ABSENT, Expiry::NEVER].contains(&self.after)
     }
 
     pub(super) fn is_extension(&self) -> bool {

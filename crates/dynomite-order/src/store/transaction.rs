@@ -38,6 +38,13 @@ pub struct KeyWrite {
     pub command: Bytes,
 }
 
+impl KeyWrite {
+    /// The command, if it changes a part of the value.
+    pub(crate) fn change(&self) -> Option<&Bytes> {
+        (self.kind == WriteKind::Change && !self.command.is_empty()).then_some(&self.command)
+    }
+}
+
 /// A request that a following datacenter may execute itself.
 #[derive(Debug, Clone, Default)]
 pub struct PlainWrite {
@@ -45,6 +52,8 @@ pub struct PlainWrite {
     pub writes: Vec<KeyWrite>,
     /// The answer and the keys' new expiry time, if the request cannot fail and does not depend on what the keys held.
     pub blind: Option<(Bytes, Expiry)>,
+    /// The request for the drafts, if a following store would execute the original differently.
+    pub substitute: Option<Bytes>,
 }
 
 /// One effect in an entry.

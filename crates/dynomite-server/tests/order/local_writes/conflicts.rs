@@ -40,6 +40,10 @@ const SYMMETRIC: &[Conflict] = &[
     ["HSET @ a 1; PEXPIRE @ BRIEF", "HINCRBY @ a 1; EXPIRE @ 900", "HLEN @", "HGET @ a", "2"],
     ["SET @ 1 PX BRIEF", "DEL @", "EXPIRE @ 900", "EXISTS @", "0"],
     ["SET @ 1 PX BRIEF", "EXPIRE @ 900", "DEL @", "EXISTS @", "0"],
+    ["SET @ 1 PX BRIEF", "EXPIRE @ 0", "EXPIRE @ 900", "EXISTS @", "0"],
+    ["SET @ 1 PX BRIEF", "INCR @", "INCR @; EXPIRE @ 900", "GET @", "3"],
+    ["HSET @ a 1 b 2; PEXPIRE @ BRIEF", "EXPIRE @ 900", "HDEL @ b", "HMGET @ a b", "1 nil"],
+    ["HSET @ a 1; PEXPIRE @ BRIEF", "EXPIRE @ 900", "HDEL @ a", "EXISTS @", "0"],
     // The window of a rate limit ends.
     ["SET @ 1 PX BRIEF", "INCR @", "INCR @", "EXISTS @", "0"],
     ["DEL @", "INCR @; PEXPIRE @ 100", "GET @", "EXISTS @", "0"],
@@ -51,6 +55,7 @@ const HOME_IS_LATER: &[Conflict] = &[
     ["HSET @ a 1", "DEL @", "HSET @ b 2", "HMGET @ a b", "1 2"],
     ["DEL @", "HSET @ a early", "HSET @ a late", "HGET @ a", "early"],
     ["DEL @", "SADD @ a", "RPUSH @ b", "TYPE @", "list"],
+    ["SET @ 1 PX BRIEF", "SET @ 7 KEEPTTL; INCR @", "EXPIRE @ 900", "GET @", "8"],
 ];
 
 #[rustfmt::skip]
@@ -59,6 +64,7 @@ const HOME_IS_EARLIER: &[Conflict] = &[
     ["HSET @ a 1", "DEL @", "HSET @ b 2", "HMGET @ a b", "nil 2"],
     ["DEL @", "HSET @ a early", "HSET @ a late", "HGET @ a", "late"],
     ["DEL @", "SADD @ a", "RPUSH @ b", "TYPE @", "set"],
+    ["SET @ 1 PX BRIEF", "PERSIST @", "SET @ 7 KEEPTTL", "TTL @", "-1"],
 ];
 
 /// Milliseconds, in which a busy machine sends all writes.

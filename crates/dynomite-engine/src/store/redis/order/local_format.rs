@@ -47,7 +47,10 @@ impl LocalFormat for Commands {
             },
         };
 
+        // A replica keeps such a key until the millisecond is over, where a primary deletes it.
+        let ends_now = matches!(command.name, "expire" | "pexpire") && request.arg(2) == b"0";
         Some(PlainWrite {
+            substitute: ends_now.then(|| request.with_arg(2, b"-1").raw().clone()),
             writes: command::all_keys_of(command, &request)?
                 .into_iter()
                 .map(write)
