@@ -372,15 +372,18 @@ fn lag(remote: &RemoteLagStatus) -> String {
             .zip(remote.lag_writes)
             .map(|lag| match lag {
                 (0, 0) => "in step".to_owned(),
+                // A ring that is cut off cannot know how many writes it has missed.
+                (seconds, 0) => format!("lag {seconds} s"),
                 (seconds, writes) => format!("lag {seconds} s and {writes} writes"),
             }),
         remote
             .backlog_percent
             .filter(|it| *it > 0)
-            .map(|it| format!("backlog {it}% full")),
-        remote
-            .overflow_seconds
-            .map(|it| format!("overflow in {it} s")),
+            .map(|it| format!("backlog {}% full", it.min(100))),
+        remote.overflow_seconds.map(|it| match it {
+            0 => "will need a copy".to_owned(),
+            _ => format!("overflow in {it} s"),
+        }),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
