@@ -144,7 +144,8 @@ impl Courier {
                 birth: life
                     .filter(|it| it.is_own() && !it.first().keeps_expiry())
                     .map(|it| it.first().id),
-                is_rescued: life.is_some_and(|it| it.has_rescue_after(write.id)),
+                is_rescued: life.is_some_and(|it| it.has_rescue_after(write.id))
+                    || write.is_extension() && !is_at_risk,
                 deadline: if is_at_risk && !is_near {
                     write.before
                 } else {

@@ -32,7 +32,7 @@ pub(crate) struct Item {
     pub(crate) until: Expiry,
     /// The pending write that has begun its life, if one has.
     pub(crate) birth: Option<WriteId>,
-    /// A later rescue has the result of this write.
+    /// A later rescue has the result of this write, or a later value makes this extension needless.
     pub(crate) is_rescued: bool,
     /// An extension that gets a rescue unless it arrives before this time.
     pub(crate) deadline: Expiry,

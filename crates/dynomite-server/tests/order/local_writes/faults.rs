@@ -222,10 +222,14 @@ fn an_extension_whose_value_finds_no_room_counts_as_overwritten_in_long_runs() {
     switch(&mut both.following, None);
     switch(&mut both.following, Some(100_000));
     let [here, home] = &mut clients(&both);
-    ask(home, "SETRANGE large 2000000 x; PEXPIRE large 4000");
+    ask(
+        home,
+        "SET small 1 PX 4000; SETRANGE large 2000000 x; PEXPIRE large 4000",
+    );
     both.wait_until_equal();
     both.cut();
     assert_eq!(ask(here, "EXPIRE large 900"), "1");
+    ask(here, "EXPIRE small 900; SET small 2");
     eventually("the key has expired at the home", || {
         ask(home, "EXISTS large") == "0"
     });
