@@ -56,6 +56,10 @@ const HOME_IS_LATER: &[Conflict] = &[
     ["DEL @", "HSET @ a early", "HSET @ a late", "HGET @ a", "early"],
     ["DEL @", "SADD @ a", "RPUSH @ b", "TYPE @", "list"],
     ["SET @ 1 PX BRIEF", "SET @ 7 KEEPTTL; INCR @", "EXPIRE @ 900", "GET @", "8"],
+    ["SET @ 5 PX BRIEF", "EXPIRE @ 900", "INCRBYFLOAT @ 1.5", "GET @", "6.5"],
+    ["SET @ 1", "SET @ early", "SET @ late KEEPTTL", "GET @", "late"],
+    ["RPUSH @ a b c d; PEXPIRE @ BRIEF", "EXPIRE @ 900", "LMOVE @ @2 LEFT LEFT; LPOP @; RPOPLPUSH @ @2", "LRANGE @ 0 -1", "c"],
+    ["SADD @ 1 2; SADD @2 3; PEXPIRE @ BRIEF", "EXPIRE @ 900", "SMOVE @ @2 1; SMOVE @2 @ 3", "SMEMBERS @", "2 3"],
 ];
 
 #[rustfmt::skip]

@@ -116,8 +116,9 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
             }
             // See `Deletion`.
             ("exists", _) => (WriteKind::Replace, None),
+            // It must not undo an extension elsewhere. `INCRBYFLOAT` has this effect too.
             ("set", _) if (3..effect.len()).any(|at| effect.arg_is(at, "keepttl")) => {
-                (WriteKind::Replace, None)
+                (WriteKind::Change, None)
             }
             ("pexpireat" | "expireat" | "persist", _) => (WriteKind::Expire, expiry),
             // These keys are only read.
@@ -137,7 +138,7 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
         let command = if is_alone {
             effect.raw().clone()
         } else {
-            Bytes::new()
+            half_of_move(name, effect, index).unwrap_or_default()
         };
         found.push(Effect::Write(
             KeyWrite {
@@ -148,6 +149,18 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
             expiry,
         ));
     }
+}
+
+/// What a move does to its source (0) or its target (1). The effect does not name the element that a list gets.
+fn half_of_move(name: &str, effect: &Request, index: usize) -> Option<Bytes> {
+    let words: &[&[u8]] = match (name, index) {
+        ("lmove", 0) if effect.arg_is(3, "left") => &[b"LPOP", effect.arg(1)],
+        ("lmove" | "rpoplpush", 0) => &[b"RPOP", effect.arg(1)],
+        ("smove", 0) => &[b"SREM", effect.arg(1), effect.arg(3)],
+        ("smove", 1) => &[b"SADD", effect.arg(2), effect.arg(3)],
+        _ => return None,
+    };
+    (effect.arg(1) != effect.arg(2)).then(|| write::strings_reply(words))
 }
 
 #[cfg(test)]
