@@ -136,7 +136,10 @@ impl Courier {
             let lives: &Vec<Life> = lives.entry(&write.key).or_insert_with(|| chain.lives());
             let life = lives[..lives.partition_point(|it| it.first().id <= write.id)].last();
             let life = life.filter(|_| !chain.rivals().overwrite(write));
-            bytes += write.bytes();
+            let missed = life
+                .map(|it| chain.missed_by(write, it))
+                .unwrap_or_default();
+            bytes += write.bytes() + missed.iter().map(|it| it.len() as u64).sum::<u64>();
             items.push(Item {
                 write: Arc::clone(write),
                 rivals: chain.rivals(),
@@ -151,9 +154,7 @@ impl Courier {
                 } else {
                     Expiry::NEVER
                 },
-                missed: life
-                    .map(|it| chain.missed_by(write, it))
-                    .unwrap_or_default(),
+                missed,
             });
         }
         self.open.push_back((items.last()?.write.id, bytes));

@@ -180,7 +180,7 @@ fn an_unreadable_journal_file_is_reported_and_kept_in_long_runs() {
     // Not even root can read through this link.
     let link = |volume: &Path| volume.join(format!("log/backlog/{JOURNAL_PREFIX}0000000000"));
     restart_all_and_deliver(&mut both, Signal::TERM, |_, volume| {
-        std::os::unix::fs::symlink("missing", link(volume)).unwrap()
+        std::os::unix::fs::symlink("missing", link(volume)).unwrap();
     });
     assert!(link(&both.following.volume(0)).is_symlink());
     wait_for_all(&both.following, "the file is reported", |it| {

@@ -62,7 +62,7 @@ fn sets_and_increments(rings: [&Ring; 2], wanted: &Parameters, rest: impl Fn()) 
     [Writes::Sets, Writes::Increments { keys: KEYS }].map(|writes| {
         let steady = |ring| {
             measure(ring, ring, wanted.rate, writes, |_| {
-                thread::sleep(wanted.time)
+                thread::sleep(wanted.time);
             })
         };
         let turns: Vec<_> = (0..TURNS)
