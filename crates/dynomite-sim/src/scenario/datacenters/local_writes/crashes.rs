@@ -7,10 +7,13 @@ use super::{at_home, local_in};
 use crate::federation::Federation;
 use crate::history::regions::Excuse;
 use crate::ring::Disk;
+use crate::time::ms;
 use crate::world::World;
 
 /// An answered write is on its author's volume and at its peers after this time, milliseconds.
 const SAVED_MS: u64 = 50;
+/// A local write takes about so long to come back from the home, milliseconds.
+const CONFIRMED_MS: u64 = 100;
 /// Stores and journals are synced this often, milliseconds.
 const SYNC_MS: u64 = 1000;
 
@@ -88,6 +91,11 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     let since = all.now;
     all.cut_power(all.home())?;
     all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
+    // A confirmed extension gets no rescue, and may be delivered again only after its key has expired.
+    let confirmed = ms(all.now - CONFIRMED_MS);
+    all.excuse(Excuse::NoRescue, since - LAG_MS, |it| {
+        it.returned <= confirmed
+    });
     all.recover()?;
     all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
     Ok(())
