@@ -68,5 +68,7 @@ pub(crate) const DELIVERED_WRITES: usize = 1024;
 pub(crate) const REDELIVERY: u32 = 2 * SECOND;
 /// For how long a journal keeps delivered writes while the home serves, and so saves them.
 pub(crate) const DELIVERED_KEPT_SECONDS: usize = 60;
+/// For how long a power cut is likely to lose them: a late sync, and the time to notice that the home is gone.
+pub(crate) const UNSAVED_SECONDS: usize = 5;
 /// How long before its old expiry time a key with a pending extension is rescued.
 pub(crate) const RESCUE_AHEAD_MS: u64 = 1000;

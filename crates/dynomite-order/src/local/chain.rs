@@ -23,6 +23,7 @@ pub(super) struct Chain {
     /// The last extension, and the room that its rescue needs.
     reservation: Option<(WriteId, u64)>,
     after_rescue: Option<Box<AfterRescue>>,
+    has_had_extension: bool,
 }
 
 /// What rivals have changed while a rescue was pending. The home loses that if it lets the key expire.
@@ -31,6 +32,8 @@ struct AfterRescue {
     last_rescue: WriteId,
     changes: Vec<(WriteId, Bytes)>,
     bytes: u64,
+    /// A change has found no room, and the later ones may depend on it.
+    is_full: bool,
 }
 
 impl Chain {
@@ -57,19 +60,30 @@ impl Chain {
         &mut self.rivals
     }
 
-    pub(super) fn reserved(&self) -> u64 {
+    pub(super) fn reservation(&self) -> u64 {
         self.reservation
             .filter(|(id, _)| *id > self.last_whole)
             .map_or(0, |(_, bytes)| bytes)
-            + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
+    }
+
+    pub(super) fn reserved(&self) -> u64 {
+        self.reservation() + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
     }
 
     /// Keeps a rival's change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
     pub(super) fn keep_change(&mut self, entry: u64, command: &[u8], room: u64) -> u64 {
         let bytes = command.len() as u64 + OVERHEAD / 4;
-        let Some(kept) = self.after_rescue.as_mut().filter(|_| bytes <= room) else {
+        let Some(kept) = self.after_rescue.as_mut().filter(|it| !it.is_full) else {
             return 0;
         };
+        if bytes > room {
+            tracing::warn!(
+                bytes,
+                "the pending writes leave no room for the home's changes to a key whose lifetime was extended: it may return without them"
+            );
+            kept.is_full = true;
+            return 0;
+        }
         kept.changes
             .push((WriteId::of_entry(entry), Bytes::copy_from_slice(command)));
         kept.bytes += bytes;
@@ -79,7 +93,7 @@ impl Chain {
     /// The log may be read again, and no change must count twice. Returns the bytes that are free now.
     pub(super) fn forget_changes(&mut self) -> u64 {
         self.after_rescue.as_mut().map_or(0, |it| {
-            it.changes = Vec::new();
+            (it.changes, it.is_full) = (Vec::new(), false);
             std::mem::take(&mut it.bytes)
         })
     }
@@ -108,6 +122,7 @@ impl Chain {
     }
 
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
+        self.has_had_extension |= write.is_extension();
         // One very large key must not stop all other writes.
         if (1..=MOST_RESERVED).contains(&write.reserves) {
             self.reservation = self.reservation.max(Some((write.id, write.reserves)));
@@ -139,13 +154,26 @@ impl Chain {
         write.is_extension() && self.last_whole < write.id && !self.rivals.overwrite(write)
     }
 
+    /// Whether it rescues an extension that the home has kept after all. It must not undo a later shortening.
+    pub(super) fn is_needless(&self, write: &LocalWrite) -> bool {
+        write.kind == WriteKind::Rescue && !self.has_had_extension
+    }
+
+    /// When the key's present life began; 0 if that was before the pending writes.
+    pub(super) fn began_at(&self) -> u64 {
+        let own = self.last_life().filter(|(it, _)| it.is_own());
+        self.rivals
+            .replaced_at
+            .max(own.map_or(0, |(it, _)| it.first().time))
+    }
+
     /// The writes that no rival has overwritten, oldest first.
     pub(super) fn lives(&self) -> Vec<Life<'_>> {
         self.lives_from(0)
     }
 
     /// The last life, and whether it goes on from the home's value.
-    pub(super) fn last_life(&self) -> Option<(Life<'_>, bool)> {
+    fn last_life(&self) -> Option<(Life<'_>, bool)> {
         // A key that is set again and again must not cost the length of its chain.
         let replaces =
             |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.rivals.overwrite(it);
@@ -161,7 +189,7 @@ impl Chain {
         for write in self
             .writes
             .range(start..)
-            .filter(|it| !self.rivals.overwrite(it))
+            .filter(|it| !self.rivals.overwrite(it) && !self.is_needless(it))
         {
             match lives.last_mut().filter(|it| it.goes_on_with(write)) {
                 Some(life) => life.push(write),

@@ -143,7 +143,11 @@ impl Courier {
             items.push(Item {
                 write: Arc::clone(write),
                 rivals: chain.rivals(),
-                until: life.map_or(write.after, Life::until),
+                until: if chain.is_needless(write) {
+                    Expiry::ABSENT
+                } else {
+                    life.map_or(write.after, Life::until)
+                },
                 birth: life
                     .filter(|it| it.is_own() && !it.first().keeps_expiry())
                     .map(|it| it.first().id),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::chain::Chain;
 use super::drafts::Drafts;
 use super::journal::Journal;
 use super::ledger::Ledger;
@@ -218,36 +219,27 @@ impl Executor {
         self.rescues.extend(keys);
     }
 
-    /// Reads the values of the keys that wait for a rescue, if the journal has `room` for them.
-    pub(super) fn rescue(&mut self, now: Now, applied: u64, journal: &Journal, mut room: u64) {
+    /// Reads the values of the keys that wait for a rescue, if the journal has room for them.
+    pub(super) fn rescue(&mut self, now: Now, applied: u64, journal: &Journal) {
         // Clients keep the other half of the store's transactions.
         let most = (LOCAL_TRANSACTIONS / 2).saturating_sub(self.open.len());
+        let mut taken = 0;
         for key in self.rescues.iter().take(most).cloned().collect::<Vec<_>>() {
             let is_ready = self.has_room() && self.prepare_key(now, &key, journal);
             let Some(bytes) = self.drafts.bytes_of(&key).filter(|_| is_ready) else {
                 continue;
             };
             self.rescues.remove(&key);
-            let Some((chain, (life, _))) = journal
-                .chain(&key)
-                .and_then(|it| Some((it, it.last_life()?)))
-            else {
-                continue;
-            };
-            let Some(left) = room.checked_sub(bytes) else {
+            if taken + bytes > journal.room_for_rescue(&key) {
                 tracing::warn!(
                     bytes,
                     "the pending writes leave no room for a value whose lifetime was extended: the home may let it expire"
                 );
                 continue;
-            };
-            room = left;
-            let time =
-                chain
-                    .rivals()
-                    .replaced_at
-                    .max(if life.is_own() { life.first().time } else { 0 });
-            let mut includes = journal.known(life.first().id.author);
+            }
+            taken += bytes;
+            let time = journal.chain(&key).map_or(0, Chain::began_at);
+            let mut includes = journal.known();
             includes.add(WriteId::of_entry(applied));
             let steps = vec![Step::ReadValue(key.clone()), Step::ReadExpiry(key.clone())];
             self.send(

@@ -10,7 +10,7 @@ use super::ledger::Ledger;
 use super::rivals::Rivals;
 use super::write::{Author, LocalWrite, WriteId};
 use crate::KeyWrite;
-use crate::limits::{MESSAGE_BYTES, RESCUE_AHEAD_MS};
+use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_AHEAD_MS, UNSAVED_SECONDS};
 
 #[derive(Debug, Clone)]
 struct Slot {
@@ -27,8 +27,8 @@ pub(super) struct Journal {
     ids: BTreeSet<WriteId>,
     newest: WriteId,
     bytes: u64,
-    /// The place of the first pending write in each of the last seconds in which the home served.
-    delivered: VecDeque<u64>,
+    /// The ledger in each of the last seconds in which the home served.
+    delivered: VecDeque<Ledger>,
     /// The writes that the own store has, and all that any store is known to have had.
     ledger: Ledger,
     remembered: Ledger,
@@ -36,11 +36,11 @@ pub(super) struct Journal {
     pending_bytes: u64,
     /// The room that is kept for rescues, so that clients get an error before a key is lost.
     reserved: u64,
-    /// The last limit of [`make_room`](Self::make_room).
-    limit: u64,
+    /// The last limit that was wished, which still holds for requests that are on their way.
+    limit: Option<u64>,
     chains: HashMap<Bytes, Chain>,
-    /// The pending extensions, by the expiry time that they replace.
-    extensions: BTreeSet<(u64, WriteId)>,
+    /// The extensions that are pending or that the home may not have saved, by the expiry time that they replace.
+    extensions: BTreeMap<(u64, WriteId), Arc<LocalWrite>>,
 }
 
 impl Journal {
@@ -100,7 +100,8 @@ impl Journal {
         chain.insert(Arc::clone(write));
         self.reserved += chain.reserved();
         if write.is_extension() {
-            self.extensions.insert((write.before.0, write.id));
+            self.extensions
+                .insert((write.before.0, write.id), Arc::clone(write));
         }
         true
     }
@@ -115,7 +116,7 @@ impl Journal {
         };
         self.pending.retain(|_, it| !it.is_empty());
         self.pending_bytes -= write.bytes();
-        self.extensions.remove(&(write.before.0, id));
+
         if let Some(chain) = self.chains.get_mut(&write.key) {
             self.reserved -= chain.reserved();
             chain.remove(id);
@@ -183,7 +184,12 @@ impl Journal {
             .map(|it| Arc::clone(&it.write))
             .collect::<Vec<_>>()
         {
-            self.add_if_pending(&write);
+            if self.add_if_pending(&write)
+                && write.is_extension()
+                && let Some(rivals) = self.rivals_mut(&write.key)
+            {
+                rivals.expiry = rivals.expiry.min(write.before);
+            }
         }
         self.delivered.clear();
         self.reserved -= self
@@ -197,25 +203,28 @@ impl Journal {
     /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
     pub(super) fn age(&mut self, kept: usize) {
         self.chains.shrink_to(4 * self.chains.len());
-        let known = self
-            .delivered
-            .back()
-            .map_or(self.first, |it| self.first.max(*it));
-        let more = self
-            .slots_from(known)
-            .take_while(|it| self.ledger.has(it.write.id))
-            .count();
-        self.delivered.push_back(known + more as u64);
+        self.delivered.push_back(self.ledger.clone());
+        if let Some(saved) = self.delivered.iter().nth_back(UNSAVED_SECONDS) {
+            self.extensions.retain(|(_, id), _| !saved.has(*id));
+        }
         if self.delivered.len() > kept
-            && let Some(place) = self.delivered.pop_front()
+            && let Some(old) = self.delivered.pop_front()
         {
-            self.forget_while(|journal, _| journal.first < place);
+            self.forget_while(|_, id| old.has(id));
         }
     }
 
+    pub(super) fn limit(&self) -> u64 {
+        self.limit.unwrap_or(LOG_BYTES)
+    }
+
+    pub(super) fn set_limit(&mut self, wished: Option<u64>) {
+        self.limit = wished.or(self.limit);
+    }
+
     /// Forgets delivered writes early. A replica whose own store has fallen far behind trusts its peers.
-    pub(super) fn make_room(&mut self, limit: u64) {
-        self.limit = limit;
+    pub(super) fn make_room(&mut self) {
+        let limit = self.limit();
         self.forget_while(|it, id| {
             it.bytes > limit && it.ledger.has(id)
                 || it.bytes > with_reserve(limit) && it.remembered.has(id)
@@ -223,13 +232,16 @@ impl Journal {
     }
 
     fn forget_while(&mut self, may_go: impl Fn(&Self, WriteId) -> bool) {
-        while let Some((id, bytes)) = self.slots.front().map(|it| (it.write.id, it.write.bytes()))
-            && may_go(self, id)
+        while self
+            .slots
+            .front()
+            .is_some_and(|it| may_go(self, it.write.id))
+            && let Some(Slot { write, .. }) = self.slots.pop_front()
         {
-            self.slots.pop_front();
-            self.ids.remove(&id);
-            self.remove_pending(id);
-            (self.first, self.bytes) = (self.first + 1, self.bytes - bytes);
+            self.ids.remove(&write.id);
+            self.extensions.remove(&(write.before.0, write.id));
+            self.remove_pending(write.id);
+            (self.first, self.bytes) = (self.first + 1, self.bytes - write.bytes());
         }
     }
 
@@ -249,8 +261,15 @@ impl Journal {
         self.pending_bytes + self.reserved
     }
 
-    pub(super) fn room_for_rescues(&self, limit: u64) -> u64 {
-        with_reserve(limit).saturating_sub(self.pending_bytes)
+    /// A key without a reservation must leave the room of the others.
+    pub(super) fn room_for_rescue(&self, key: &[u8]) -> u64 {
+        let has_reservation = self.chain(key).is_some_and(|it| it.reservation() > 0);
+        let taken = if has_reservation {
+            self.pending_bytes
+        } else {
+            self.pending_bytes()
+        };
+        with_reserve(self.limit()).saturating_sub(taken)
     }
 
     pub(super) fn oldest_pending(&self) -> Option<WriteId> {
@@ -269,13 +288,9 @@ impl Journal {
             .map(|it| it.id)
     }
 
-    /// All writes of the datacenter of `own` that this replica has or had.
-    pub(super) fn known(&self, own: Author) -> Ledger {
-        let delivered = self
-            .ledger
-            .ids()
-            .filter(|it| it.author.datacenter() == own.datacenter());
-        delivered.chain(self.last_pending()).collect()
+    /// All writes that the drafts have.
+    pub(super) fn known(&self) -> Ledger {
+        self.ledger.ids().chain(self.last_pending()).collect()
     }
 
     /// The oldest pending writes that were not `sent`.
@@ -304,7 +319,7 @@ impl Journal {
 
     /// Takes a rival's write in this entry, for the pending rescues of its key.
     pub(super) fn keep_change(&mut self, entry: u64, write: &KeyWrite) {
-        let room = with_reserve(self.limit).saturating_sub(self.pending_bytes());
+        let room = with_reserve(self.limit()).saturating_sub(self.pending_bytes());
         if let Some(command) = write.change()
             && let Some(chain) = self.chains.get_mut(&write.key)
         {
@@ -319,29 +334,29 @@ impl Journal {
     }
 
     /// The keys that need a rescue now. The author of an extension comes first, and the others step in for it.
-    pub(super) fn take_due_rescues(&mut self, own: Author, unix_millis: u64) -> BTreeSet<Bytes> {
+    /// A home that is out of reach may have lost its power, and with it the last delivered extensions.
+    pub(super) fn take_due_rescues(
+        &mut self,
+        own: Author,
+        unix_millis: u64,
+        hears_home: bool,
+    ) -> BTreeSet<Bytes> {
         let near = ..(unix_millis + RESCUE_AHEAD_MS, WriteId::default());
-        let is_due = |(time, id): &&(u64, WriteId)| {
+        let is_due = |(time, id): &(u64, WriteId)| {
             id.author == own
                 || unix_millis + RESCUE_AHEAD_MS / 2
                     >= (*time).max(id.unix_millis() + RESCUE_AHEAD_MS)
         };
-        let due: Vec<_> = self
-            .extensions
-            .range(near)
-            .filter(is_due)
-            .copied()
-            .collect();
-        for extension in &due {
-            self.extensions.remove(extension);
-        }
-        let writes = due.iter().filter_map(|(_, id)| self.pending(*id));
-        writes
-            .filter(|it| {
-                self.chain(&it.key)
-                    .is_some_and(|chain| chain.needs_rescue(it))
+        self.extensions
+            .extract_if(near, |at, write| {
+                is_due(at) && !(hears_home && self.ledger.has(write.id))
             })
-            .map(|it| it.key.clone())
+            .filter(|(_, it)| {
+                self.chains
+                    .get(&it.key)
+                    .is_none_or(|chain| chain.needs_rescue(it))
+            })
+            .map(|(_, it)| it.key.clone())
             .collect()
     }
 }

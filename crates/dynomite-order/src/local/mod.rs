@@ -55,7 +55,7 @@ pub(crate) use self::sharing::Share;
 use self::sharing::Sharing;
 pub(crate) use self::write::{Author, LocalWrite, WriteId};
 use crate::group::Group;
-use crate::limits::{DELIVERED_KEPT_SECONDS, LOG_BYTES, REDELIVERY, RESCUE_AHEAD_MS, SECOND};
+use crate::limits::{DELIVERED_KEPT_SECONDS, REDELIVERY, RESCUE_AHEAD_MS, SECOND};
 use crate::output::Outbox;
 use crate::remote::epoch;
 use crate::store::Owner;
@@ -85,8 +85,7 @@ pub(crate) struct LocalWrites {
     executor: Executor,
     observer: Observer,
     courier: Courier,
-    /// The last limit that was wished, which still holds for requests that are on their way.
-    limit: Option<u64>,
+
     ticks: u32,
     has_ticked: bool,
     /// The journal has own writes that neither the volume nor the peers have.
@@ -273,11 +272,13 @@ impl LocalWrites {
                 .timed_out_before(view.now, view.config.timeout),
         );
         self.courier.tick(view, &self.journal);
+        let hears_home = courier::leader(view).is_some();
         if self.executor.is_open() && view.protections.has(Protection::Rescue) {
-            self.executor.add_rescues(
-                self.journal
-                    .take_due_rescues(author(view), view.now.unix_millis),
-            );
+            self.executor.add_rescues(self.journal.take_due_rescues(
+                author(view),
+                view.now.unix_millis,
+                hears_home,
+            ));
         }
         if !view.protections.has(Protection::Keeping) {
             self.journal.age(0);
@@ -290,7 +291,7 @@ impl LocalWrites {
         if self.ticks.is_multiple_of(SECOND) && self.is_in_use(view) {
             self.sharing.repeat(view.group);
             self.files.note_second();
-            if courier::leader(view).is_some() && self.observer.position().is_some() {
+            if hears_home && self.observer.position().is_some() {
                 self.journal.age(DELIVERED_KEPT_SECONDS);
             }
         }
@@ -305,11 +306,8 @@ impl LocalWrites {
         out: &mut Outbox,
     ) -> Work {
         let mut work = Work::default();
-        self.limit = view
-            .config
-            .wish
-            .and_then(|it| it.local_writes)
-            .or(self.limit);
+        self.journal
+            .set_limit(view.config.wish.and_then(|it| it.local_writes));
         if view.volume.is_some() {
             self.files.load(out);
         }
@@ -339,7 +337,7 @@ impl LocalWrites {
                 .into_iter()
                 .map(|it| (Owner::Requests, it)),
         );
-        self.journal.make_room(self.limit.unwrap_or(LOG_BYTES));
+        self.journal.make_room();
         let flushes =
             std::mem::take(&mut self.has_written) || self.has_ticked || view.config.leaves;
         if flushes && view.protections.has(Protection::Journal) {
@@ -371,7 +369,7 @@ impl LocalWrites {
             self.executor.set_open(needs_drafts);
         }
         self.executor.begin_turn(feed);
-        let limit = self.limit.unwrap_or(LOG_BYTES);
+
         if !view.is_available()
             || view.health.is_stuck
             || view.life.log().is_none()
@@ -381,19 +379,9 @@ impl LocalWrites {
         } else if !follows(view) && self.executor.is_idle() {
             self.queues.hold_all();
         } else if is_ready && needs_drafts {
-            self.queues.execute::<D>(
-                view,
-                &mut self.executor,
-                &self.sharing,
-                &self.journal,
-                limit,
-            );
-            self.executor.rescue(
-                view.now,
-                view.applied,
-                &self.journal,
-                self.journal.room_for_rescues(limit),
-            );
+            self.queues
+                .execute::<D>(view, &mut self.executor, &self.sharing, &self.journal);
+            self.executor.rescue(view.now, view.applied, &self.journal);
         }
     }
 

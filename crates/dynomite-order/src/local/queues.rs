@@ -147,14 +147,14 @@ impl Queues {
         executor: &mut Executor,
         sharing: &Sharing,
         journal: &Journal,
-        limit: u64,
     ) {
         while let Some(request) = self.unexecuted.pop_front() {
             let operation = request.operation();
             if operation.quorum && self.lacks_majority(view.group) {
                 self.answer(&request, D::error(Failure::NoQuorum));
             } else if operation.write
-                && journal.pending_bytes() + executor.open_bytes() + request.bytes() > limit
+                && journal.pending_bytes() + executor.open_bytes() + request.bytes()
+                    > journal.limit()
             {
                 self.refused += 1;
                 self.answer(&request, D::error(Failure::JournalFull));

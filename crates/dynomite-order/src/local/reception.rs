@@ -42,6 +42,8 @@ pub(crate) struct Reception {
     waiting: VecDeque<(Recipient, Delivery)>,
     stage: Stage,
     replacements: Replacements,
+    /// The writes that the home has lost, and that the rescue of a key has brought back before their own datacenter does.
+    restored: BTreeMap<Bytes, Ledger>,
 }
 
 impl Reception {
@@ -129,6 +131,7 @@ impl Reception {
         if !ledger.has_all(&delivery.after) && has(Protection::Sequence) {
             return None;
         }
+        self.restored.retain(|_, it| !ledger.has_all(it));
         let executed = ledger.clone();
         let (mut steps, mut rows, mut starts, mut expiries) =
             (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
@@ -144,10 +147,22 @@ impl Reception {
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
             let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals)
                 || item.is_lost_extension(*expiry, now);
+            let is_restored = write.kind != WriteKind::Expire
+                && self
+                    .restored
+                    .get(&write.key)
+                    .is_some_and(|it| it.has(write.id));
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
-            } else if !is_overwritten {
+            } else if !is_overwritten && !is_restored {
                 steps.extend(item.steps(rivals, &executed, expiry, now));
+            }
+            if write.kind == WriteKind::Rescue && steps.len() > start {
+                let writes = write
+                    .includes
+                    .ids()
+                    .filter(|it| *it != WriteId::of_entry(it.stamp));
+                self.restored.insert(write.key.clone(), writes.collect());
             }
             ledger.add(write.id);
             starts.push(start);

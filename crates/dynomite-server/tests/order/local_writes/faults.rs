@@ -239,6 +239,24 @@ fn an_extension_whose_value_finds_no_room_counts_as_overwritten_in_long_runs() {
 }
 
 #[test]
+fn the_rescue_of_a_delivered_extension_undoes_no_later_shortening_in_long_runs() {
+    let Some(mut both) = start_in_long_runs() else {
+        return;
+    };
+    let [here, home] = &mut clients(&both);
+    ask(home, "SET session 1 PX 4000");
+    both.wait_until_equal();
+    assert_eq!(ask(here, "EXPIRE session 900"), "1");
+    settle(&both);
+    both.disconnect();
+    ask(home, "PEXPIRE session 50");
+    wait_for_all(&both.following, "the key is rescued", |it| it.pending > 0);
+    both.connect();
+    settle(&both);
+    assert_everywhere(&both, "EXISTS session", "0");
+}
+
+#[test]
 fn a_large_key_is_not_copied_for_each_write_in_long_runs() {
     let Some(both) = start_in_long_runs() else {
         return;

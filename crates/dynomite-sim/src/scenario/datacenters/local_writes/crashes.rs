@@ -7,13 +7,10 @@ use super::{at_home, local_in};
 use crate::federation::Federation;
 use crate::history::regions::Excuse;
 use crate::ring::Disk;
-use crate::time::ms;
 use crate::world::World;
 
 /// An answered write is on its author's volume and at its peers after this time, milliseconds.
 const SAVED_MS: u64 = 50;
-/// A local write takes about so long to come back from the home, milliseconds.
-const CONFIRMED_MS: u64 = 100;
 /// Stores and journals are synced this often, milliseconds.
 const SYNC_MS: u64 = 1000;
 
@@ -75,7 +72,7 @@ pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
     } else {
         since
     };
-    all.cut_power(side)?;
+    all.cut_power(side, |_| Ok(()))?;
     all.excuse(Excuse::Loss, unsaved, local_in(side));
     all.excuse(Excuse::NoRescue, since, local_in(side));
     all.pause(0, 12_000)
@@ -88,14 +85,18 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
         return killed_leaders(all);
     }
     all.await_files()?;
+    let (home, side, lease) = (all.home(), all.any_side(), format!("solo-{}", all.now));
+    all.ask(home, &format!("SET {lease} 7 PX {}", LAG_MS + 2500))?;
+    all.steps(LAG_MS)?;
     let since = all.now;
-    all.cut_power(all.home())?;
+    // The home confirms and loses both writes, and the old lifetime ends during the outage.
+    all.cut_power(home, |all| {
+        let third = all.all().find(|it| ![home, side].contains(it));
+        all.ask(third.unwrap_or(side), &format!("INCR {lease}"))?;
+        all.steps(SYNC_MS / 2)?;
+        all.ask(side, &format!("PEXPIRE {lease} 3600000")).map(drop)
+    })?;
     all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
-    // A confirmed extension gets no rescue, and may be delivered again only after its key has expired.
-    let confirmed = ms(all.now - CONFIRMED_MS);
-    all.excuse(Excuse::NoRescue, since - LAG_MS, |it| {
-        it.returned <= confirmed
-    });
     all.recover()?;
     all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
     Ok(())
@@ -149,12 +150,17 @@ impl Federation {
         })
     }
 
-    /// Stores and journals are synced now. Before the next sync, the datacenter loses its power.
-    fn cut_power(&mut self, datacenter: usize) -> Result<(), String> {
+    /// Stores and journals are synced now. After `write` and before the next sync, the datacenter loses its power.
+    fn cut_power(
+        &mut self,
+        datacenter: usize,
+        write: impl FnOnce(&mut Self) -> Result<(), String>,
+    ) -> Result<(), String> {
         let nodes = self.at(datacenter, |world| world.own());
         let synced: Vec<_> = nodes
             .map(|it| (it, self.ring.snapshot_volume(it)))
             .collect();
+        write(self)?;
         self.pause(0, SYNC_MS)?;
         self.at(datacenter, World::remove_all_pods);
         for (node, synced) in synced {
