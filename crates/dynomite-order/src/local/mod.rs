@@ -271,6 +271,7 @@ impl LocalWrites {
             view.workload
                 .timed_out_before(view.now, view.config.timeout),
         );
+        self.sharing.spare_nobody();
         self.courier.tick(view, &self.journal);
         let hears_home = courier::leader(view).is_some();
         if self.executor.is_open() && view.protections.has(Protection::Rescue) {

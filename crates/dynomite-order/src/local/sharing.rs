@@ -1,6 +1,7 @@
 //! Passes the journal on to the other replicas of the datacenter, in its order and without gaps.
 //!
 //! A request that needs a quorum begins a *round*. A peer confirms a round when each of the two has all that the other had.
+//! All peers get each write at once, but only the quickest majority is asked to confirm. Each tick finds that majority anew.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +35,10 @@ struct Exchange {
     incarnation: Option<u64>,
     sent: u64,
     awaits_demand: bool,
+    /// The last round that it was asked to confirm, and the last that it has confirmed.
+    asked: u64,
     confirmed: u64,
+
     /// The place in its journal up to which all has arrived, and the last place that it was asked for.
     received: u64,
     demanded: Option<u64>,
@@ -49,6 +53,10 @@ pub(super) struct Sharing {
     exchanges: BTreeMap<PeerId, Exchange>,
     round: u64,
     sent_round: u64,
+    /// The next round that shows which peers are slower than a majority.
+    race: u64,
+    /// Those peers. They are asked for no round until the next tick.
+    spared: Vec<PeerId>,
 }
 
 impl Sharing {
@@ -71,9 +79,27 @@ impl Sharing {
         self.exchanges.values().any(|it| it.incarnation.is_some())
     }
 
+    /// Asks all peers again, because a quick peer may have stopped.
+    pub(super) fn spare_nobody(&mut self) {
+        self.spared.clear();
+        self.race = self.sent_round + 1;
+    }
+
+    fn spare_slow_peers(&mut self, group: &Group) {
+        if self.is_confirmed(self.race, group) {
+            let slow = self
+                .exchanges
+                .iter()
+                .filter(|(_, it)| it.confirmed < self.race);
+            self.spared = slow.map(|(id, _)| *id).collect();
+            self.race = self.sent_round + 1;
+        }
+    }
+
     /// Messages may have been lost. The next one lets each peer find that out.
     pub(super) fn repeat(&mut self, group: &Group) {
         self.exchanges.retain(|id, _| group.index_of(*id).is_some());
+        self.spare_nobody();
         for it in self.exchanges.values_mut() {
             (it.is_owed, it.has_ledger, it.awaits_demand, it.demanded) = (true, false, false, None);
         }
@@ -116,10 +142,15 @@ impl Sharing {
         flushes: bool,
         out: &mut Outbox,
     ) {
-        let has_new_round = std::mem::replace(&mut self.sent_round, self.round) != self.round;
+        self.spare_slow_peers(group);
+        self.sent_round = self.round;
+        let is_open = !self.is_confirmed(self.round, group);
         for peer in group.peers() {
             let it = self.exchanges.entry(peer.id()).or_default();
-            it.is_owed |= has_new_round || flushes && it.sent < journal.end();
+            if is_open && !self.spared.contains(&peer.id()) && it.asked < self.round {
+                (it.asked, it.is_owed) = (self.round, true);
+            }
+            it.is_owed |= flushes && it.sent < journal.end();
             let is_due = it.is_owed && !it.awaits_demand || it.wants.is_some();
             if !is_due || peer.heard().is_none() {
                 continue;
@@ -144,11 +175,72 @@ impl Sharing {
                 end,
                 record,
                 has_more: it.awaits_demand,
-                round: self.round,
+                round: it.asked,
                 confirms: it.its_round,
                 wants: it.wants.take(),
             };
             out.send(peer.id(), Body::Share(Box::new(share)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::home::DatacenterId;
+
+    use super::*;
+    use crate::{Member, Membership};
+
+    #[test]
+    fn a_slow_peer_is_spared_until_the_next_tick_and_then_stands_in_for_a_stopped_one() {
+        let (mut group, mut sharing, ids) =
+            (Group::of_one(), Sharing::default(), [PeerId(1), PeerId(2)]);
+        let peers = ids
+            .map(|id| Member {
+                id,
+                rack: format!("{id:?}"),
+                votes: true,
+            })
+            .into();
+        group.set(Membership {
+            datacenter: DatacenterId::default(),
+            peers,
+            votes: true,
+            voters: 3,
+            preference: 0,
+        });
+        let confirm = |sharing: &mut Sharing, peer: usize, confirms| {
+            sharing.take(
+                ids[peer],
+                Share {
+                    confirms,
+                    ..Share::default()
+                },
+                0,
+            )
+        };
+        let asked = |sharing: &mut Sharing| {
+            sharing.send(
+                0,
+                &group,
+                &Journal::default(),
+                false,
+                &mut Outbox::default(),
+            );
+            ids.map(|it| sharing.exchanges[&it].asked)
+        };
+        confirm(&mut sharing, 0, 0);
+        confirm(&mut sharing, 1, 0);
+        sharing.next_round();
+        assert_eq!(asked(&mut sharing), [1, 1]);
+        confirm(&mut sharing, 0, 1);
+        sharing.next_round();
+        assert_eq!(asked(&mut sharing), [2, 1]);
+
+        sharing.spare_nobody();
+        assert_eq!(asked(&mut sharing), [2, 2]);
+        assert!(!sharing.is_confirmed(2, &group));
+        confirm(&mut sharing, 1, 2);
+        assert!(sharing.is_confirmed(2, &group));
     }
 }
