@@ -69,13 +69,17 @@ fn set_at(due: Instant, caller: &mut Caller, protocol: Protocol, key: u32) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Writes {
     Sets,
-    Increments { keys: u32 },
+    Increments {
+        keys: u32,
+    },
+    /// Of the keys of `Sets`.
+    Extensions,
 }
 
 impl Writes {
     pub fn key(self, count: u32) -> String {
         match self {
-            Self::Sets => format!("key:{}", count % 1000),
+            Self::Sets | Self::Extensions => format!("key:{}", count % 1000),
             Self::Increments { keys } => format!("counter:{}", count % keys),
         }
     }
@@ -84,6 +88,7 @@ impl Writes {
         match self {
             Self::Sets => vec!["SET", key, value],
             Self::Increments { .. } => vec!["INCR", key],
+            Self::Extensions => vec!["EXPIRE", key, "900"],
         }
     }
 }
@@ -174,7 +179,9 @@ fn write(
             let answer = answer.unwrap();
             match writes {
                 Writes::Sets => assert_eq!(answer, "+OK"),
-                Writes::Increments { .. } => assert!(answer.starts_with(':'), "{answer}"),
+                Writes::Increments { .. } | Writes::Extensions => {
+                    assert!(answer.starts_with(':'), "{answer}")
+                }
             }
             due.elapsed()
         });

@@ -65,11 +65,11 @@ struct LocalFigures {
     burst: [f64; 2],
 }
 
-/// Each pair is for `SET` and `INCR`.
+/// The figures are for `SET`, `INCR` and `EXPIRE`.
 #[derive(Deserialize)]
 struct LocalRound {
-    linked: [LocalFigures; 2],
-    cut: [LocalFigures; 2],
+    linked: [LocalFigures; 3],
+    cut: [LocalFigures; 3],
     /// Milliseconds.
     equal_after: f64,
 }
@@ -157,8 +157,8 @@ fn local_table(rounds: &[LocalRound]) -> String {
     let mut lines = vec![
         "| a write | p50, ms | ratio of the p50 | p99, ms | µs of its ring's processors | thousand writes a second in a burst |\n|---|---|---|---|---|---|\n".to_owned(),
     ];
-    for (index, command) in ["SET", "INCR"].into_iter().enumerate() {
-        let row = |name: &str, of: fn(&LocalRound) -> &[LocalFigures; 2]| {
+    for (index, command) in ["SET", "INCR", "EXPIRE"].into_iter().enumerate() {
+        let row = |name: &str, of: fn(&LocalRound) -> &[LocalFigures; 3]| {
             let turns: Vec<_> = rounds.iter().flat_map(|it| &of(it)[index].turns).collect();
             let cell = |digits: usize, figure: fn(&WriteFigures) -> f64| {
                 let [alone, local] = [0, 1].map(|ring| median(&turns, |it| figure(&it[ring])));

@@ -49,17 +49,22 @@ fn round(program: &Path, wanted: &Parameters) -> Value {
     move_to(&wanted.reserved, &both.following);
     let equal_after = milliseconds_until_equal(&both, wanted);
     let deliver = || wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
-    let linked = sets_and_increments([&single, &both.following], wanted, deliver);
+    let linked = each_kind([&single, &both.following], wanted, deliver);
     both.cut();
-    let cut = sets_and_increments([&single, &both.following], wanted, || ());
+    let cut = each_kind([&single, &both.following], wanted, || ());
     settle(&both);
     json!({ "linked": linked, "cut": cut, "equal_after": equal_after})
 }
 
 /// The rings take turns, because a machine's speed changes within seconds. `rest` keeps the remaining work of one
 /// load out of the next load.
-fn sets_and_increments(rings: [&Ring; 2], wanted: &Parameters, rest: impl Fn()) -> [Value; 2] {
-    [Writes::Sets, Writes::Increments { keys: KEYS }].map(|writes| {
+fn each_kind(rings: [&Ring; 2], wanted: &Parameters, rest: impl Fn()) -> [Value; 3] {
+    [
+        Writes::Sets,
+        Writes::Increments { keys: KEYS },
+        Writes::Extensions,
+    ]
+    .map(|writes| {
         let steady = |ring| {
             measure(ring, ring, wanted.rate, writes, |_| {
                 thread::sleep(wanted.time);
