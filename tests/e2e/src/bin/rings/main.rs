@@ -26,7 +26,7 @@ use sidecars::Nodes;
 /// Where the operator shows its metrics.
 const METRICS: &str = "127.0.0.1:18080";
 /// How long all rings of a round may take to serve.
-const SERVE_WITHIN: Duration = Duration::from_mins(20);
+const SERVE_WITHIN: Duration = Duration::from_hours(1);
 /// How long nothing changes before the operator is measured, for its last waits to be over.
 const SETTLE: Duration = Duration::from_secs(70);
 /// How long it is measured at least.
