@@ -31,7 +31,7 @@ impl Heartbeat {
         &mut self,
         now: Now,
         stance: Stance,
-        log: Option<&Log>,
+        (log, applied): (Option<&Log>, u64),
         leader: Option<&Leader>,
         group: &mut Group,
         out: &mut Outbox,
@@ -52,6 +52,7 @@ impl Heartbeat {
                 joined: follower.map_or(0, Progress::attempt),
                 admits: follower.is_some_and(|it| it.application() == Application::Granted),
                 takes_direct_answers: true,
+                unapplied: log.map_or(0, |it| it.committed().saturating_sub(applied)),
                 ..stamps
             };
             out.send(peer.id(), Body::Status(Box::new(status)));

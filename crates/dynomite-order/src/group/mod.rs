@@ -11,7 +11,7 @@ use dynomite_protocol::order::OrderPosition;
 
 pub(crate) use self::clock::has_jumped;
 pub(crate) use self::peer::Peer;
-use crate::message::Stance;
+use crate::message::{Stance, Status};
 use crate::now::{Now, millis};
 use crate::{CallerId, Membership, PeerId};
 
@@ -108,11 +108,11 @@ impl Group {
         peer.echo() > self.last_loss
     }
 
-    /// The last entry that all peers know to be committed.
-    pub(crate) fn committed(&self) -> u64 {
-        let committed = |peer: &Peer| Some(peer.status()?.position?.committed);
+    /// The last entry that all peers have executed and know to be committed, so that they have answered its requests.
+    pub(crate) fn answered(&self) -> u64 {
+        let answered = |it: &Status| Some(it.position?.committed.saturating_sub(it.unapplied));
         self.peers()
-            .map(|peer| committed(peer).unwrap_or(0))
+            .map(|peer| peer.status().and_then(answered).unwrap_or(0))
             .min()
             .unwrap_or(u64::MAX)
     }

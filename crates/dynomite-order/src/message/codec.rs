@@ -49,7 +49,7 @@ fields! {
     }
     Status {
         stance position first terms joined admits stamp wall echo echo_of echo_age
-        + takes_direct_answers + earlier_serial
+        + takes_direct_answers + earlier_serial + unapplied
     }
     Join { term attempt common has_suffix keys acknowledged copied_at + origins }
     Welcome { attempt history too_large origins entries values }
@@ -137,6 +137,7 @@ fn put_status<'a, W: Sink>(status: &Status, to: &'a mut W) -> &'a mut W {
         .field(&status.stance.files_of)
         .field(&status.stance.ready_to_inherit)
         .field(&status.stance.level)
+        .field(&status.unapplied)
 }
 
 fn take_status(from: &mut Bytes) -> Option<Box<Status>> {
@@ -150,6 +151,7 @@ fn take_status(from: &mut Bytes) -> Option<Box<Status>> {
     status.stance.files_of = Field::take(from).flatten();
     status.stance.ready_to_inherit = later_flag(from);
     status.stance.level = later_flag(from);
+    status.unapplied = Field::take(from).unwrap_or_default();
     Some(Box::new(status))
 }
 

@@ -120,6 +120,8 @@ pub(crate) struct Status {
     pub(crate) takes_direct_answers: bool,
     /// The highest serial that the sender has heard from the starts before `echo_of`.
     pub(crate) earlier_serial: u64,
+    /// How many committed entries its store has not executed. Their requests may still go to another replica.
+    pub(crate) unapplied: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

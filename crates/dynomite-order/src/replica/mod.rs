@@ -263,7 +263,7 @@ impl<S: Store> Replica<S> {
         self.heartbeat.send(
             self.now,
             stance,
-            log,
+            (log, self.driver.applied()),
             leader,
             &mut self.group,
             &mut self.out,

@@ -309,7 +309,7 @@ impl<S: Store> Replica<S> {
             log.compact(
                 self.now.since_start,
                 needed,
-                self.group.committed().min(archived).min(read),
+                self.group.answered().min(archived).min(read),
                 capacity,
             );
         }

@@ -144,6 +144,31 @@ fn a_leader_with_a_frozen_store_hands_over_without_errors() {
 }
 
 #[test]
+fn the_clients_of_a_follower_with_a_frozen_store_get_their_answers_elsewhere() {
+    for (seed, distance) in [(1, 1), (2, 2)] {
+        let mut world = Testbed::new(Plan {
+            seed,
+            ..Plan::racks(3)
+        });
+        let leader = world.leader(0).unwrap();
+        let follower = (leader + distance) % 3;
+        let clients = world.clients_at([follower]);
+        world.work(&clients, ms(50 + seed * 7), count);
+        world.freeze_store(follower);
+        world.work(&clients, ms(100), count);
+        // The other racks now drop each entry as soon as they may.
+        for _ in 0..5 {
+            world.ask(leader, &format!("SET large {}", "x".repeat(1 << 20)));
+        }
+        world.work(&clients, ms(1300), count);
+        world.thaw(follower);
+        world.settle(ms(5000));
+        world.expect_no_errors(&clients);
+        assert!(world.expect_exact_count("n") > 10);
+    }
+}
+
+#[test]
 fn a_store_that_was_frozen_for_long_needs_no_copy() {
     let mut world = Testbed::new(Plan::racks(3));
     world.run(TIMEOUT);
