@@ -171,7 +171,7 @@ impl JournalFiles {
                         self.unreadable = Some(serial);
                         continue;
                     };
-                    journal.settle(&record.delivered);
+                    journal.settle_without_receipts(&record.delivered);
                     for write in &record.writes {
                         journal.insert(write, 0);
                     }

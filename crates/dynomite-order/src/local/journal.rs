@@ -160,20 +160,36 @@ impl Journal {
         self.remembered.merge(ledger);
     }
 
+    /// The pending writes that a ledger has, oldest first. A chain gives up its first write most cheaply.
+    fn pending_in(&self, ledger: &Ledger) -> Vec<Arc<LocalWrite>> {
+        let found = self
+            .pending
+            .iter()
+            .flat_map(|(author, it)| it.range(..=ledger.last_of(*author)));
+        let mut writes: Vec<_> = found.map(|(_, it)| Arc::clone(it)).collect();
+        writes.sort_unstable_by_key(|it| it.id);
+        writes
+    }
+
     /// The own store has these writes now.
     pub(super) fn settle(&mut self, ledger: &Ledger) {
         self.ledger.merge(ledger);
         self.remember(ledger);
-        let settled = self
-            .pending
-            .iter()
-            .flat_map(|(author, it)| it.range(..=ledger.last_of(*author)));
-        let mut ids: Vec<WriteId> = settled.map(|(_, it)| it.id).collect();
-        // A chain gives up its first write most cheaply.
-        ids.sort_unstable();
-        for id in ids {
-            self.remove_pending(id);
+        for write in self.pending_in(ledger) {
+            self.remove_pending(write.id);
         }
+    }
+
+    /// The same after a copy or a restart, where no receipt says which expiry times they have left at the home.
+    pub(super) fn settle_without_receipts(&mut self, ledger: &Ledger) {
+        for write in self.pending_in(ledger) {
+            if write.after != write.before
+                && let Some(rivals) = self.rivals_mut(&write.key)
+            {
+                rivals.expiry = rivals.expiry.min(write.after);
+            }
+        }
+        self.settle(ledger);
     }
 
     /// The own store has other data, so delivered writes may be pending again.
@@ -197,7 +213,7 @@ impl Journal {
             .values_mut()
             .map(Chain::forget_changes)
             .sum::<u64>();
-        self.settle(ledger);
+        self.settle_without_receipts(ledger);
     }
 
     /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
@@ -372,12 +388,39 @@ mod tests {
     use crate::local::write::OVERHEAD;
     use crate::{Expiry, WriteKind};
 
-    #[test]
-    fn extensions_keep_room_for_one_rescue_until_it_comes_or_they_are_delivered() {
-        let id = |stamp| WriteId {
+    fn id(stamp: u64) -> WriteId {
+        WriteId {
             stamp,
             author: Author { number: 7 },
-        };
+        }
+    }
+
+    fn change_of_expiry(stamp: u64, before: Expiry, after: Expiry) -> LocalWrite {
+        LocalWrite {
+            id: id(stamp),
+            time: 0,
+            key: "k".into(),
+            kind: WriteKind::Expire,
+            command: Bytes::new(),
+            before,
+            after,
+            includes: Ledger::default(),
+            reserves: 0,
+        }
+    }
+
+    /// Otherwise the home takes the expired key for an emptied one, and ignores its rescue.
+    #[test]
+    fn a_shortening_that_comes_back_in_a_copy_is_the_expiry_time_at_the_home() {
+        let mut journal = Journal::default();
+        journal.insert(&Arc::new(change_of_expiry(1, Expiry::NEVER, Expiry(10))), 0);
+        journal.insert(&Arc::new(change_of_expiry(2, Expiry(10), Expiry(900))), 0);
+        journal.start_from(&std::iter::once(id(1)).collect());
+        assert_eq!(journal.chain(b"k").unwrap().rivals().expiry, Expiry(10));
+    }
+
+    #[test]
+    fn extensions_keep_room_for_one_rescue_until_it_comes_or_they_are_delivered() {
         let mut journal = Journal::default();
         let steps = [
             (WriteKind::Expire, 4000),
@@ -387,15 +430,9 @@ mod tests {
         ];
         for (stamp, (kind, reserves)) in (1..).zip(steps) {
             let write = LocalWrite {
-                id: id(stamp),
-                time: 0,
-                key: "k".into(),
                 kind,
-                command: Bytes::new(),
-                before: Expiry(stamp),
-                after: Expiry(stamp + 1),
-                includes: Ledger::default(),
                 reserves,
+                ..change_of_expiry(stamp, Expiry(stamp), Expiry(stamp + 1))
             };
             journal.insert(&Arc::new(write), 0);
             assert_eq!(journal.pending_bytes(), stamp * (1 + OVERHEAD) + reserves);

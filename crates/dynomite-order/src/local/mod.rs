@@ -225,7 +225,7 @@ impl LocalWrites {
         if view.life.log().is_some() {
             self.journal.remember(&record.delivered);
         } else {
-            self.journal.settle(&record.delivered);
+            self.journal.settle_without_receipts(&record.delivered);
         }
         for write in &record.writes {
             if self.journal.insert(write, from)
