@@ -223,7 +223,7 @@ fn survive(order: Option<&str>) -> Result<()> {
 /// The cut of a classical ring. Comparisons are off: they would repair a missing or doubled write before the
 /// test could see it.
 #[test]
-fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
+fn copies_take_over_to_the_write_without_repairs_in_long_runs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-copies")?;

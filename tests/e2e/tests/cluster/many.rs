@@ -21,7 +21,7 @@ const WRITTEN_RINGS: usize = 3;
 const KEYS: &str = "200";
 
 #[test]
-fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
+fn small_rings_that_were_off_together_come_back_together_in_long_runs() -> Result<()> {
     let count = if long() { 20 } else { 5 };
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;

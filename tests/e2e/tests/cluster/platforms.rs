@@ -278,7 +278,8 @@ fn literal(value: &Value) -> String {
 }
 
 #[test]
-fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions() -> Result<()> {
+fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions_in_long_runs()
+-> Result<()> {
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-store-image")?;

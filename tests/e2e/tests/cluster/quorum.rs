@@ -56,7 +56,7 @@ fn assert_whole(tally: &Tally) {
 }
 
 #[test]
-fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
+fn racks_that_cannot_start_yet_fail_no_write_in_long_runs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-quorum")?;

@@ -298,7 +298,7 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
 }
 
 #[test]
-fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
+fn one_rack_with_snapshots_grows_restores_and_shrinks_in_long_runs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-rescale-one")?;

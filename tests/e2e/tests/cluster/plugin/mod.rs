@@ -176,7 +176,8 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernations() -> Result<()> {
+fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernations_in_long_runs()
+-> Result<()> {
     let plugin = Plugin("e2e-plugin-open");
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
