@@ -264,8 +264,7 @@ fn local_writes_that_the_home_does_not_remember() {
 
 #[test]
 fn local_writes_that_pass_a_lost_delivery() {
-    // The first lost write that the judge meets is a change of expiry.
-    expect_need(Rule::Sequence, "killed leaders", "in a single store Nil");
+    expect_need(Rule::Sequence, "killed leaders", "the end lacks");
 }
 
 #[test]
