@@ -116,7 +116,6 @@ impl Journal {
         };
         self.pending.retain(|_, it| !it.is_empty());
         self.pending_bytes -= write.bytes();
-
         if let Some(chain) = self.chains.get_mut(&write.key) {
             self.reserved -= chain.reserved();
             chain.remove(id);

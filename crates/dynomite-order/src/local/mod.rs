@@ -85,7 +85,6 @@ pub(crate) struct LocalWrites {
     executor: Executor,
     observer: Observer,
     courier: Courier,
-
     ticks: u32,
     has_ticked: bool,
     /// The journal has own writes that neither the volume nor the peers have.

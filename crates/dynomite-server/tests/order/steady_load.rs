@@ -180,7 +180,7 @@ fn write(
             match writes {
                 Writes::Sets => assert_eq!(answer, "+OK"),
                 Writes::Increments { .. } | Writes::Extensions => {
-                    assert!(answer.starts_with(':'), "{answer}")
+                    assert!(answer.starts_with(':'), "{answer}");
                 }
             }
             due.elapsed()
