@@ -43,11 +43,19 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     ];
     let writer = Load::start(&args)?;
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "32768"}}}}))?;
-    let mut most_missing = 0;
+    let mut saw_one_leave = false;
     let begin = Instant::now();
     wait_for("every pod to be another one", ROLLED_WITHIN, || {
         let endpoints = ring.endpoints(&ring.name)?;
-        most_missing = most_missing.max(6_usize.saturating_sub(endpoints.len()));
+        let away: Vec<_> = before.keys().filter(|it| !endpoints.contains(it)).collect();
+        saw_one_leave |= away.len() == 1;
+        // The roll soon replaces these pods, and their logs with them.
+        assert!(
+            away.len() <= 1,
+            "{away:?} are away at once:\n{}\n{}",
+            away.iter().map(|it| ring.logs(it)).collect::<String>(),
+            ring.describe()
+        );
         let now = ring.pod_uids()?;
         let old = now
             .iter()
@@ -64,7 +72,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     println!("six nodes rolled in {:.0} s", begin.elapsed().as_secs_f64());
     ring.wait_ready()?;
     let wrote = writer.stop()?;
-    assert_eq!(most_missing, 1, "more than one node was away at a time");
+    assert!(saw_one_leave, "no node has left the endpoints");
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
     if !long() {
         // Applying the example again does not take out what only a patch has put in.
