@@ -439,4 +439,36 @@ mod tests {
         journal.settle(&std::iter::once(id(4)).collect());
         assert_eq!((journal.pending_bytes(), journal.key_count()), (0, 0));
     }
+
+    #[test]
+    fn a_rescue_without_a_reservation_leaves_the_room_of_other_keys() {
+        let mut journal = Journal::default();
+        journal.set_limit(Some(8000));
+        let write = LocalWrite {
+            reserves: 5000,
+            ..change_of_expiry(1, Expiry(1), Expiry(2))
+        };
+        let free = 10_000 - write.bytes();
+        journal.insert(&Arc::new(write), 0);
+        assert_eq!(journal.room_for_rescue(b"k"), free);
+        assert_eq!(journal.room_for_rescue(b"other"), free - 5000);
+    }
+
+    #[test]
+    fn a_rescue_carries_no_change_after_one_that_found_no_room() {
+        let mut journal = Journal::default();
+        journal.set_limit(Some(8000));
+        let rescue = Arc::new(LocalWrite {
+            kind: WriteKind::Rescue,
+            ..change_of_expiry(2, Expiry(9), Expiry(9))
+        });
+        journal.insert(&Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))), 0);
+        journal.insert(&rescue, 0);
+        for (entry, command) in (1..).zip(["first".into(), vec![0; 10_000].into(), "last".into()]) {
+            let (key, kind) = ("k".into(), WriteKind::Change);
+            journal.keep_change(entry, &KeyWrite { key, kind, command });
+        }
+        let chain = journal.chain(b"k").unwrap();
+        assert_eq!(chain.missed_by(&rescue, &chain.lives()[0]), ["first"]);
+    }
 }
