@@ -188,6 +188,8 @@ pub enum Wait {
     RestartRequired {
         node: String,
         settings: Vec<String>,
+        /// The operator replaces the pod without being asked.
+        is_planned: bool,
     },
     /// Settings of the spec are left out, because processes would not start
     /// with them.
@@ -415,9 +417,18 @@ impl Wait {
             Self::RevisionPending { name } => {
                 format!("StatefulSet {name} has not taken over its newest spec yet")
             }
-            Self::RestartRequired { node, settings } => format!(
-                "node {node} will take {} only when it restarts: annotate the cluster with kubectl.kubernetes.io/restartedAt",
-                settings.join(", ")
+            Self::RestartRequired {
+                node,
+                settings,
+                is_planned,
+            } => format!(
+                "node {node} will take {} only when it restarts: {}",
+                settings.join(", "),
+                if *is_planned {
+                    "the operator replaces its pod in turn"
+                } else {
+                    "annotate the cluster with kubectl.kubernetes.io/restartedAt"
+                }
             ),
             Self::SettingRefused { message } | Self::Resizing { message, .. } => message.clone(),
             Self::MemoryInUse { node, left } => format!(

@@ -145,8 +145,7 @@ fn runs_older_settings(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.report.as_ref().is_ok_and(|report| {
         // For a stopped process, the report describes its run in an earlier pod.
         let runs = report.store_process.running && report.engine_process.running;
-        let mut names = report.restart_required.iter();
-        runs && names.any(|name| settings::restart_is_decided(cluster, name))
+        runs && settings::restart_is_decided(cluster, &report.restart_required)
     })
 }
 
@@ -558,6 +557,11 @@ mod tests {
             report.restart_required = vec![name.to_owned()];
             report.store_process.running = true;
             report.engine_process.running = runs;
+            let asks = world
+                .waits()
+                .iter()
+                .any(|it| it.message().contains("restartedAt"));
+            assert_eq!(asks, name == "store.maxmemory-samples", "{name}");
             let gone = targets(&world.plan(), StepName::Roll);
             assert_eq!(
                 gone.contains(&"Pod ring-b-0".to_owned()),

@@ -43,14 +43,14 @@ const STORE_RESTART: &[&str] = &[
 /// The name under which a node reports its budget of memory.
 const MEMORY: &str = "maxmemory";
 
-/// Whether a change of this setting changes the pod's revision. A new pod that reports such a
+/// Whether one of these settings changes the pod's revision. A new pod that reports such a
 /// setting as pending started with the old document on its volume.
-pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &str) -> bool {
-    match reported.split_once('.') {
+pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool {
+    reported.iter().any(|name| match name.split_once('.') {
         Some(("dynomite", _)) => true,
         Some(("store", key)) => key == "persistence" || is_read_at_start(cluster, key),
         _ => false,
-    }
+    })
 }
 
 /// The fields of the resource for the settings that a node reports as waiting for a restart.

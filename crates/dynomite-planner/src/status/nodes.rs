@@ -262,6 +262,7 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
         step.wait(Wait::RestartRequired {
             node: node.name.clone(),
             settings: crate::settings::field_names(&report.restart_required),
+            is_planned: crate::settings::restart_is_decided(pass.cluster, &report.restart_required),
         });
     }
 }
