@@ -23,6 +23,18 @@ pub const BOOKMARK_DATABASE: u32 = 1;
 /// The key beside the bookmark that says which local writes of other datacenters the data has.
 pub const LEDGER_KEY: &str = "dynomite.io/delivered";
 
+/// The key beside the ledger that names the local writes which only some keys have, because a rescue has restored them.
+pub const RESCUED_KEY: &str = "dynomite.io/rescued";
+
+/// The keys that a delivery of local writes changes together with the data.
+pub const DELIVERY_KEYS: [&str; 2] = [LEDGER_KEY, RESCUED_KEY];
+
+/// Whether the engine keeps a key of this name in the bookmark's database.
+#[must_use]
+pub fn is_engine_key(name: &[u8]) -> bool {
+    name == BOOKMARK_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
+}
+
 /// The database in which a following store shows the result of local writes until the home has them.
 pub const DRAFT_DATABASE: u32 = 2;
 

@@ -5,7 +5,7 @@
 //! All other bytes stay as they are, except for the checksum.
 
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DRAFT_DATABASE, LEDGER_KEY};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, is_engine_key};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
 use crate::limits::MAX_HELD;
@@ -119,9 +119,7 @@ impl HiddenKeyRemover {
 /// A key whose name is too long to find its owner stays.
 fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
     match (key.database, range) {
-        (BOOKMARK_DATABASE, _) => {
-            key.name == BOOKMARK_KEY.as_bytes() || key.name == LEDGER_KEY.as_bytes()
-        }
+        (BOOKMARK_DATABASE, _) => is_engine_key(&key.name),
         (0, Some((placement, owned))) => {
             key.name.starts_with(MOVE_KEY_PREFIX)
                 || key.whole && !owned.owns(placement.token(&key.name))
@@ -134,6 +132,7 @@ fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
 mod tests {
     use super::*;
     use crate::rdb::crc64_of;
+    use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY, RESCUED_KEY};
 
     fn copy(source: &[u8], piece: usize) -> Result<Vec<u8>, RdbError> {
         copy_range(source, piece, None)
@@ -187,12 +186,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_bookmark_and_the_ledger_go_in_whatever_pieces_they_come() {
+    fn only_the_keys_of_the_engine_go_in_whatever_pieces_they_come() {
         let real = include_bytes!("../fixtures/valkey-9.1.rdb");
         for piece in [1, 2, 7, 100_000] {
             assert_eq!(copy(&rdb(&[BOOKMARK_KEY]), piece), Ok(rdb(&[])));
             assert_eq!(
-                copy(&rdb(&["a", BOOKMARK_KEY, LEDGER_KEY, "b"]), piece),
+                copy(
+                    &rdb(&["a", BOOKMARK_KEY, LEDGER_KEY, RESCUED_KEY, "b"]),
+                    piece
+                ),
                 Ok(rdb(&["a", "b"]))
             );
             assert!(copy(real, piece).is_ok_and(|copy| copy == real));

@@ -9,7 +9,7 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `write`, `ledger` | a local write, and which writes the home has |
+//! | `write`, `ledger`, `rescued_writes` | a local write, and which writes the home has |
 //! | `journal`, `sharing`, `files` | the writes that a replica has, for its peers and on its volume |
 //! | `chain`, `rivals`, `replacements`, `delivery` | the rules for one key: lifetimes and conflicts |
 //! | `request`, `queues`, `executor`, `drafts` | from a coordinator's operation to its answer |
@@ -30,12 +30,14 @@ mod queues;
 mod reception;
 mod replacements;
 mod request;
+mod rescued_writes;
 mod rivals;
 mod sharing;
 mod write;
 
 use bytes::Bytes;
 use dynomite_protocol::home::LocalWriteFacts;
+use dynomite_protocol::order::LEDGER_KEY;
 
 use self::courier::Courier;
 pub(crate) use self::delivery::{Delivery, Item};
@@ -273,7 +275,7 @@ impl LocalWrites {
         self.sharing.spare_nobody();
         self.courier.tick(view, &self.journal);
         let hears_home = courier::leader(view).is_some();
-        if self.executor.is_open() && view.protections.has(Protection::Rescue) {
+        if self.executor.is_open() {
             self.executor.add_rescues(self.journal.take_due_rescues(
                 author(view),
                 view.now.unix_millis,
@@ -320,8 +322,10 @@ impl LocalWrites {
             && self.is_loaded(view)
             && self.observer.start(view.applied)
         {
-            work.transactions
-                .push((Owner::Ledger, Transaction::Read(vec![Step::ReadLedger])));
+            work.transactions.push((
+                Owner::Ledger,
+                Transaction::Read(vec![Step::ReadRecord(LEDGER_KEY)]),
+            ));
         }
         let has_entries = self.observer.position() != Some(view.applied);
         self.observer
@@ -381,7 +385,9 @@ impl LocalWrites {
         } else if is_ready && needs_drafts {
             self.queues
                 .execute::<D>(view, &mut self.executor, &self.sharing, &self.journal);
-            self.executor.rescue(view.now, view.applied, &self.journal);
+            if view.protections.has(Protection::Rescue) {
+                self.executor.rescue(view.now, view.applied, &self.journal);
+            }
         }
     }
 

@@ -9,10 +9,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use dynomite_protocol::order::{LEDGER_KEY, RESCUED_KEY};
 
 use super::delivery::Delivery;
 use super::ledger::Ledger;
 use super::replacements::Replacements;
+use super::rescued_writes::RescuedWrites;
 use super::rivals::{Receipt, Rivals, Row, written_at};
 use super::write::WriteId;
 use crate::log::Log;
@@ -42,8 +44,6 @@ pub(crate) struct Reception {
     waiting: VecDeque<(Recipient, Delivery)>,
     stage: Stage,
     replacements: Replacements,
-    /// The writes that the home has lost, and that the rescue of a key has brought back before their own datacenter does.
-    restored: BTreeMap<Bytes, Ledger>,
 }
 
 impl Reception {
@@ -99,7 +99,9 @@ impl Reception {
                     .items
                     .iter()
                     .map(|it| Step::ReadExpiry(it.write.key.clone()));
-                let steps = keys.chain([Step::ReadLedger]).collect();
+                let steps = keys
+                    .chain([LEDGER_KEY, RESCUED_KEY].map(Step::ReadRecord))
+                    .collect();
                 self.stage = Stage::Asking(from, delivery);
                 Some(Transaction::Read(steps))
             }
@@ -123,7 +125,8 @@ impl Reception {
         outcomes: &[Outcome],
     ) -> Option<Transaction> {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
-        let stored = Ledger::parse(&outcomes.last()?.bytes());
+        let [stored, rescued_text] = outcomes.last_chunk()?.each_ref().map(Outcome::bytes);
+        let (stored, mut rescued) = (Ledger::parse(&stored), RescuedWrites::parse(&rescued_text));
         let (mut ledger, rivals) = catch_up(delivery, log, format)?;
         if let Some(stored) = &stored {
             ledger.merge(stored);
@@ -131,7 +134,6 @@ impl Reception {
         if !ledger.has_all(&delivery.after) && has(Protection::Sequence) {
             return None;
         }
-        self.restored.retain(|_, it| !ledger.has_all(it));
         let executed = ledger.clone();
         let (mut steps, mut rows, mut starts, mut expiries) =
             (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
@@ -147,22 +149,14 @@ impl Reception {
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
             let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals)
                 || item.is_lost_extension(*expiry, now);
-            let is_restored = write.kind != WriteKind::Expire
-                && self
-                    .restored
-                    .get(&write.key)
-                    .is_some_and(|it| it.has(write.id));
+            let is_restored = write.kind != WriteKind::Expire && rescued.has(&write.key, write.id);
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten && !is_restored {
                 steps.extend(item.steps(rivals, &executed, expiry, now));
             }
             if write.kind == WriteKind::Rescue && steps.len() > start {
-                let writes = write
-                    .includes
-                    .ids()
-                    .filter(|it| *it != WriteId::of_entry(it.stamp));
-                self.restored.insert(write.key.clone(), writes.collect());
+                rescued.insert(&write.key, &write.includes);
             }
             ledger.add(write.id);
             starts.push(start);
@@ -180,7 +174,9 @@ impl Reception {
             return None;
         }
         ledger.fold_old_authors(delivery.sender.datacenter());
-        steps.push(Step::WriteLedger(ledger.text()));
+        steps.push(Step::WriteRecord(LEDGER_KEY, ledger.text()));
+        let text = rescued.text_beyond(&ledger);
+        steps.extend((text != rescued_text).then_some(Step::WriteRecord(RESCUED_KEY, text)));
         self.stage = Stage::Writing(from, Receipt { ledger, rows }, starts);
         Some(Transaction::Batch(steps))
     }

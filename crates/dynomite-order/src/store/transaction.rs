@@ -94,9 +94,9 @@ pub enum Step {
     ReadValue(Bytes),
     /// Copies a key of the replicated data to the drafts.
     Copy(Bytes),
-    /// Its answer is the ledger's text; empty if the store has none.
-    ReadLedger,
-    WriteLedger(Bytes),
+    /// Its answer is the text of this key beside the bookmark. A missing record has an empty text.
+    ReadRecord(&'static str),
+    WriteRecord(&'static str, Bytes),
 }
 
 /// Steps that a store executes at one moment, or not at all.

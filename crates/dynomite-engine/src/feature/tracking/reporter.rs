@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY};
+use dynomite_protocol::order::is_engine_key;
 use dynomite_protocol::resp::Request;
 
 use super::Tracker;
@@ -61,7 +61,7 @@ impl Reporter {
                     let keys: Vec<Bytes> = keys
                         .into_iter()
                         .filter_map(text)
-                        .filter(|key| key != BOOKMARK_KEY && key != LEDGER_KEY)
+                        .filter(|key| !is_engine_key(key))
                         .collect();
                     if !keys.is_empty() {
                         return Some(keys);

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
-use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, LEDGER_KEY};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE};
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::{commands, is_any};
@@ -87,7 +87,6 @@ impl Commands {
     }
 
     fn add_step(&mut self, step: Step, database: u32) {
-        let ledger = LEDGER_KEY.as_bytes();
         match step {
             Step::Run(command) => self.run(database, &command, Reading::Answer),
             Step::Repeat(command, times) => {
@@ -126,9 +125,22 @@ impl Commands {
                 ],
                 Reading::Answer,
             ),
-            Step::ReadLedger => self.add(BOOKMARK_DATABASE, &[b"GET", ledger], Reading::Text),
-            Step::WriteLedger(text) => {
-                self.add(BOOKMARK_DATABASE, &[b"SET", ledger, &text], Reading::Answer);
+            Step::ReadRecord(key) => {
+                self.add(BOOKMARK_DATABASE, &[b"GET", key.as_bytes()], Reading::Text);
+            }
+            Step::WriteRecord(key, text) if text.is_empty() => {
+                self.add(
+                    BOOKMARK_DATABASE,
+                    &[b"DEL", key.as_bytes()],
+                    Reading::Answer,
+                );
+            }
+            Step::WriteRecord(key, text) => {
+                self.add(
+                    BOOKMARK_DATABASE,
+                    &[b"SET", key.as_bytes(), &text],
+                    Reading::Answer,
+                );
             }
         }
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase};
-use dynomite_protocol::order::{LEDGER_KEY, OrderPosition};
+use dynomite_protocol::order::{DELIVERY_KEYS, OrderPosition};
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
 use self::bookmark::{in_own_database, marked};
@@ -216,11 +216,11 @@ impl Backend for Redis {
 
     fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
         for key in keys {
-            // The ledger must go back with the writes of an uncommitted delivery.
-            if key == LEDGER_KEY {
+            // These records must go back with the writes of an uncommitted delivery.
+            if let Some(record) = DELIVERY_KEYS.into_iter().find(|it| key == *it) {
                 let commands = in_own_database(&[b"GET", &key]);
                 links.ask_in_transaction(&commands.into(), 3);
-                self.expected.push_back(Expected::Ledger);
+                self.expected.push_back(Expected::Record(record));
             }
             if key == LIBRARIES {
                 self.ask(links, &["FUNCTION", "DUMP"], Expected::Libraries);

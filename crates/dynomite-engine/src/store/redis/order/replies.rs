@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
-use dynomite_protocol::order::{LEDGER_KEY, OrderPosition};
+use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::{Info, Release};
 
@@ -40,7 +40,7 @@ pub(super) enum Expected {
     TimeToLive(Option<i64>),
     Value(Bytes, i64),
     Libraries,
-    Ledger,
+    Record(&'static str),
     Dumped(u64),
 }
 
@@ -125,7 +125,7 @@ impl Redis {
             }
             Expected::Value(..) if reply::is_error(answer) => return Err(refusal(answer)),
             Expected::Value(key, expiry) => self.note_value(&key, expiry, answer),
-            Expected::Ledger => self.note_ledger(answer)?,
+            Expected::Record(key) => self.note_record(key.as_bytes(), answer)?,
             Expected::Libraries => self.note_libraries(answer),
             Expected::Dumped(ticket) => {
                 let values = std::mem::take(&mut self.dumped).freeze();
@@ -158,8 +158,7 @@ impl Redis {
         self.dumped.extend_from_slice(command.raw());
     }
 
-    fn note_ledger(&mut self, answer: &Bytes) -> Result<(), String> {
-        let key = LEDGER_KEY.as_bytes();
+    fn note_record(&mut self, key: &[u8], answer: &Bytes) -> Result<(), String> {
         let value = reply::elements(answer)
             .and_then(|it| it.into_iter().nth(1))
             .ok_or_else(|| refusal(answer))?;

@@ -13,6 +13,9 @@ use crate::world::World;
 const SAVED_MS: u64 = 50;
 /// Stores and journals are synced this often, milliseconds.
 const SYNC_MS: u64 = 1000;
+/// A lifetime that ends while the home has no power, and the time within which it serves again, milliseconds.
+const LEASE_MS: u64 = 2500;
+const RETURNS_MS: u64 = 120_000;
 
 pub(super) fn killed_leaders(all: &mut Federation) -> Result<(), String> {
     for follows_partition in [false, true] {
@@ -86,17 +89,29 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     }
     all.await_files()?;
     let (home, side, lease) = (all.home(), all.any_side(), format!("solo-{}", all.now));
-    all.ask(home, &format!("SET {lease} 7 PX {}", LAG_MS + 2500))?;
+    all.ask(home, &format!("SET {lease} 7 PX {}", LAG_MS + LEASE_MS))?;
     all.steps(LAG_MS)?;
-    let since = all.now;
+    let (since, third) = (all.now, all.all().find(|it| ![home, side].contains(it)));
     // The home confirms and loses both writes, and the old lifetime ends during the outage.
     all.cut_power(home, |all| {
-        let third = all.all().find(|it| ![home, side].contains(it));
         all.ask(third.unwrap_or(side), &format!("INCR {lease}"))?;
         all.steps(SYNC_MS / 2)?;
         all.ask(side, &format!("PEXPIRE {lease} 3600000")).map(drop)
     })?;
     all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
+    if let Some(third) = third.filter(|_| all.seed.is_multiple_of(2)) {
+        // The side's rescue brings the increment back, and another leader gets that increment again.
+        all.cut_off(third);
+        let cut_at = all.now;
+        all.until("the side has delivered", RETURNS_MS, |all| {
+            all.local_facts(side)
+                .all(|it| it.oldest_millis + LEASE_MS < all.now - cut_at)
+        })?;
+        let killed_at = all.now;
+        all.at(home, World::kill_leader);
+        all.recover()?;
+        all.excuse_dc_one(home, killed_at);
+    }
     all.recover()?;
     all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
     Ok(())
