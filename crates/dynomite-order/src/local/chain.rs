@@ -72,7 +72,7 @@ impl Chain {
 
     /// Keeps a rival's change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
     pub(super) fn keep_change(&mut self, entry: u64, command: &[u8], room: u64) -> u64 {
-        let bytes = command.len() as u64 + OVERHEAD / 4;
+        let bytes = bytes_of_change(command);
         let Some(kept) = self.after_rescue.as_mut().filter(|it| !it.is_full) else {
             return 0;
         };
@@ -96,6 +96,19 @@ impl Chain {
             (it.changes, it.is_full) = (Vec::new(), false);
             std::mem::take(&mut it.bytes)
         })
+    }
+
+    /// The same for the changes after one entry; `None` if the chain takes no changes.
+    pub(super) fn rewind_changes(&mut self, entry: u64) -> Option<u64> {
+        let kept = self.after_rescue.as_mut().filter(|it| !it.is_full)?;
+        let start = kept.changes.partition_point(|(id, _)| id.stamp <= entry);
+        let freed = kept
+            .changes
+            .drain(start..)
+            .map(|(_, it)| bytes_of_change(&it))
+            .sum();
+        kept.bytes -= freed;
+        Some(freed)
     }
 
     /// The changes that a rescue's value lacks: earlier ones that were on their way from other racks, and those of rivals.
@@ -229,6 +242,10 @@ impl Chain {
         }
         steps
     }
+}
+
+fn bytes_of_change(command: &[u8]) -> u64 {
+    command.len() as u64 + OVERHEAD / 4
 }
 
 fn has_whole_value(write: &LocalWrite) -> bool {

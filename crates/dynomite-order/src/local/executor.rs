@@ -13,7 +13,7 @@ use super::journal::Journal;
 use super::ledger::Ledger;
 use super::request::Request;
 use super::write::{LocalWrite, OVERHEAD, WriteId};
-use crate::limits::LOCAL_TRANSACTIONS;
+use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_AHEAD_MS};
 use crate::{Expiry, Now, Outcome, Outcomes, Step, Transaction, WriteKind};
 
 /// What some steps of a transaction are for.
@@ -358,7 +358,18 @@ impl Executor {
                     if write.is_extension() {
                         write.reserves = self.drafts.bytes_of(&write.key).unwrap_or(0) + OVERHEAD;
                     }
-                    journal.insert(&Arc::new(write), 0);
+                    let write = Arc::new(write);
+                    journal.insert(&write, 0);
+                    // By the next tick the key may have expired, and its draft could not be built again.
+                    let soon = write.id.unix_millis() + RESCUE_AHEAD_MS / 4;
+                    if write.is_extension()
+                        && write.before.has_passed(soon)
+                        && journal
+                            .chain(&write.key)
+                            .is_some_and(|it| it.needs_rescue(&write))
+                    {
+                        self.rescues.insert(write.key.clone());
+                    }
                 }
             }
         }

@@ -9,8 +9,8 @@ use super::chain::Chain;
 use super::ledger::Ledger;
 use super::rivals::Rivals;
 use super::write::{Author, LocalWrite, WriteId};
-use crate::KeyWrite;
 use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_AHEAD_MS, UNSAVED_SECONDS};
+use crate::{KeyWrite, WriteKind};
 
 #[derive(Debug, Clone)]
 struct Slot {
@@ -129,6 +129,12 @@ impl Journal {
     fn slots_from(&self, place: u64) -> impl Iterator<Item = &Slot> {
         let index = usize::try_from(place.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.slots.range(index.min(self.slots.len())..)
+    }
+
+    pub(super) fn rescues_from(&self, place: u64) -> impl Iterator<Item = &LocalWrite> {
+        self.slots_from(place)
+            .map(|it| &*it.write)
+            .filter(|it| it.kind == WriteKind::Rescue)
     }
 
     /// The writes from a place on that fill one message, without those that this peer has sent, and the place after them.
@@ -342,6 +348,16 @@ impl Journal {
         }
     }
 
+    /// Returns whether the key takes the changes after this entry again.
+    pub(super) fn rewind_changes(&mut self, key: &[u8], entry: u64) -> bool {
+        let freed = self
+            .chains
+            .get_mut(key)
+            .and_then(|it| it.rewind_changes(entry));
+        self.reserved -= freed.unwrap_or(0);
+        freed.is_some()
+    }
+
     pub(super) fn note_flush(&mut self, time: Option<u64>) {
         for chain in self.chains.values_mut() {
             chain.rivals_mut().note_flush(time);
@@ -384,8 +400,8 @@ fn with_reserve(limit: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Expiry;
     use crate::local::write::OVERHEAD;
-    use crate::{Expiry, WriteKind};
 
     fn id(stamp: u64) -> WriteId {
         WriteId {
@@ -452,6 +468,29 @@ mod tests {
         journal.insert(&Arc::new(write), 0);
         assert_eq!(journal.room_for_rescue(b"k"), free);
         assert_eq!(journal.room_for_rescue(b"other"), free - 5000);
+    }
+
+    #[test]
+    fn changes_that_are_read_again_count_once() {
+        let mut journal = Journal::default();
+        let rescue = Arc::new(LocalWrite {
+            kind: WriteKind::Rescue,
+            ..change_of_expiry(2, Expiry(9), Expiry(9))
+        });
+        journal.insert(&Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))), 0);
+        journal.insert(&rescue, 0);
+        let sizes = [2, 0, 1].map(|start| {
+            assert!(journal.rewind_changes(b"k", start));
+            for entry in start + 1..=3 {
+                let (key, kind, command) =
+                    ("k".into(), WriteKind::Change, entry.to_string().into());
+                journal.keep_change(entry, &KeyWrite { key, kind, command });
+            }
+            journal.pending_bytes()
+        });
+        let chain = journal.chain(b"k").unwrap();
+        assert_eq!(chain.missed_by(&rescue, &chain.lives()[0]), ["1", "2", "3"]);
+        assert_eq!(sizes[1], sizes[2]);
     }
 
     #[test]

@@ -1,15 +1,18 @@
 //! Reads the entries that the own store has executed, for what they mean to the pending writes and the drafts.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::drafts::Drafts;
 use super::journal::Journal;
 use super::ledger::Ledger;
-use super::rivals::{Receipt, written_at};
+use super::rivals::{Receipt, RivalEntry, written_at};
 use super::write::{Author, LocalWrite};
-use crate::log::{Entry, Log};
+use crate::log::Log;
 use crate::view::View;
 use crate::{Effect, LocalFormat, Now, Outcomes, WriteKind};
+
+/// Entries that are read again for a rescue. It takes one request to the store and one message to arrive.
+const MOST_READ_AGAIN: u64 = 4096;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
@@ -24,6 +27,8 @@ enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observer {
     stage: Stage,
+    /// The rescues before this place in the journal have their changes.
+    place: u64,
     lacks_ledger: bool,
     overwritten: u64,
 }
@@ -72,6 +77,7 @@ impl Observer {
         };
         let stored = Ledger::parse(&text.bytes());
         (self.stage, self.lacks_ledger) = (Stage::At(number), stored.is_none());
+        self.place = journal.end();
         // After a flush or a restore, the delivered writes must not come back.
         journal.start_from(&stored.unwrap_or_else(|| journal.remembered().clone()));
     }
@@ -87,57 +93,67 @@ impl Observer {
             return;
         };
         let own = super::author(view);
+        self.complete_rescues((log, number), format, own, journal);
         for entry in log
             .after(number)
             .take_while(|it| it.id.number <= view.applied)
         {
-            let receipt = entry.receipt();
-            let is_own = |it: &Receipt| {
-                it.rows
-                    .iter()
-                    .all(|row| row.id.author.datacenter() == own.datacenter())
-            };
-            if !receipt.as_ref().is_some_and(is_own) {
-                self.read_effects(
-                    view.now,
-                    (log, entry),
-                    format,
-                    receipt.as_ref(),
-                    journal,
-                    drafts,
-                );
+            let (number, entry) = (entry.id.number, RivalEntry::read(entry, format, own));
+            for write in entry.new_writes() {
+                journal.keep_change(number, write);
             }
-            if let Some(receipt) = receipt {
+            self.read_effects(view.now, &entry, written_at(log, number), journal, drafts);
+            if let Some(receipt) = entry.receipt {
                 self.read_receipt(view.now, own, &receipt, journal, drafts);
             }
         }
         self.stage = Stage::At(view.applied);
     }
 
+    /// A rescue enters a journal after its value was read. It gets the changes that the log has shown in between.
+    fn complete_rescues(
+        &mut self,
+        (log, position): (&Log, u64),
+        format: &dyn LocalFormat,
+        own: Author,
+        journal: &mut Journal,
+    ) {
+        let recent = log.first().max(position.saturating_sub(MOST_READ_AGAIN))..position;
+        let mut starts = BTreeMap::new();
+        for rescue in journal.rescues_from(std::mem::replace(&mut self.place, journal.end())) {
+            let seen = rescue.last_seen_entry();
+            if recent.contains(&seen) {
+                let start = starts.entry(rescue.key.clone()).or_insert(seen);
+                *start = seen.min(*start);
+            }
+        }
+        starts.retain(|key, start| journal.rewind_changes(key, *start));
+        let first = starts.values().copied().min().unwrap_or(position);
+        for entry in log.after(first).take_while(|it| it.id.number <= position) {
+            let number = entry.id.number;
+            for write in RivalEntry::read(entry, format, own).new_writes() {
+                if starts.get(&write.key).is_some_and(|start| *start < number) {
+                    journal.keep_change(number, write);
+                }
+            }
+        }
+    }
+
     /// The effects of a delivery are no rivals, because its receipt has their true times.
     fn read_effects(
         &mut self,
         now: Now,
-        (log, entry): (&Log, &Entry),
-        format: &dyn LocalFormat,
-        receipt: Option<&Receipt>,
+        entry: &RivalEntry,
+        time: Option<u64>,
         journal: &mut Journal,
         drafts: &mut Drafts,
     ) {
-        let time = written_at(log, entry.id.number);
-        // The rescue of a third datacenter repeats changes that the log has shown before.
-        let rows = receipt.iter().flat_map(|it| &it.rows);
-        let rescued: BTreeSet<_> = rows
-            .filter(|it| it.is_executed && it.kind == WriteKind::Rescue)
-            .map(|it| &it.key)
-            .collect();
-        for effect in format.effects(&entry.effects) {
-            match effect {
-                Effect::Write(write, expiry) => {
-                    if !rescued.contains(&write.key) {
-                        journal.keep_change(entry.id.number, &write);
-                    }
-                    let rivals = journal.rivals_mut(&write.key).filter(|_| receipt.is_none());
+        for effect in &entry.effects {
+            match *effect {
+                Effect::Write(ref write, expiry) => {
+                    let rivals = journal
+                        .rivals_mut(&write.key)
+                        .filter(|_| entry.receipt.is_none());
                     // A draft with pending writes has its own expiry time, and may have the only value for a rescue.
                     if rivals.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
                         let step = super::step_for(&write.key, write.kind, &write.command, expiry);

@@ -15,7 +15,7 @@ use super::delivery::Delivery;
 use super::ledger::Ledger;
 use super::replacements::Replacements;
 use super::rescued_writes::RescuedWrites;
-use super::rivals::{Receipt, Rivals, Row, written_at};
+use super::rivals::{Receipt, RivalEntry, Rivals, Row, written_at};
 use super::write::WriteId;
 use crate::log::Log;
 use crate::view::View;
@@ -239,7 +239,19 @@ fn catch_up(
         .filter(|it| it.write.kind == WriteKind::Rescue)
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
-        if let Some(receipt) = entry.receipt() {
+        let (id, seen) = (
+            WriteId::of_entry(entry.id.number),
+            RivalEntry::read(entry, format, delivery.sender),
+        );
+        for write in seen.new_writes().filter(|it| rivals.contains_key(&it.key)) {
+            for rescue in rescues
+                .iter_mut()
+                .filter(|it| it.write.key == write.key && !it.write.has_seen(id))
+            {
+                rescue.missed.extend(write.change().cloned());
+            }
+        }
+        if let Some(receipt) = seen.receipt {
             ledger.merge(&receipt.ledger);
             for row in &receipt.rows {
                 if let Some(rivals) = rivals.get_mut(&row.key) {
@@ -249,18 +261,11 @@ fn catch_up(
             continue;
         }
         let time = written_at(log, entry.id.number);
-        for effect in format.effects(&entry.effects) {
+        for effect in seen.effects {
             match effect {
                 Effect::Write(write, expiry) => {
                     if let Some(rivals) = rivals.get_mut(&write.key) {
                         rivals.note_effect(write.kind, expiry, time);
-                        let id = WriteId::of_entry(entry.id.number);
-                        for rescue in rescues
-                            .iter_mut()
-                            .filter(|it| it.write.key == write.key && !it.write.has_seen(id))
-                        {
-                            rescue.missed.extend(write.change().cloned());
-                        }
                     }
                 }
                 Effect::Flush => rivals.values_mut().for_each(|it| it.note_flush(time)),

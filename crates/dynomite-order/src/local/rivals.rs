@@ -1,11 +1,13 @@
 //! What other datacenters have done to a key while it had pending writes, as the log shows it.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::ledger::Ledger;
 use super::write::{Author, LocalWrite, WriteId};
-use crate::log::Log;
-use crate::{Expiry, WriteKind};
+use crate::log::{Entry, Log};
+use crate::{Effect, Expiry, KeyWrite, LocalFormat, WriteKind};
 
 /// What the home has made of a delivery. It is a part of the delivery's entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +26,42 @@ pub(crate) struct Row {
     /// A write with neither flag has come after the end of its key's life, or a rescue has taken its place.
     pub(crate) is_executed: bool,
     pub(crate) is_overwritten: bool,
+}
+
+/// An entry of the log, as one datacenter sees it.
+pub(super) struct RivalEntry {
+    pub(super) receipt: Option<Receipt>,
+    /// Empty for a delivery of that datacenter itself.
+    pub(super) effects: Vec<Effect>,
+}
+
+impl RivalEntry {
+    pub(super) fn read(entry: &Entry, format: &dyn LocalFormat, own: Author) -> Self {
+        let receipt = entry.receipt();
+        let is_own = |row: &Row| row.id.author.datacenter() == own.datacenter();
+        let effects = if receipt
+            .as_ref()
+            .is_some_and(|it| it.rows.iter().all(is_own))
+        {
+            Vec::new()
+        } else {
+            format.effects(&entry.effects)
+        };
+        Self { receipt, effects }
+    }
+
+    /// Its writes without those of a rescue, which repeats changes that the log has shown before.
+    pub(super) fn new_writes(&self) -> impl Iterator<Item = &KeyWrite> {
+        let rows = self.receipt.iter().flat_map(|it| &it.rows);
+        let rescued: BTreeSet<_> = rows
+            .filter(|it| it.is_executed && it.kind == WriteKind::Rescue)
+            .map(|it| &it.key)
+            .collect();
+        self.effects.iter().filter_map(move |it| match it {
+            Effect::Write(write, _) if !rescued.contains(&write.key) => Some(write),
+            _ => None,
+        })
+    }
 }
 
 /// When the home executed the writes of an entry; `None` if the entry has only expiries and evictions.

@@ -94,6 +94,11 @@ impl LocalWrite {
         self.includes.has(id) || id.author == self.id.author && id < self.id
     }
 
+    /// Of a rescue: the last entry of the log that its value has.
+    pub(super) fn last_seen_entry(&self) -> u64 {
+        self.includes.last_of(Author::default())
+    }
+
     /// Whether it replaces the value and leaves the expiry time, so that an extension elsewhere still holds.
     pub(super) fn keeps_expiry(&self) -> bool {
         self.kind == WriteKind::Replace

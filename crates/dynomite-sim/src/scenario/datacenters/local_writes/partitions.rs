@@ -8,7 +8,7 @@ use crate::history::check;
 use crate::history::regions::Excuse;
 use crate::ring::Reply;
 use crate::time::ms;
-use crate::world::DATACENTERS;
+use crate::world::{DATACENTERS, STEP_MS};
 
 /// A plain write takes less than this, even with the slowest network inside a datacenter.
 const ANSWERS_MS: u64 = 250;
@@ -44,6 +44,7 @@ pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
 
 pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
     let since = all.now;
+    extend_at_the_last_moment(all)?;
     for _ in 0..6 {
         let datacenter = all.random.choose(&[0, 1, 2]);
         all.cut_off(datacenter);
@@ -52,6 +53,25 @@ pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
         all.pause(50, 1200)?;
     }
     expect_answers_since(all, since)
+}
+
+/// A rival's change arrives after the extension, and the key expires before the next tick.
+fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
+    let (home, side) = (all.home(), all.any_side());
+    for left in (10..STEP_MS).step_by(5) {
+        let (key, since) = (format!("solo-{}", all.now), all.now);
+        all.ask(home, &format!("SET {key} 7 PX {}", LAG_MS + left))?;
+        // A third datacenter needs time to deliver its change before the expiry.
+        let (writer, ahead) = match all.all().find(|it| ![home, side].contains(it)) {
+            Some(third) if left >= 40 => (third, 2 * STEP_MS),
+            _ => (home, STEP_MS),
+        };
+        all.steps((since + LAG_MS - ahead).saturating_sub(all.now))?;
+        all.ask(writer, &format!("INCR {key}"))?;
+        all.steps((since + LAG_MS).saturating_sub(all.now))?;
+        all.ask(side, &format!("PEXPIRE {key} 3600000"))?;
+    }
+    Ok(())
 }
 
 /// No plain write and no read has failed, or waited for another datacenter.
