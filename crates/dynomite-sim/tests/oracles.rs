@@ -264,7 +264,7 @@ fn local_writes_that_the_home_does_not_remember() {
 
 #[test]
 fn local_writes_that_pass_a_lost_delivery() {
-    expect_need(Rule::Sequence, "killed leaders", "the end lacks");
+    expect_need(Rule::Sequence, "flapping links", "the end lacks");
 }
 
 #[test]

@@ -45,6 +45,7 @@ pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
 pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
     let since = all.now;
     extend_at_the_last_moment(all)?;
+    delay_a_delivery(all)?;
     for _ in 0..6 {
         let datacenter = all.random.choose(&[0, 1, 2]);
         all.cut_off(datacenter);
@@ -72,6 +73,23 @@ fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
         all.ask(side, &format!("PEXPIRE {key} 3600000"))?;
     }
     Ok(())
+}
+
+/// The home stops at an extension that comes too late. Later deliveries must not pass the increment behind it.
+fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
+    let (home, side, since) = (all.home(), all.any_side(), all.now);
+    all.ask(home, &format!("SET solo-{since} 7 PX {}", LAG_MS + 1200))?;
+    all.steps(LAG_MS)?;
+    // The silence is too short for the side to give its channel up.
+    all.ring.separate_datacenters([home, side], false);
+    all.at(side, |world| {
+        let (_, client) = world.connection()?;
+        world.call(client, &format!("PEXPIRE solo-{since} 3600000"));
+        Some(world.call(client, &format!("INCR sum-{since}")))
+    })
+    .ok_or("the Service has no endpoint")?;
+    all.steps(1150)?;
+    all.recover()
 }
 
 /// No plain write and no read has failed, or waited for another datacenter.
