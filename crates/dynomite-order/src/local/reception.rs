@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use dynomite_protocol::order::{LEDGER_KEY, RESCUED_KEY};
+use dynomite_protocol::order::LEDGER_KEY;
 
 use super::delivery::Delivery;
 use super::ledger::Ledger;
@@ -44,6 +44,7 @@ pub(crate) struct Reception {
     waiting: VecDeque<(Recipient, Delivery)>,
     stage: Stage,
     replacements: Replacements,
+    rescued: RescuedWrites,
 }
 
 impl Reception {
@@ -73,7 +74,7 @@ impl Reception {
 
     /// The replica does not lead. A transaction that its store has still becomes an entry.
     pub(crate) fn close(&mut self) {
-        self.waiting.clear();
+        (self.waiting, self.rescued) = Default::default();
         if matches!(self.stage, Stage::Ready(..)) {
             self.stage = Stage::Idle;
         }
@@ -81,7 +82,7 @@ impl Reception {
 
     /// The store's open transactions do not count. What the log has shown of keys stays true.
     pub(crate) fn forget_store(&mut self) {
-        (self.waiting, self.stage) = Default::default();
+        (self.waiting, self.stage, self.rescued) = Default::default();
         self.replacements.rewind();
     }
 
@@ -100,14 +101,19 @@ impl Reception {
                     .iter()
                     .map(|it| Step::ReadExpiry(it.write.key.clone()));
                 let steps = keys
-                    .chain([LEDGER_KEY, RESCUED_KEY].map(Step::ReadRecord))
+                    .chain([Step::ReadRecord(LEDGER_KEY), self.rescued.question()])
                     .collect();
                 self.stage = Stage::Asking(from, delivery);
                 Some(Transaction::Read(steps))
             }
-            Stage::Ready(from, mut delivery, outcomes) => self
-                .decide(view, log, format, from, &mut delivery, &outcomes)
-                .or_else(|| self.next(view, log, format)),
+            Stage::Ready(from, mut delivery, mut outcomes) => {
+                if !self.rescued.take_answer(&outcomes.pop()?) {
+                    self.waiting.push_front((from, delivery));
+                    return self.next(view, log, format);
+                }
+                self.decide(view, log, format, from, &mut delivery, &outcomes)
+                    .or_else(|| self.next(view, log, format))
+            }
             stage => {
                 self.stage = stage;
                 None
@@ -125,8 +131,7 @@ impl Reception {
         outcomes: &[Outcome],
     ) -> Option<Transaction> {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
-        let [stored, rescued_text] = outcomes.last_chunk()?.each_ref().map(Outcome::bytes);
-        let (stored, mut rescued) = (Ledger::parse(&stored), RescuedWrites::parse(&rescued_text));
+        let stored = Ledger::parse(&outcomes.last()?.bytes());
         let (mut ledger, rivals) = catch_up(delivery, log, format)?;
         if let Some(stored) = &stored {
             ledger.merge(stored);
@@ -149,14 +154,15 @@ impl Reception {
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
             let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals)
                 || item.is_lost_extension(*expiry, now);
-            let is_restored = write.kind != WriteKind::Expire && rescued.has(&write.key, write.id);
+            let is_restored =
+                write.kind != WriteKind::Expire && self.rescued.has(&write.key, write.id);
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten && !is_restored {
                 steps.extend(item.steps(rivals, &executed, expiry, now));
             }
             if write.kind == WriteKind::Rescue && steps.len() > start {
-                rescued.insert(&write.key, &write.includes);
+                self.rescued.insert(&write.key, &write.includes, &ledger);
             }
             ledger.add(write.id);
             starts.push(start);
@@ -175,8 +181,7 @@ impl Reception {
         }
         ledger.fold_old_authors(delivery.sender.datacenter());
         steps.push(Step::WriteRecord(LEDGER_KEY, ledger.text()));
-        let text = rescued.text_beyond(&ledger);
-        steps.extend((text != rescued_text).then_some(Step::WriteRecord(RESCUED_KEY, text)));
+        steps.extend(self.rescued.save(&ledger));
         self.stage = Stage::Writing(from, Receipt { ledger, rows }, starts);
         Some(Transaction::Batch(steps))
     }
@@ -185,6 +190,7 @@ impl Reception {
     pub(crate) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
         self.stage = match (std::mem::take(&mut self.stage), outcomes) {
             (Stage::Asking(from, _) | Stage::Writing(from, ..), Err(error)) => {
+                self.rescued = RescuedWrites::default();
                 return Some((from, error));
             }
             (Stage::Asking(from, delivery), Ok(outcomes)) => Stage::Ready(from, delivery, outcomes),
@@ -239,10 +245,11 @@ fn catch_up(
         .filter(|it| it.write.kind == WriteKind::Rescue)
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
-        let (id, seen) = (
-            WriteId::of_entry(entry.id.number),
-            RivalEntry::read(entry, format, delivery.sender),
-        );
+        let id = WriteId::of_entry(entry.id.number);
+        // Only a rescue needs more of another delivery than its receipt.
+        let seen = RivalEntry::read_unless(entry, format, |it| {
+            rescues.is_empty() || it.is_for(delivery.sender)
+        });
         for write in seen.new_writes().filter(|it| rivals.contains_key(&it.key)) {
             for rescue in rescues
                 .iter_mut()

@@ -1,61 +1,110 @@
 //! The writes that the home has lost, and that the rescue of a key has brought back before their own datacenter does.
 //!
 //! The store keeps them beside the ledger, because another leader may get their second delivery.
+//! A leader reads the record once and then appends to it, so a delivery costs the same at any size of the record.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use dynomite_protocol::order::RESCUED_KEY;
 
 use super::ledger::Ledger;
 use super::write::WriteId;
+use crate::{Outcome, Step};
 
-/// The first line of format 1. Each further line has an escaped key, a tab and a ledger. `tests/recorded/` has a sample.
+/// The first line of format 1. Each further line has an escaped key, a tab and a ledger, and the last line of a key counts.
+/// `tests/recorded/` has a sample.
 const HEADER: &str = "1\n";
 
-/// By the escaped key.
-#[derive(Debug, Default)]
-pub(super) struct RescuedWrites(BTreeMap<String, Ledger>);
+#[derive(Debug, Clone, Default)]
+pub(super) struct RescuedWrites {
+    /// By the escaped key.
+    by_key: BTreeMap<String, Ledger>,
+    /// The record is needless once these writes are delivered.
+    awaited: Ledger,
+    /// The lines that the store lacks.
+    unsaved: Vec<u8>,
+    /// The length of the store's record; `None` if the record must be read.
+    stored_bytes: Option<u64>,
+    /// A record that was only read may be damaged, so it is written anew.
+    may_append: bool,
+}
 
 impl RescuedWrites {
+    /// Asking for the length also keeps the record from being evicted as unused.
+    pub(super) fn question(&self) -> Step {
+        match self.stored_bytes {
+            Some(_) => Step::ReadRecordLength(RESCUED_KEY),
+            None => Step::ReadRecord(RESCUED_KEY),
+        }
+    }
+
+    /// Returns false if the store has another record, as after a flush, and needs a further question.
+    pub(super) fn take_answer(&mut self, answer: &Outcome) -> bool {
+        match answer {
+            Outcome::Number(bytes) if self.stored_bytes == Some(*bytes) => {}
+            Outcome::Number(_) => *self = Self::default(),
+            _ => *self = Self::parse(&answer.bytes()),
+        }
+        self.stored_bytes.is_some()
+    }
+
     /// A damaged line counts as missing.
-    pub(super) fn parse(text: &[u8]) -> Self {
+    fn parse(text: &[u8]) -> Self {
+        let mut rescued = Self {
+            stored_bytes: Some(text.len() as u64),
+            ..Self::default()
+        };
         let text = String::from_utf8_lossy(text);
-        let lines = text.strip_prefix(HEADER).unwrap_or_default().lines();
-        let rows = lines.filter_map(|line| {
-            let (key, writes) = line.split_once('\t')?;
-            Some((key.to_owned(), Ledger::parse(writes.as_bytes())?))
-        });
-        Self(rows.collect())
+        for line in text.strip_prefix(HEADER).unwrap_or_default().lines() {
+            if let Some((key, writes)) = line.split_once('\t')
+                && let Some(writes) = Ledger::parse(writes.as_bytes())
+            {
+                rescued.add_line(key.to_owned(), writes);
+            }
+        }
+        rescued
+    }
+
+    fn add_line(&mut self, key: String, writes: Ledger) {
+        self.unsaved
+            .extend([key.as_bytes(), b"\t", &writes.text(), b"\n"].concat());
+        self.awaited.merge(&writes);
+        self.by_key.insert(key, writes);
     }
 
     pub(super) fn has(&self, key: &[u8], id: WriteId) -> bool {
-        !self.0.is_empty()
+        self.awaited.has(id)
             && self
-                .0
+                .by_key
                 .get(&key.escape_ascii().to_string())
                 .is_some_and(|it| it.has(id))
     }
 
     /// The key now has the value of a rescue that `includes` these writes and entries.
-    pub(super) fn insert(&mut self, key: &[u8], includes: &Ledger) {
-        let writes = includes
-            .ids()
-            .filter(|it| *it != WriteId::of_entry(it.stamp));
-        self.0
-            .insert(key.escape_ascii().to_string(), writes.collect());
+    pub(super) fn insert(&mut self, key: &[u8], includes: &Ledger, delivered: &Ledger) {
+        let is_lost = |id: &WriteId| *id != WriteId::of_entry(id.stamp) && !delivered.has(*id);
+        let lost: Ledger = includes.ids().filter(is_lost).collect();
+        let key = key.escape_ascii().to_string();
+        if lost != Ledger::default() || self.by_key.contains_key(&key) {
+            self.add_line(key, lost);
+        }
     }
 
-    /// The record of the writes that are not `delivered`. It is empty unless the home has lost writes.
-    pub(super) fn text_beyond(&self, delivered: &Ledger) -> Bytes {
-        let mut text = Vec::new();
-        for (key, writes) in self.0.iter().filter(|(_, it)| !delivered.has_all(it)) {
-            if text.is_empty() {
-                text.extend(HEADER.as_bytes());
-            }
-            let missing: Ledger = writes.ids().filter(|it| !delivered.has(*it)).collect();
-            text.extend([key.as_bytes(), b"\t", &missing.text(), b"\n"].concat());
+    /// The step that brings the store's record up to date. The store has none unless the home has lost writes.
+    pub(super) fn save(&mut self, delivered: &Ledger) -> Option<Step> {
+        let stored = self.stored_bytes?;
+        if delivered.has_all(&self.awaited) {
+            *self = Self::parse(b"");
+            return (stored > 0).then(|| Step::WriteRecord(RESCUED_KEY, "".into()));
         }
-        text.into()
+        let lines = std::mem::take(&mut self.unsaved);
+        if std::mem::replace(&mut self.may_append, true) {
+            self.stored_bytes = Some(stored + lines.len() as u64);
+            return (!lines.is_empty()).then(|| Step::ExtendRecord(RESCUED_KEY, lines.into()));
+        }
+        let text = [HEADER.as_bytes(), &lines].concat();
+        self.stored_bytes = Some(text.len() as u64);
+        Some(Step::WriteRecord(RESCUED_KEY, text.into()))
     }
 }
 
@@ -76,18 +125,85 @@ mod tests {
         }
     }
 
+    /// A leader with its store's record, and the bytes that have passed between them.
+    #[derive(Default)]
+    struct Home {
+        rescued: RescuedWrites,
+        record: Vec<u8>,
+        moved: usize,
+    }
+
+    impl Home {
+        fn execute(&mut self, step: Step) -> Outcome {
+            let text = match step {
+                Step::ReadRecordLength(_) => return Outcome::Number(self.record.len() as u64),
+                Step::ReadRecord(_) => self.record.clone().into(),
+                Step::WriteRecord(_, text) => {
+                    self.record = text.to_vec();
+                    text
+                }
+                Step::ExtendRecord(_, text) => {
+                    self.record.extend(&text);
+                    text
+                }
+                other => panic!("{other:?} is no step for a record"),
+            };
+            self.moved += text.len();
+            Outcome::Answer(text)
+        }
+
+        /// A rescue with the writes up to `included` arrives while the ledger has those up to `delivered`.
+        fn rescue(&mut self, key: &[u8], included: u64, delivered: u64) {
+            assert!((0..2).any(|_| {
+                let answer = self.execute(self.rescued.question());
+                self.rescued.take_answer(&answer)
+            }));
+            let includes = [id(included), WriteId::of_entry(5)].into_iter().collect();
+            let delivered = std::iter::once(id(delivered)).collect();
+            self.rescued.insert(key, &includes, &delivered);
+            if let Some(step) = self.rescued.save(&delivered) {
+                self.execute(step);
+            }
+        }
+    }
+
     #[test]
     fn the_record_keeps_writes_until_they_are_delivered() {
-        let mut rescued = RescuedWrites::default();
+        let mut home = Home::default();
         for (key, stamp) in [(ODD_KEY, 900), (b"session", 950), (b"old", 800)] {
-            rescued.insert(
-                key,
-                &[id(stamp), WriteId::of_entry(5)].into_iter().collect(),
-            );
+            home.rescue(key, stamp, 800);
         }
-        let beyond = |stamp| rescued.text_beyond(&std::iter::once(id(stamp)).collect());
-        assert_eq!(beyond(800), RECORDED);
-        assert_eq!(beyond(950), "");
+        assert_eq!(home.record, RECORDED);
+
+        home.rescue(b"session", 800, 800);
+        let next_leader = RescuedWrites::parse(&home.record);
+        assert!(next_leader.has(ODD_KEY, id(900)) && !next_leader.has(b"session", id(900)));
+
+        home.rescue(b"old", 950, 950);
+        assert_eq!(home.record, b"");
+    }
+
+    #[test]
+    fn each_line_passes_once_however_many_deliveries_follow() {
+        let mut home = Home::default();
+        for key in 0..10_000 {
+            home.rescue(key.to_string().as_bytes(), 900, 800);
+        }
+        assert_eq!(home.moved, home.record.len());
+        assert_eq!(RescuedWrites::parse(&home.record).by_key.len(), 10_000);
+    }
+
+    #[test]
+    fn a_record_that_is_flushed_or_damaged_under_its_leader_takes_further_lines() {
+        for left in [&b""[..], b"\xff", b"1\ntorn\t1 5"] {
+            let mut home = Home::default();
+            home.rescue(b"gone", 900, 800);
+            home.record = left.to_vec();
+            home.rescue(ODD_KEY, 900, 800);
+            home.rescue(b"session", 950, 800);
+            assert_eq!(home.record, RECORDED);
+            assert!(!home.rescued.has(b"gone", id(900)));
+        }
     }
 
     #[test]

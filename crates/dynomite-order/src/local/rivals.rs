@@ -16,6 +16,15 @@ pub(crate) struct Receipt {
     pub(crate) rows: Vec<Row>,
 }
 
+impl Receipt {
+    /// Whether the delivery came from this author's datacenter.
+    pub(super) fn is_for(&self, author: Author) -> bool {
+        self.rows
+            .iter()
+            .all(|it| it.id.author.datacenter() == author.datacenter())
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) id: WriteId,
@@ -37,12 +46,17 @@ pub(super) struct RivalEntry {
 
 impl RivalEntry {
     pub(super) fn read(entry: &Entry, format: &dyn LocalFormat, own: Author) -> Self {
+        Self::read_unless(entry, format, |it| it.is_for(own))
+    }
+
+    /// Leaves out the effects of a delivery whose receipt `is_enough`.
+    pub(super) fn read_unless(
+        entry: &Entry,
+        format: &dyn LocalFormat,
+        is_enough: impl FnOnce(&Receipt) -> bool,
+    ) -> Self {
         let receipt = entry.receipt();
-        let is_own = |row: &Row| row.id.author.datacenter() == own.datacenter();
-        let effects = if receipt
-            .as_ref()
-            .is_some_and(|it| it.rows.iter().all(is_own))
-        {
+        let effects = if receipt.as_ref().is_some_and(is_enough) {
             Vec::new()
         } else {
             format.effects(&entry.effects)

@@ -96,7 +96,9 @@ pub enum Step {
     Copy(Bytes),
     /// Its answer is the text of this key beside the bookmark. A missing record has an empty text.
     ReadRecord(&'static str),
+    ReadRecordLength(&'static str),
     WriteRecord(&'static str, Bytes),
+    ExtendRecord(&'static str, Bytes),
 }
 
 /// Steps that a store executes at one moment, or not at all.

@@ -172,6 +172,7 @@ impl Execution<'_> {
     pub(super) fn run(&mut self, words: &[&str]) -> Outcome {
         match *words {
             ["GET", key] => Ok(bulk(self.text(key)?.as_deref())),
+            ["STRLEN", key] => Ok(count(self.text(key)?.map_or(0, |it| it.len()))),
             ["SET", key, value, ref options @ ..] => self.set(key, value, options),
             ["SETNX", key, value] => {
                 let is_set = self.set(key, value, &["NX"])? == ok();

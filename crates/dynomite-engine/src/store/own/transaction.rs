@@ -128,6 +128,20 @@ impl Commands {
             Step::ReadRecord(key) => {
                 self.add(BOOKMARK_DATABASE, &[b"GET", key.as_bytes()], Reading::Text);
             }
+            Step::ReadRecordLength(key) => {
+                self.add(
+                    BOOKMARK_DATABASE,
+                    &[b"STRLEN", key.as_bytes()],
+                    Reading::Number,
+                );
+            }
+            Step::ExtendRecord(key, text) => {
+                self.add(
+                    BOOKMARK_DATABASE,
+                    &[b"APPEND", key.as_bytes(), &text],
+                    Reading::Answer,
+                );
+            }
             Step::WriteRecord(key, text) if text.is_empty() => {
                 self.add(
                     BOOKMARK_DATABASE,
