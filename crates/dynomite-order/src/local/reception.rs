@@ -6,7 +6,8 @@
 //!
 //! The store gets no other write between the question and the transaction.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use dynomite_protocol::order::LEDGER_KEY;
@@ -33,8 +34,8 @@ enum Stage {
     Idle,
     Asking(Recipient, Delivery),
     Ready(Recipient, Delivery, Vec<Outcome>),
-    /// With the index of each row's first step.
-    Writing(Recipient, Receipt, Vec<usize>),
+    /// With the indexes of each row's steps.
+    Writing(Recipient, Receipt, Vec<Range<usize>>),
     /// The next entry has this receipt.
     Written(Receipt),
 }
@@ -140,8 +141,8 @@ impl Reception {
             return None;
         }
         let executed = ledger.clone();
-        let (mut steps, mut rows, mut starts, mut expiries) =
-            (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
+        let (mut steps, mut rows, mut ranges) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut expiries, mut emptied) = (BTreeMap::new(), BTreeSet::new());
         for (item, found) in delivery.items.iter().zip(outcomes) {
             let write = &*item.write;
             if ledger.has(write.id) && has(Protection::Ledger) {
@@ -161,18 +162,26 @@ impl Reception {
             } else if !is_overwritten && !is_restored {
                 steps.extend(item.steps(rivals, &executed, expiry, now));
             }
-            if write.kind == WriteKind::Rescue && steps.len() > start {
+            let is_executed = steps.len() > start;
+            if write.kind == WriteKind::Rescue && is_executed {
                 self.rescued.insert(&write.key, &write.includes, &ledger);
             }
+            if write.kind == WriteKind::Change && write.after == Expiry::ABSENT {
+                emptied.insert(&write.key);
+            }
+            // Only the store knows whether a change has emptied its key here too.
+            if *expiry == Expiry::NEVER && emptied.contains(&write.key) {
+                steps.push(Step::ReadExpiry(write.key.clone()));
+            }
             ledger.add(write.id);
-            starts.push(start);
+            ranges.push(start..steps.len());
             let (id, key, kind) = (write.id, write.key.clone(), write.kind);
             rows.push(Row {
                 id,
                 key,
                 kind,
                 expiry: *expiry,
-                is_executed: steps.len() > start,
+                is_executed,
                 is_overwritten,
             });
         }
@@ -182,7 +191,7 @@ impl Reception {
         ledger.fold_old_authors(delivery.sender.datacenter());
         steps.push(Step::WriteRecord(LEDGER_KEY, ledger.text()));
         steps.extend(self.rescued.save(&ledger));
-        self.stage = Stage::Writing(from, Receipt { ledger, rows }, starts);
+        self.stage = Stage::Writing(from, Receipt { ledger, rows }, ranges);
         Some(Transaction::Batch(steps))
     }
 
@@ -194,16 +203,9 @@ impl Reception {
                 return Some((from, error));
             }
             (Stage::Asking(from, delivery), Ok(outcomes)) => Stage::Ready(from, delivery, outcomes),
-            (Stage::Writing(_, mut receipt, starts), Ok(outcomes)) => {
-                for (row, start) in receipt
-                    .rows
-                    .iter_mut()
-                    .zip(starts)
-                    .filter(|(it, _)| it.is_executed)
-                {
-                    // Another datacenter has given the key a value of another type.
-                    row.is_overwritten = matches!(outcomes[start], Outcome::Error(_));
-                    row.is_executed = !row.is_overwritten;
+            (Stage::Writing(_, mut receipt, ranges), Ok(outcomes)) => {
+                for (row, range) in receipt.rows.iter_mut().zip(ranges) {
+                    row.take_outcomes(&outcomes[range]);
                 }
                 Stage::Written(receipt)
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::ledger::Ledger;
 use super::write::{Author, LocalWrite, WriteId};
 use crate::log::{Entry, Log};
-use crate::{Effect, Expiry, KeyWrite, LocalFormat, WriteKind};
+use crate::{Effect, Expiry, KeyWrite, LocalFormat, Outcome, WriteKind};
 
 /// What the home has made of a delivery. It is a part of the delivery's entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +35,22 @@ pub(crate) struct Row {
     /// A write with neither flag has come after the end of its key's life, or a rescue has taken its place.
     pub(crate) is_executed: bool,
     pub(crate) is_overwritten: bool,
+}
+
+impl Row {
+    /// Takes the outcomes of its write's steps. The last one may be the key's expiry time.
+    pub(super) fn take_outcomes(&mut self, outcomes: &[Outcome]) {
+        // Another datacenter has given the key a value of another type.
+        if let [Outcome::Error(_), ..] = outcomes {
+            (self.is_executed, self.is_overwritten) = (false, true);
+        }
+        // A key that the write has emptied must not look expired, or a rescue would bring it back.
+        if let [.., Outcome::Number(time)] = *outcomes
+            && !(self.is_executed && Expiry(time) == Expiry::ABSENT)
+        {
+            self.expiry = Expiry(time);
+        }
+    }
 }
 
 /// An entry of the log, as one datacenter sees it.
@@ -171,6 +187,26 @@ mod tests {
 
     use super::*;
     use crate::wire::Field as _;
+
+    #[test]
+    fn a_row_takes_the_stores_expiry_time_unless_its_write_has_emptied_the_key() {
+        for (is_executed, found, expected) in [
+            (true, Expiry(60), Expiry(60)),
+            (true, Expiry::ABSENT, Expiry::NEVER),
+            (false, Expiry::ABSENT, Expiry::ABSENT),
+        ] {
+            let mut row = Row {
+                id: WriteId::default(),
+                key: "key".into(),
+                kind: WriteKind::Change,
+                expiry: Expiry::NEVER,
+                is_executed,
+                is_overwritten: false,
+            };
+            row.take_outcomes(&[Outcome::Number(found.0)]);
+            assert_eq!((row.expiry, row.is_executed), (expected, is_executed));
+        }
+    }
 
     #[test]
     fn the_recorded_receipt_opens_and_is_still_what_a_home_writes() {

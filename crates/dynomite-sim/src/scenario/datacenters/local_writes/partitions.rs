@@ -46,6 +46,7 @@ pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
     let since = all.now;
     extend_at_the_last_moment(all)?;
     delay_a_delivery(all)?;
+    extend_behind_a_delayed_delivery(all)?;
     for _ in 0..6 {
         let datacenter = all.random.choose(&[0, 1, 2]);
         all.cut_off(datacenter);
@@ -82,14 +83,55 @@ fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     all.steps(LAG_MS)?;
     // The silence is too short for the side to give its channel up.
     all.ring.separate_datacenters([home, side], false);
-    all.at(side, |world| {
-        let (_, client) = world.connection()?;
-        world.call(client, &format!("PEXPIRE solo-{since} 3600000"));
-        Some(world.call(client, &format!("INCR sum-{since}")))
-    })
-    .ok_or("the Service has no endpoint")?;
+    pipeline(
+        all,
+        side,
+        [
+            format!("PEXPIRE solo-{since} 3600000"),
+            format!("INCR sum-{since}"),
+        ],
+    )?;
     all.steps(1150)?;
     all.recover()
+}
+
+/// The home gets the writes of short lives after their end, and only then hears that they were extended.
+fn extend_behind_a_delayed_delivery(all: &mut Federation) -> Result<(), String> {
+    const LIVES: [&[&str]; 5] = [
+        &["SET # 7"],
+        &["INCR #"],
+        &["SET # 7", "DEL #", "INCR #"],
+        &["HDEL # f", "HSET # f 1"],
+        &["HSET # f 1", "HDEL # f", "HSET # f 2"],
+    ];
+    let (home, side, since) = (all.home(), all.any_side(), all.now);
+    let keys = (0..LIVES.len()).map(|it| format!("solo-{it}-{since}"));
+    let writes = keys.clone().zip(LIVES).flat_map(|(key, life)| {
+        life.iter()
+            .chain(&["PEXPIRE # 700"])
+            .map(move |it| it.replace('#', &key))
+    });
+    all.ring.separate_datacenters([home, side], false);
+    pipeline(all, side, writes)?;
+    all.steps(300)?;
+    pipeline(all, side, keys.map(|it| format!("PEXPIRE {it} 3600000")))?;
+    all.steps(700)?;
+    all.recover()
+}
+
+/// Sends requests on one connection, without waiting for the replies.
+fn pipeline(
+    all: &mut Federation,
+    datacenter: usize,
+    requests: impl IntoIterator<Item = String>,
+) -> Result<(), String> {
+    all.at(datacenter, |world| {
+        let (_, client) = world.connection().ok_or("the Service has no endpoint")?;
+        for request in requests {
+            world.call(client, &request);
+        }
+        Ok(())
+    })
 }
 
 /// No plain write and no read has failed, or waited for another datacenter.
