@@ -108,11 +108,16 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
                 .all(|it| it.oldest_millis + LEASE_MS < all.now - cut_at)
         })?;
         let killed_at = all.now;
-        all.at(home, World::kill_leader);
+        match all.random.below(3) {
+            0 => all.at(home, World::kill_leader),
+            1 => all.at(home, World::remove_all_pods),
+            _ => all.delete_all_pods(home)?,
+        }
         all.recover()?;
         all.excuse_dc_one(home, killed_at);
+    } else {
+        all.recover()?;
     }
-    all.recover()?;
     all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
     Ok(())
 }

@@ -157,12 +157,14 @@ impl Federation {
             return Ok(());
         };
         regions.judge(&self.ring)?;
-        let mut facts = self.all().flat_map(|it| self.local_facts(it));
-        let busy = facts.find(|it| {
-            it.pending + it.pending_bytes + it.waiting_keys > 0 || !it.obstacle.is_empty()
-        });
-        drop(facts);
-        check(busy.is_none(), || format!("writes stay pending: {busy:?}"))?;
+        let busy = |all: &Self| {
+            all.all().flat_map(|it| all.local_facts(it)).find(|it| {
+                it.pending + it.pending_bytes + it.waiting_keys > 0 || !it.obstacle.is_empty()
+            })
+        };
+        // Even without clients, a side rescues its last extensions while the home changes its leader.
+        self.until("no write is pending", FOLLOWS_MS, |all| busy(all).is_none())
+            .map_err(|what| format!("{what}: writes stay pending: {:?}", busy(self)))?;
         if let Some(difference) = self.ring.difference(true) {
             return Err(format!("expiry times differ: {difference}"));
         }
