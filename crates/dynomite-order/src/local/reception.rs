@@ -153,8 +153,12 @@ impl Reception {
             }
             let (rivals, start) = (&rivals[&write.key], steps.len());
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
-            let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals)
-                || item.is_lost_extension(*expiry, now);
+            let is_outdated = rivals.overwrite(write)
+                || self
+                    .replacements
+                    .have_overtaken(&write.key, write.id, &executed);
+            let is_overwritten =
+                is_outdated && has(Protection::Rivals) || item.is_lost_extension(*expiry, now);
             let is_restored =
                 write.kind != WriteKind::Expire && self.rescued.has(&write.key, write.id);
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {

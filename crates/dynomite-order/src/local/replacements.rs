@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ledger::Ledger;
 use super::rivals::{Rivals, written_at};
 use super::write::{LocalWrite, WriteId};
 use crate::log::Log;
@@ -76,19 +77,58 @@ impl Replacements {
         self.newer.insert(identify_bytes(key), (time, id));
     }
 
+    fn last_of(&self, key: &[u8]) -> Option<(u64, WriteId)> {
+        let hash = identify_bytes(key);
+        self.newer
+            .get(&hash)
+            .or_else(|| self.older.get(&hash))
+            .copied()
+    }
+
+    /// Whether a later write of its own datacenter has replaced the key. At `DC_ONE`, a rack that was cut off brings such old writes.
+    pub(super) fn have_overtaken(&self, key: &[u8], write: WriteId, executed: &Ledger) -> bool {
+        self.last_of(key).is_some_and(|(_, id)| {
+            id.author.datacenter() == write.author.datacenter() && id > write && executed.has(id)
+        })
+    }
+
     /// Adds what the sender of a write may have missed.
     pub(super) fn complete(&self, write: &LocalWrite, rivals: &mut Rivals) {
-        let hash = identify_bytes(&write.key);
         let mut latest = self.flushed_at;
-        match self.newer.get(&hash).or_else(|| self.older.get(&hash)) {
-            Some(&(_, id)) if id.author.datacenter() == write.id.author.datacenter() => {
+        match self.last_of(&write.key) {
+            Some((_, id)) if id.author.datacenter() == write.id.author.datacenter() => {
                 rivals.note_own_end(id);
             }
-            Some(&(time, _)) => latest = latest.max(time),
+            Some((time, _)) => latest = latest.max(time),
             None => {}
         }
         if latest > write.id.unix_millis() {
             rivals.note(WriteKind::Replace, latest);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::home::DatacenterId;
+
+    use super::*;
+    use crate::local::Author;
+
+    #[test]
+    fn a_replacement_overtakes_the_older_writes_of_other_racks_unless_the_home_has_lost_it() {
+        let id = |start, stamp| WriteId {
+            stamp,
+            author: Author::new(DatacenterId::of("west"), start),
+        };
+        let (mut table, executed) = (
+            Replacements::default(),
+            std::iter::once(id(1, 50)).collect(),
+        );
+        table.note(b"key", 0, id(1, 50));
+        assert!(table.have_overtaken(b"key", id(2, 49), &executed));
+        assert!(!table.have_overtaken(b"key", id(2, 51), &executed));
+        assert!(!table.have_overtaken(b"other", id(2, 49), &executed));
+        assert!(!table.have_overtaken(b"key", id(2, 49), &Ledger::default()));
     }
 }
