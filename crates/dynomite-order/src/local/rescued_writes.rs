@@ -152,13 +152,13 @@ mod tests {
             Outcome::Answer(text)
         }
 
-        /// A rescue with the writes up to `included` arrives while the ledger has those up to `delivered`.
-        fn rescue(&mut self, key: &[u8], included: u64, delivered: u64) {
+        /// A rescue with the writes up to `stamp` arrives while the ledger has those up to `delivered`.
+        fn rescue(&mut self, key: &[u8], stamp: u64, delivered: u64) {
             assert!((0..2).any(|_| {
                 let answer = self.execute(self.rescued.question());
                 self.rescued.take_answer(&answer)
             }));
-            let includes = [id(included), WriteId::of_entry(5)].into_iter().collect();
+            let includes = [id(stamp), WriteId::of_entry(5)].into_iter().collect();
             let delivered = std::iter::once(id(delivered)).collect();
             self.rescued.insert(key, &includes, &delivered);
             if let Some(step) = self.rescued.save(&delivered) {
