@@ -153,10 +153,9 @@ impl Federation {
 
     /// Judges datacenters whose clients have stopped.
     pub(super) fn judge_local_writes(&mut self) -> Result<(), String> {
-        let Some(regions) = &self.application.regions else {
+        if self.application.regions.is_none() {
             return Ok(());
-        };
-        regions.judge(&self.ring)?;
+        }
         let busy = |all: &Self| {
             all.all().flat_map(|it| all.local_facts(it)).find(|it| {
                 it.pending + it.pending_bytes + it.waiting_keys > 0 || !it.obstacle.is_empty()
@@ -165,6 +164,9 @@ impl Federation {
         // Even without clients, a side rescues its last extensions while the home changes its leader.
         self.until("no write is pending", FOLLOWS_MS, |all| busy(all).is_none())
             .map_err(|what| format!("{what}: writes stay pending: {:?}", busy(self)))?;
+        if let Some(regions) = &self.application.regions {
+            regions.judge(&self.ring)?;
+        }
         if let Some(difference) = self.ring.difference(true) {
             return Err(format!("expiry times differ: {difference}"));
         }
