@@ -24,14 +24,9 @@ fn cluster_with_definition() -> Result<TestCluster> {
         "the definition is refused: {}",
         applied.stderr
     );
-    cluster.kubectl(&[
-        "wait",
-        "--for=condition=Established",
-        "--timeout=30s",
-        "crd/dynomiteclusters.dynomite.io",
-    ])?;
     // The server lists a new kind a moment after it accepts objects of that kind.
-    wait_for("the kind to be listed", Duration::from_secs(30), || {
+    // `kubectl wait` cannot wait for that, because it fails on a definition without conditions.
+    wait_for("the kind to be listed", Duration::from_mins(1), || {
         let said = cluster.try_kubectl(&["explain", "dyn"], None)?;
         Ok(if said.success {
             Ok(())
