@@ -122,6 +122,12 @@ impl Ring {
         self.nodes[self.clients[operation.client].node].datacenter
     }
 
+    /// The rack to which a request was sent, by the name of its StatefulSet.
+    pub(crate) fn rack_of(&self, operation: &Operation) -> &str {
+        let pod = &self.nodes[self.clients[operation.client].node].name;
+        pod.rsplit_once('-').map_or(pod, |(rack, _)| rack)
+    }
+
     pub fn last_operation(&self, client: usize) -> Option<&Operation> {
         self.clients[client].last.map(|it| &self.operations[it])
     }

@@ -52,6 +52,7 @@ pub(crate) struct Origin {
 pub(crate) struct Call<'a> {
     operation: &'a Operation,
     pub(crate) origin: Origin,
+    rack: &'a str,
     excuses: &'a [Excuse],
 }
 
@@ -68,11 +69,8 @@ impl fmt::Display for Call<'_> {
         let [called, returned] = [self.called, self.returned].map(|it| it.as_secs_f64());
         write!(
             f,
-            "{called:.3} to {returned:.3} in dc{}: {:.60} -> {:?} {:?}",
-            self.origin.datacenter + 1,
-            self.request,
-            self.reply,
-            self.excuses
+            "{called:.3} to {returned:.3} in {}: {:.60} -> {:?} {:?}",
+            self.rack, self.request, self.reply, self.excuses
         )
     }
 }
@@ -156,6 +154,7 @@ impl Regions {
         self.sent.iter().map(|(place, (origin, excuses))| Call {
             operation: &ring.operations[*place],
             origin: *origin,
+            rack: ring.rack_of(&ring.operations[*place]),
             excuses,
         })
     }

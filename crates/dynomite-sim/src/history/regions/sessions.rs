@@ -4,12 +4,16 @@
 //! and another at the reply. A key is judged until its value depends on that choice, or on a failed write.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use super::{Call, Excuse};
 use crate::history::check;
 use crate::ring::{Reply, Ring};
 use crate::store::{Keys, execute_alone};
 use crate::time::unix_millis;
+
+/// How long the other racks of a datacenter may lack a write that the home has executed for one rack.
+const RACK_LAG: Duration = Duration::from_millis(50);
 
 struct Models<'a> {
     key: &'a str,
@@ -56,6 +60,16 @@ impl Models<'_> {
     }
 }
 
+fn may_miss(read: &Call, write: &Call) -> bool {
+    write.origin.writes_locally
+        && write.goes_home()
+        && write.rack != read.rack
+        && read
+            .called
+            .checked_sub(write.returned)
+            .is_some_and(|it| it < RACK_LAG)
+}
+
 pub(super) fn judge(ring: &Ring, key: &str, calls: &[Call]) -> Result<(), String> {
     let mut models = Models {
         key,
@@ -67,7 +81,7 @@ pub(super) fn judge(ring: &Ring, key: &str, calls: &[Call]) -> Result<(), String
     {
         let times = [call.called, call.returned].map(|it| unix_millis(it, 0));
         let is_unsure = models.may_expire_within(times);
-        if call.is_read() && is_unsure {
+        if call.is_read() && (is_unsure || calls.iter().any(|it| may_miss(call, it))) {
             continue;
         }
         if is_unsure || !call.is_read() && (!call.is_owed() || call.has(Excuse::Overtaking)) {
