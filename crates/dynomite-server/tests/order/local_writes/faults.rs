@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use dynomite_protocol::order::JOURNAL_PREFIX;
+use dynomite_protocol::order::{BOOKMARK_DATABASE, JOURNAL_PREFIX, RESCUED_KEY};
 use rustix::process::Signal;
 
 use super::conflicts::ask_later;
@@ -254,6 +254,47 @@ fn the_rescue_of_a_delivered_extension_undoes_no_later_shortening_in_long_runs()
     both.connect();
     settle(&both);
     assert_everywhere(&both, "EXISTS session", "0");
+}
+
+#[test]
+fn a_damaged_record_of_rescued_writes_is_mended_and_extended_in_long_runs() {
+    const WHOLE_LINES: &str = "1\nsession\t1 281474976710663:950\n";
+    let Some(both) = start_in_long_runs() else {
+        return;
+    };
+    let records = |ring: &Ring, rack| {
+        let mut store = ring.store(rack);
+        ask(&mut store, &format!("SELECT {BOOKMARK_DATABASE}"));
+        store
+    };
+    for rack in both.home.racks() {
+        let damaged = format!("{WHOLE_LINES}half a li");
+        records(&both.home, rack).ask(&["SET", RESCUED_KEY, &damaged]);
+    }
+    let [here, home] = &mut clients(&both);
+    ask(here, "INCR other");
+    settle(&both);
+
+    ask(home, "SET session 1 PX 4000");
+    both.wait_until_equal();
+    both.cut();
+    assert_eq!(ask(here, "EXPIRE session 900"), "1");
+    eventually("the key has expired at the home", || {
+        ask(home, "EXISTS session") == "0"
+    });
+    settle(&both);
+    assert_everywhere(&both, "GET session", "1");
+    for ring in [&both.home, &both.following] {
+        for rack in ring.racks() {
+            let mut store = records(ring, rack);
+            let record = ask(&mut store, &format!("GET {RESCUED_KEY}"));
+            assert!(
+                record.starts_with(&format!("{WHOLE_LINES}session\t")),
+                "{record}"
+            );
+            assert!(ask(&mut store, "INFO commandstats").contains("cmdstat_append:"));
+        }
+    }
 }
 
 #[test]
