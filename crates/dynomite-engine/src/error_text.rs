@@ -30,6 +30,10 @@ pub const ANSWER_LOST: &[u8] =
 pub const NOT_SENT_AGAIN: &[u8] =
     b"-ERR Dynomite: A node failed during this request, which may or may not have been executed; it is not sent again, because it may be the cause: if this repeats, ask for less at once, or add memory\r\n";
 
+/// A request was open on a connection to the store that was closed for a missing or surplus answer.
+pub const OUT_OF_STEP: &[u8] =
+    b"-ERR Dynomite: The store's answers were out of step, so this request may or may not have been executed: repeat it only if that is safe\r\n";
+
 /// The stores lack the memory to replicate a request.
 pub const NO_ROOM: &[u8] =
     b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";

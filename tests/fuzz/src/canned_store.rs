@@ -115,6 +115,7 @@ impl CannedStore {
         }
         match command.name {
             "ping" => write::status_reply("PONG"),
+            "echo" => write::bulk_reply(request.arg(1)),
             "info" => write::bulk_reply(self.info().as_bytes()),
             "publish" => write::integer_reply(0),
             "replconf" if request.arg_is(1, "ack") => Bytes::new(),

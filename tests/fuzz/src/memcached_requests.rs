@@ -72,10 +72,12 @@ impl CannedMemcached {
                     "STORED\r\n".into()
                 }
                 [b"mg", ..] => "VA 1 f0 t9\r\n1\r\n".into(),
-                [b"mn" | b"version"]
-                | [b"delete" | b"flush_all", _]
-                | [b"incr" | b"decr" | b"touch", _, _]
-                | [b"stats", ..] => "OK\r\n".into(),
+                [b"mn"] => "MN\r\n".into(),
+                [b"version"] => "VERSION 1\r\n".into(),
+                [b"stats", ..] => "END\r\n".into(),
+                [b"flush_all", b"0"]
+                | [b"delete", _, b"0"]
+                | [b"incr" | b"decr" | b"touch", _, _] => "OK\r\n".into(),
                 _ => panic!("the store has got {}", line.escape_ascii()),
             };
             if self.0.len() < length {

@@ -29,6 +29,7 @@ pub(crate) fn is_refusal(reply: &[u8]) -> bool {
 /// Whether a reply to a write says that the write is not on that node though it should be.
 pub(crate) fn is_missed_write(reply: &[u8]) -> bool {
     (is_refusal(reply) && reply != error_text::PAST)
+        || reply == error_text::OUT_OF_STEP
         || (reply.first() == Some(&b'-') && NOT_WRITTEN.iter().any(|text| reply.starts_with(text)))
 }
 
@@ -47,6 +48,9 @@ pub(crate) fn is_wrong_type(error: &[u8]) -> bool {
 pub(crate) fn is_unknown_outcome(reply: &[u8]) -> bool {
     matches!(
         reply,
-        error_text::NO_QUORUM | error_text::UNKNOWN_OUTCOME | error_text::NOT_SENT_AGAIN
+        error_text::NO_QUORUM
+            | error_text::UNKNOWN_OUTCOME
+            | error_text::NOT_SENT_AGAIN
+            | error_text::OUT_OF_STEP
     )
 }

@@ -40,6 +40,8 @@ pub struct Report<'a> {
     pub missing_writes: u64,
     /// Coordinators that this node tracks writes for, including itself.
     pub sources: usize,
+    /// Connections to the store that were closed for a missing, surplus or misfitting answer.
+    pub store_out_of_step: u64,
     /// Counters since the start.
     pub counters: &'a Counters,
     /// Latency of requests in microseconds.
@@ -75,6 +77,8 @@ impl Engine {
             datacenters: self.ring.topology().datacenters(),
             missing_writes: self.replication.missing_writes(),
             sources: self.replication.classical().sources(),
+            store_out_of_step: self.links.store_faults()
+                + self.replication.ordered().store_faults(),
             counters: &self.counters,
             latency: self.jobs.latency(),
             latency_by_kind: CommandKind::ALL.map(|kind| (kind, self.jobs.latency_of(kind))),

@@ -131,6 +131,7 @@ impl Links {
                 self.take_urgent_answer(&asked, &error_text::reply(error_text::STORE_REFUSED));
             }
         }
+        self.side_faults += self.busy.store.take_faults();
         self.busy.store.flush(&mut self.outputs);
         true
     }

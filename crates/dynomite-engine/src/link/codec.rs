@@ -72,6 +72,31 @@ impl Codec {
         }
     }
 
+    /// The requests so far are about to leave.
+    pub(super) fn end_batch(&mut self, out: &mut Outgoing) {
+        if let Self::MemcachedStore(pipe) = self {
+            pipe.end_batch(out);
+        }
+    }
+
+    /// Lets a store's pipe look for a lost answer.
+    pub(super) fn tick(&mut self, out: &mut Outgoing) {
+        match self {
+            Self::RespStore(pipe) => pipe.tick(out),
+            Self::MemcachedStore(pipe) => pipe.tick(out),
+            Self::RespPeer | Self::MemcachedPeer => {}
+        }
+    }
+
+    /// How many connections to the store were out of step.
+    pub(super) fn faults(&self) -> u64 {
+        match self {
+            Self::RespStore(pipe) => pipe.faults(),
+            Self::MemcachedStore(pipe) => pipe.faults(),
+            Self::RespPeer | Self::MemcachedPeer => 0,
+        }
+    }
+
     /// Bytes of requests that are not in the link's output yet.
     pub(super) fn waiting_bytes(&self) -> usize {
         match self {

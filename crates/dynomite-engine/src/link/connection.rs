@@ -412,15 +412,14 @@ impl Link {
             id = self.header.as_ref().map(|header| header.id);
         }
         let reply = match &mut self.codec {
-            Codec::RespStore(pipe) => pipe.read(&mut self.inbox),
-            Codec::MemcachedStore(pipe) => Ok(pipe
-                .read(&mut self.inbox)
-                .map_err(|error| error.to_string())?),
+            Codec::RespStore(pipe) => pipe.read(&mut self.inbox).map_err(|it| it.to_string()),
+            Codec::MemcachedStore(pipe) => pipe.read(&mut self.inbox).map_err(|it| it.to_string()),
             Codec::RespPeer | Codec::MemcachedPeer => {
-                self.replies.parse(&mut self.inbox, MAX_REPLY)
+                let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
+                parsed.map_err(|it| it.to_string())
             }
         };
-        let Some(reply) = reply.map_err(|error| error.to_string())? else {
+        let Some(reply) = reply? else {
             return Ok(None);
         };
         let is_order = self

@@ -89,6 +89,8 @@ pub(crate) struct Links {
     next_message: u64,
     load: Load,
     busy: BusyStore,
+    /// Further connections to the store that were out of step.
+    side_faults: u64,
     deferrals: Deferrals,
     /// The connections that have bytes to send.
     listed: Vec<(LinkId, Attempt)>,
@@ -105,6 +107,7 @@ impl Links {
             next_message: 1,
             load: Load::default(),
             busy: BusyStore::new(settings.store.clone()),
+            side_faults: 0,
             deferrals: Deferrals::new(settings.deferral),
             listed: Vec::new(),
             outputs: VecDeque::new(),
@@ -271,7 +274,13 @@ impl Links {
 
     /// Passes on what a further connection to the store has to send.
     pub(crate) fn flush(&mut self, connection: &mut SideConnection) {
+        self.side_faults += connection.take_faults();
         connection.flush(&mut self.outputs);
+    }
+
+    /// How many connections to the store were out of step, apart from those of the order.
+    pub(crate) fn store_faults(&self) -> u64 {
+        self.side_faults + self.get(LinkId::STORE).map_or(0, |it| it.codec.faults())
     }
 
     /// Sends what the pipe of the store's link has written on its own.
@@ -314,7 +323,10 @@ impl Links {
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         while let Some(&(id, attempt)) = self.listed.last() {
             let link = self.get_mut(id).filter(|link| link.attempt == attempt);
-            if let Some(bytes) = link.and_then(|link| link.out.pop_listed()) {
+            if let Some(bytes) = link.and_then(|link| {
+                link.codec.end_batch(&mut link.out);
+                link.out.pop_listed()
+            }) {
                 let to = Conn::Link(id, attempt);
                 return Some(Output::Send { to, bytes });
             }
@@ -365,10 +377,27 @@ impl Links {
                     return Some(LinkEvent::Order(id, message));
                 }
                 Ok(Some(Heard::Order(None) | Heard::Queued)) => {}
+                Err(why) if id == LinkId::STORE => self.close_out_of_step(now, &why),
                 Err(why) => self.disconnect(now, id, &why),
             }
         }
         self.events.pop_front()
+    }
+
+    /// The open requests get an error, and do not count as lost. A lost request may go to the next
+    /// replica, but one of these requests may be the cause, and each may have been executed.
+    fn close_out_of_step(&mut self, now: Now, why: &str) {
+        let link = self.get_mut(LinkId::STORE);
+        let open = link.map(|link| std::mem::take(&mut link.in_flight));
+        self.disconnect(now, LinkId::STORE, why);
+        for message in open.unwrap_or_default() {
+            if message.write {
+                self.count_missed_write(LinkId::STORE);
+            }
+            let error = error_text::reply(error_text::OUT_OF_STEP);
+            self.events
+                .push_back(LinkEvent::Answered(LinkId::STORE, message, error));
+        }
     }
 
     /// Finds the message that waits for an answer. The store names none, and answers the oldest.
@@ -416,6 +445,10 @@ impl Links {
             self.connect_if_due(now, id);
             self.watch(now, id, timeout, counters);
         }
+        if let Some(link) = self.get_mut(LinkId::STORE) {
+            link.codec.tick(&mut link.out);
+        }
+        self.flush_store_pipe();
     }
 
     fn connect_if_due(&mut self, now: Now, id: LinkId) {

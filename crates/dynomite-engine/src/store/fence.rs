@@ -17,11 +17,14 @@ use std::fmt::Write as _;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::limits::{MAX_LINE, MAX_REPLY};
-use dynomite_protocol::resp::{ProtocolError, ReplyParser, Request, reply};
+use dynomite_protocol::resp::{ReplyParser, Request, reply};
 use memchr::{memchr, memmem, memrchr};
 use sha1::{Digest as _, Sha1};
 
+use super::out_of_step::OutOfStep;
+
 pub(crate) const FENCE_PREFIX: &str = "dynomite_fence_";
+pub(crate) const ECHO_PREFIX: &str = "dynomite_echo_";
 
 const FENCED_COMMANDS: [&[u8]; 8] = [
     b"eval",
@@ -72,71 +75,113 @@ impl Fence {
             name: name.into(),
         }
     }
+
+    /// The default fence has no name, for connections that send no client's request.
+    pub(super) fn is_secret(&self) -> bool {
+        !self.name.is_empty()
+    }
+
+    pub(super) fn is_answered_by(&self, frame: &[u8]) -> bool {
+        reply::is_error(frame) && memmem::find(frame, &self.name).is_some()
+    }
+
+    /// A client may read one text in `SLOWLOG`, but cannot compute the next text from it.
+    pub(super) fn echo_text(&self, number: u64) -> Vec<u8> {
+        let digest = Sha1::new_with_prefix(&self.name).chain_update(number.to_be_bytes());
+        let digest = digest.finalize();
+        let letters = digest[..16].iter().map(|byte| b'a' + byte % 16);
+        ECHO_PREFIX.bytes().chain(letters).collect()
+    }
 }
 
 /// Takes the answers of one connection to a store, with or without a fence.
 #[derive(Debug, Default)]
-pub(crate) struct AnswerReader {
+pub(super) struct AnswerReader {
     parser: ReplyParser,
-    /// The fence's name does not begin before this position of the inbox.
+    /// Neither the fence's name nor an echo begins before this position of the inbox.
     searched: usize,
     /// Bytes of a fenced answer that were dropped, because the answer is too large.
     dropped: usize,
 }
 
 impl AnswerReader {
-    /// The next answer, once it has fully arrived. `fence` is the fence behind its request.
-    pub(crate) fn read(
-        &mut self,
-        inbox: &mut BytesMut,
-        fence: Option<&Fence>,
-    ) -> Result<Option<Bytes>, ProtocolError> {
-        match fence {
-            Some(fence) => Ok(self.read_to_fence(inbox, &fence.name, MAX_REPLY)),
-            None => self.parser.parse(inbox, MAX_REPLY),
-        }
+    /// The next answer, once it has fully arrived.
+    pub(super) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
+        let parsed = self.parser.parse(inbox, MAX_REPLY);
+        parsed.map_err(|_| OutOfStep::Unreadable)
     }
 
-    pub(crate) fn missing(&self) -> usize {
+    /// The same for a request with a fence. `echo` is the answer to the next echo behind that fence.
+    pub(super) fn read_fenced(
+        &mut self,
+        inbox: &mut BytesMut,
+        fence: &Fence,
+        echo: Option<&[u8]>,
+    ) -> Result<Option<Bytes>, OutOfStep> {
+        self.read_to_fence(inbox, &fence.name, echo, MAX_REPLY)
+    }
+
+    pub(super) fn missing(&self) -> usize {
         self.parser.missing()
     }
 
-    fn read_to_fence(&mut self, inbox: &mut BytesMut, name: &[u8], limit: usize) -> Option<Bytes> {
-        let Some(found) = memmem::find(&inbox[self.searched..], name) else {
-            self.searched = inbox.len().saturating_sub(name.len());
+    fn read_to_fence(
+        &mut self,
+        inbox: &mut BytesMut,
+        name: &[u8],
+        echo: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Option<Bytes>, OutOfStep> {
+        let fresh = &inbox[self.searched..];
+        let found = memmem::find(fresh, name);
+        // If the fence's answer is lost, the answers to later requests would become part of this answer.
+        let before = &fresh[..found.unwrap_or(fresh.len())];
+        if echo.is_some_and(|echo| memmem::find(before, echo).is_some()) {
+            return Err(OutOfStep::Marker);
+        }
+        let Some(found) = found else {
+            let overlap = name.len().max(echo.map_or(0, <[u8]>::len));
+            self.searched = inbox.len().saturating_sub(overlap);
             if self.dropped + self.searched > limit {
                 inbox.advance(self.searched);
                 self.dropped += std::mem::take(&mut self.searched);
             }
-            return None;
+            return Ok(None);
         };
         self.searched += found;
-        let fence_end = self.searched + memchr(b'\n', &inbox[self.searched..])? + 1;
+        let Some(rest) = memchr(b'\n', &inbox[self.searched..]) else {
+            return Ok(None);
+        };
+        let fence_end = self.searched + rest + 1;
         let answer_end = memrchr(b'\n', &inbox[..self.searched]).map_or(0, |at| at + 1);
         let answer = inbox.split_to(answer_end);
         inbox.advance(fence_end - answer_end);
-        let size = std::mem::take(self).dropped + answer.len();
-        Some(if size > limit {
-            Bytes::from_static(reply::TOO_LARGE)
-        } else {
-            as_one_frame(answer)
-        })
+        match std::mem::take(self).dropped + answer.len() {
+            0 => Err(OutOfStep::Marker),
+            size if size > limit => Ok(Some(Bytes::from_static(reply::TOO_LARGE))),
+            _ => as_one_frame(answer).map(Some),
+        }
     }
 }
 
 /// The answer itself if it is one frame, else an error with blanks for the line ends.
-fn as_one_frame(mut answer: BytesMut) -> Bytes {
+fn as_one_frame(mut answer: BytesMut) -> Result<Bytes, OutOfStep> {
     let first = match ReplyParser::default().parse(&mut answer, usize::MAX) {
-        Ok(Some(frame)) if answer.is_empty() => return frame,
+        Ok(Some(frame)) if answer.is_empty() => return Ok(frame),
         parsed => parsed.ok().flatten().unwrap_or_default(),
     };
+    // A client can forge any frame in a line of text, and must not close the connection of all clients.
+    let has_text = reply::pieces(&first).any(|it| matches!(it, [b'+' | b'-', ..]));
+    if !has_text && (first == answer || memmem::find(&first, ECHO_PREFIX.as_bytes()) == Some(5)) {
+        return Err(OutOfStep::Marker);
+    }
     let mut bytes = first.iter().chain(&answer[..]).take(MAX_LINE).peekable();
     let mut line = Vec::new();
     if bytes.peek() != Some(&&b'-') {
         line.extend_from_slice(EXECUTED);
     }
     line.extend(bytes.map(|&byte| if b"\r\n".contains(&byte) { b' ' } else { byte }));
-    [line.trim_ascii_end(), b"\r\n"].concat().into()
+    Ok([line.trim_ascii_end(), b"\r\n"].concat().into())
 }
 
 #[cfg(test)]
@@ -153,10 +198,14 @@ mod tests {
             let mut answer = None;
             for piece in stream.chunks(size) {
                 inbox.extend_from_slice(piece);
-                answer = answer.or_else(|| reader.read_to_fence(&mut inbox, &name, limit));
+                answer = answer.or_else(|| {
+                    reader
+                        .read_to_fence(&mut inbox, &name, None, limit)
+                        .unwrap()
+                });
             }
             assert_eq!(answer.unwrap(), expected, "{sent:?} in pieces of {size}");
-            assert_eq!(reader.read(&mut inbox, None).unwrap().unwrap(), "+next\r\n");
+            assert_eq!(reader.read(&mut inbox).unwrap().unwrap(), "+next\r\n");
         }
     }
 

@@ -8,6 +8,7 @@
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
 //! | `fence` | the end of an answer that may not be valid RESP |
+//! | `pairing`, `out_of_step` | whether each answer belongs to the request at its position |
 //! | `side_connection` | further connections, each for one purpose |
 //! | `own/` | the store under one order, as far as all kinds are alike |
 
@@ -18,7 +19,9 @@ mod greeting;
 mod kind;
 mod kvrocks;
 pub(crate) mod memcached;
+mod out_of_step;
 mod own;
+mod pairing;
 mod pipe;
 mod redis;
 mod side_connection;
@@ -27,11 +30,12 @@ mod watches;
 
 pub(crate) use self::block::{Block, READS, Verb, WRITES, command_of_block, is_block};
 pub(crate) use self::effect_request::{ask_for_effects, take_effects};
-#[cfg(test)]
-pub(crate) use self::fence::FENCE_PREFIX;
 pub(crate) use self::fence::Fence;
+#[cfg(test)]
+pub(crate) use self::fence::{ECHO_PREFIX, FENCE_PREFIX};
 pub(crate) use self::greeting::check_greeting;
 pub(crate) use self::kind::StoreProfile;
+pub(crate) use self::out_of_step::OutOfStep;
 pub(crate) use self::own::{ChangedKeys, OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};

@@ -10,16 +10,22 @@
 //!
 //! So the store executes all requests in the order in which they were pushed. The answer of a detour
 //! replaces the answer to the `PING`.
+//!
+//! An echo (see [`pairing`](super::pairing)) precedes each fenced request, so that no other answer
+//! becomes part of its answer. An echo after every batch would slow plain requests down, so they get
+//! an echo only at a tick.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::resp::{ProtocolError, Request, reply, write};
+use dynomite_protocol::resp::{Request, reply, write};
 use dynomite_protocol::store::StoreKind;
 
 use super::block::{Block, BlockContent, Verb, is_block, outcome};
-use super::fence::{AnswerReader, Fence, needs_fence};
+use super::fence::{Fence, needs_fence};
+use super::out_of_step::OutOfStep;
+use super::pairing::Pairing;
 use super::side_connection::SideEvent;
 use super::watches::WatchConnections;
 use super::{StoreProfile, commands};
@@ -75,11 +81,28 @@ struct Exception {
     error: Option<Bytes>,
 }
 
+impl Exception {
+    /// Whether the answer with this number can be the store's answer to `PING`, or to a part of a transaction.
+    fn admits(&self, number: u64, answer: &[u8]) -> bool {
+        let line = answer.split(|byte| *byte == b'\r').next();
+        match line.unwrap_or_default() {
+            [b'-', ..] => true,
+            line if self.substitute.is_some() => line == b"+PONG",
+            // After an error, the store may execute the commands at once, or send stray lines.
+            _ if self.error.is_some() => true,
+            line if number == self.first => line == b"+OK",
+            line if number < self.last => line == b"+QUEUED",
+            line => line == format!("*{}", self.last - self.first - 1).as_bytes(),
+        }
+    }
+}
+
 /// How a request that has waited is sent.
 #[derive(Debug, Clone, Copy)]
 enum Sending {
     Alone { is_fenced: bool },
     Transaction { commands: u64 },
+    Echo,
 }
 
 #[derive(Debug)]
@@ -91,13 +114,8 @@ enum Detour {
 
 #[derive(Debug, Default)]
 pub(crate) struct StorePipe {
-    /// Requests and answers on the shared connection.
-    sent: u64,
-    received: u64,
+    pairing: Pairing,
     exceptions: VecDeque<Exception>,
-    /// The numbers of the answers that end at a fence. A fence has no number.
-    fenced: VecDeque<u64>,
-    reader: AnswerReader,
     detour: Option<Detour>,
     /// Requests behind the detour.
     waiting: VecDeque<(Bytes, Sending)>,
@@ -110,6 +128,7 @@ impl StorePipe {
     /// The connections of its watches have the ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
+            pairing: Pairing::new(fence.clone()),
             watches: WatchConnections::new(endpoint, first_link, fence),
             ..Self::default()
         }
@@ -124,11 +143,10 @@ impl StorePipe {
 
     /// The shared connection has ended. All watches end with it.
     pub(crate) fn reset(&mut self) {
-        (self.sent, self.received, self.waiting_bytes) = (0, 0, 0);
+        self.pairing.reset();
+        self.waiting_bytes = 0;
         self.detour = None;
         self.exceptions.clear();
-        self.fenced.clear();
-        self.reader = AnswerReader::default();
         self.waiting.clear();
         self.watches.close_all();
     }
@@ -148,8 +166,25 @@ impl StorePipe {
         self.watches.outputs.drain(..)
     }
 
-    pub(crate) fn fence(&self) -> &Fence {
-        &self.watches.fence
+    /// How many connections were out of step, those of watches included.
+    pub(crate) fn faults(&self) -> u64 {
+        self.pairing.faults() + self.watches.faults()
+    }
+
+    /// An answer that is owed at a tick may be lost, and then only an echo shows that.
+    pub(crate) fn tick(&mut self, out: &mut Outgoing) {
+        if self.pairing.owes_answers() && self.pairing.has_unmarked() {
+            self.pairing.push_echo(out);
+        }
+    }
+
+    /// Checks the answers to all requests so far. It has no answer of its own.
+    pub(super) fn push_echo(&mut self, out: &mut Outgoing) {
+        if self.detour.is_some() {
+            self.waiting.push_back((Bytes::new(), Sending::Echo));
+        } else {
+            self.pairing.push_echo(out);
+        }
     }
 
     pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
@@ -171,12 +206,14 @@ impl StorePipe {
                 .push_back((payload.clone(), Sending::Alone { is_fenced }));
         } else if is_block(payload) {
             self.push_block(payload, out);
-        } else {
-            self.sent += 1;
+        } else if is_fenced {
+            self.pairing.push_echo(out);
+            self.pairing.expect(1);
             out.push(payload);
-            if is_fenced {
-                self.push_fence(out);
-            }
+            self.pairing.push_fence(out);
+        } else {
+            self.pairing.expect(1);
+            out.push(payload);
         }
     }
 
@@ -194,11 +231,6 @@ impl StorePipe {
         self.expect(commands + 2, None);
     }
 
-    fn push_fence(&mut self, out: &mut Outgoing) {
-        out.push(&self.fence().request);
-        self.fenced.push_back(self.sent);
-    }
-
     fn push_block(&mut self, payload: &Bytes, out: &mut Outgoing) {
         let Some((mut block, mut content)) = Block::read(payload) else {
             return self.substitute(write::error_reply(INVALID), out);
@@ -207,9 +239,12 @@ impl StorePipe {
             adapter.adapt_block(&mut block, &mut content);
         }
         if block.verb == Verb::Exec && block.watch.is_empty() {
+            if content.needs_fence {
+                self.pairing.push_echo(out);
+            }
             self.push_transaction(&block.requests, content.requests, out);
             if content.needs_fence {
-                self.push_fence(out);
+                self.pairing.push_fence(out);
             }
         } else if block.verb == Verb::Unwatch {
             self.watches.end(&block.watch);
@@ -222,12 +257,12 @@ impl StorePipe {
 
     fn expect(&mut self, answers: u64, substitute: Option<Bytes>) {
         self.exceptions.push_back(Exception {
-            first: self.sent + 1,
-            last: self.sent + answers,
+            first: self.pairing.sent() + 1,
+            last: self.pairing.sent() + answers,
             substitute,
             error: None,
         });
-        self.sent += answers;
+        self.pairing.expect(answers);
     }
 
     /// Gives a request this answer, at its place among the others.
@@ -237,7 +272,7 @@ impl StorePipe {
     }
 
     fn begin_detour(&mut self, out: &mut Outgoing) {
-        let is_idle = self.received == self.sent;
+        let is_idle = !self.pairing.owes_answers();
         let is_due = |detour: &mut Detour| is_idle && matches!(detour, Detour::Due(..));
         let Some(Detour::Due(block, content)) = self.detour.take_if(is_due) else {
             return;
@@ -256,40 +291,42 @@ impl StorePipe {
             match sending {
                 Sending::Alone { is_fenced } => self.push_request(&payload, is_fenced, out),
                 Sending::Transaction { commands } => self.push_transaction(&payload, commands, out),
+                Sending::Echo => self.pairing.push_echo(out),
             }
         }
     }
 
     /// The next answer of the shared connection. It must go to [`take`](Self::take) before the next call.
-    pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, ProtocolError> {
-        let is_fenced = self.fenced.front() == Some(&(self.received + 1));
-        let answer = self
-            .reader
-            .read(inbox, is_fenced.then_some(&self.watches.fence))?;
-        if is_fenced && answer.is_some() {
-            self.fenced.pop_front();
+    pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
+        let answer = self.pairing.read(inbox)?;
+        let number = self.pairing.received();
+        let exception = self.exceptions.front().filter(|it| it.first <= number);
+        match exception.zip(answer.as_ref()) {
+            Some((exception, answer)) if !exception.admits(number, answer) => {
+                Err(self.pairing.record(OutOfStep::Misfit))
+            }
+            _ => Ok(answer),
         }
-        Ok(answer)
     }
 
     /// Bytes that are missing of a string in the next answer.
     pub(crate) fn missing(&self) -> usize {
-        self.reader.missing()
+        self.pairing.missing()
     }
 
     /// Takes an answer of the shared connection. Returns the answer to the oldest request, if that
     /// is complete now.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
-        self.received += 1;
+        let number = self.pairing.received();
         if self.detour.is_some() {
             self.begin_detour(out);
             self.push_waiting(out);
         }
         let front = self.exceptions.front_mut();
-        let Some(exception) = front.filter(|it| it.first <= self.received) else {
+        let Some(exception) = front.filter(|it| it.first <= number) else {
             return Some(answer);
         };
-        if self.received < exception.last {
+        if number < exception.last {
             if reply::is_error(&answer) {
                 exception.error.get_or_insert(answer);
             }
@@ -328,6 +365,9 @@ mod tests {
     use crate::limits::MAX_WATCHES;
 
     const LINK: LinkId = LinkId::FIRST_WATCH;
+
+    /// The answer to `WATCH`, from a store that refuses the echo behind it.
+    const WATCHED: &str = "+OK\r\n-ERR\r\n";
 
     struct Rig(StorePipe, Outgoing);
 
@@ -368,8 +408,11 @@ mod tests {
         }
 
         fn answer(&mut self, answers: &str) -> String {
-            let take = |it: &str| self.0.take(format!("{it}\r\n").into(), &mut self.1);
-            let passed: Vec<u8> = answers.split(' ').filter_map(take).flatten().collect();
+            let mut inbox = BytesMut::from(&*format!("{answers} ").replace(' ', "\r\n"));
+            let mut passed = Vec::new();
+            while let Ok(Some(answer)) = self.0.read(&mut inbox) {
+                passed.extend(self.0.take(answer, &mut self.1).unwrap_or_default());
+            }
             String::from_utf8(passed).unwrap().replace("\r\n", ";")
         }
 
@@ -381,8 +424,8 @@ mod tests {
             let mut rig = Self::new();
             rig.push(Verb::Watch, "w", 1, &["WATCH k"]);
             rig.event(SideEvent::Up);
-            assert_eq!(rig.aside(), "WATCH");
-            rig.event(SideEvent::Bytes("+OK\r\n".into()));
+            assert_eq!(rig.aside(), "WATCH ECHO");
+            rig.event(SideEvent::Bytes(WATCHED.into()));
             assert_eq!((&*rig.shared(), &*rig.answer("+PONG")), ("PING", "+OK;"));
             rig
         }
@@ -397,9 +440,44 @@ mod tests {
         rig.get();
         assert_eq!(rig.shared(), "GET MULTI INCR EXEC MULTI INCR DECR EXEC GET");
         assert_eq!(
-            rig.answer(":1 +OK +QUEUED *0 +OK -OOM -LATER -EXECABORT :2"),
-            ":1;*0;-OOM;:2;"
+            rig.answer(":1 +OK +QUEUED *1 :3 +OK -OOM -LATER -EXECABORT :2"),
+            ":1;*1;:3;-OOM;:2;"
         );
+    }
+
+    #[test]
+    fn a_transaction_takes_no_answer_of_another_request() {
+        for answers in [
+            "+OK +QUEUED +QUEUED",
+            "+OK *1 :1",
+            "+QUEUED *1 :1",
+            "+OK +QUEUED :7",
+            "+OK +QUEUED *2 :1 :2",
+        ] {
+            let mut rig = Rig::new();
+            rig.push(Verb::Exec, "", 0, &["INCR k"]);
+            rig.get();
+            assert_eq!((&*rig.answer(answers), rig.0.faults()), ("", 1));
+        }
+    }
+
+    #[test]
+    fn a_watch_that_is_out_of_step_holds_up_no_later_request() {
+        for answers in ["+OK\r\n+OK\r\n+QUEUED\r\n", "+OK\r\n*1\r\n:2\r\n"] {
+            let mut rig = Rig::watching();
+            rig.push(Verb::Exec, "w", 1, &["INCR k"]);
+            rig.get();
+            let sent = rig.0.take_outputs().find_map(|output| match output {
+                Output::Send { bytes, .. } => commands(&bytes).last(),
+                _ => None,
+            });
+            let echo = write::bulk_reply(sent.unwrap().arg(1));
+            rig.event(SideEvent::Bytes(
+                [answers.as_bytes(), &echo].concat()[..].into(),
+            ));
+            assert!(rig.answer("+PONG :1").ends_with("safe;:1;"));
+            assert_eq!(rig.0.faults(), 1);
+        }
     }
 
     #[test]
@@ -410,7 +488,10 @@ mod tests {
         rig.get();
         assert_eq!((&*rig.shared(), &*rig.aside()), ("GET", ""));
         assert_eq!(rig.answer(":1"), ":1;");
-        assert_eq!((&*rig.shared(), &*rig.aside()), ("", "MULTI INCR EXEC"));
+        assert_eq!(
+            (&*rig.shared(), &*rig.aside()),
+            ("", "MULTI INCR EXEC ECHO")
+        );
         rig.event(SideEvent::Bytes("+OK\r\n+QUEUED\r\n*1\r\n:2\r\n".into()));
         assert_eq!(rig.shared(), "PING GET");
         assert_eq!(rig.answer("+PONG :2"), "*1;:2;:2;");
@@ -430,7 +511,7 @@ mod tests {
                         Some(Output::Connect { link, attempt, .. }) => (link, attempt),
                         _ => (LINK, Attempt(1)),
                     };
-                    for event in [SideEvent::Up, SideEvent::Bytes("+OK\r\n".into())] {
+                    for event in [SideEvent::Up, SideEvent::Bytes(WATCHED.into())] {
                         rig.0.handle(link, attempt, event, &mut rig.1);
                     }
                     assert_eq!(rig.answer("+PONG"), "+OK;");

@@ -1,13 +1,18 @@
 //! Further connections to the local store, each for one purpose.
 //! Reads RESP3 on the connections where a store reports changes of keys.
+//!
+//! Two echoes (see [`pairing`](super::pairing)) end each batch of requests. If any one answer is missing,
+//! the second echo arrives too early, so these connections need no clock to notice that.
 
 use std::collections::VecDeque;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 
+use super::out_of_step::OutOfStep;
+use super::pairing::Pairing;
 use crate::buffer::Outgoing;
 use crate::interface::{Attempt, Conn, LinkId, Output};
 
@@ -111,7 +116,12 @@ pub(crate) struct SideConnection {
     endpoint: Endpoint,
     link: SideLink,
     inbox: BytesMut,
-    replies: ReplyParser,
+    pairing: Pairing,
+    /// Replies that have not been taken yet. The newest of them may wait for their echo.
+    held: VecDeque<Bytes>,
+    /// The faults that [`take_faults`](Self::take_faults) has returned.
+    reported: u64,
+    messages: ReplyParser,
     outputs: Vec<Output>,
 }
 
@@ -121,7 +131,10 @@ impl SideConnection {
             endpoint,
             link: SideLink::new(link),
             inbox: BytesMut::new(),
-            replies: ReplyParser::default(),
+            pairing: Pairing::default(),
+            held: VecDeque::new(),
+            reported: 0,
+            messages: ReplyParser::default(),
             outputs: Vec::new(),
         }
     }
@@ -131,19 +144,44 @@ impl SideConnection {
     }
 
     pub(crate) fn open(&mut self) {
+        self.close();
         self.link.connect(&self.endpoint, &mut self.outputs);
     }
 
     pub(crate) fn close(&mut self) {
         self.link.disconnect(&mut self.outputs);
-        (self.inbox, self.replies) = Default::default();
+        self.pairing.reset();
+        (self.inbox, self.held, self.messages) = Default::default();
     }
 
+    /// Closes a connection whose reader has found that it is out of step.
+    pub(crate) fn close_for(&mut self, fault: OutOfStep) {
+        self.pairing.record(fault);
+        self.close();
+    }
+
+    /// How many connections were out of step since the last call.
+    pub(crate) fn take_faults(&mut self) -> u64 {
+        let faults = self.pairing.faults();
+        faults - std::mem::replace(&mut self.reported, faults)
+    }
+
+    /// Sends one command.
     pub(crate) fn send(&mut self, request: &Bytes) {
+        self.pairing.expect(1);
+        self.link.out.push(request);
+    }
+
+    /// Sends a command of a subscriber, which may not send `ECHO`, and checks its answers itself.
+    pub(crate) fn send_unpaired(&mut self, request: &Bytes) {
         self.link.out.push(request);
     }
 
     pub(crate) fn flush(&mut self, outputs: &mut VecDeque<Output>) {
+        if self.link.up == Some(true) && self.pairing.has_unmarked() {
+            self.pairing.push_echo(&mut self.link.out);
+            self.pairing.push_echo(&mut self.link.out);
+        }
         self.link.flush(&mut self.outputs);
         outputs.extend(self.outputs.drain(..));
     }
@@ -172,16 +210,77 @@ impl SideConnection {
         }
     }
 
-    /// The next reply in RESP2. Invalid bytes close the connection.
+    /// The next reply in RESP2, once its echo has arrived. A fault closes the connection.
     pub(crate) fn next_reply(&mut self) -> Option<Bytes> {
-        let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
-        parsed.inspect_err(|_| self.close()).ok()?
+        while self.held.len() as u64 <= self.pairing.unconfirmed() {
+            let read = self.pairing.read(&mut self.inbox);
+            match read.inspect_err(|_| self.close()).ok()? {
+                Some(reply) => self.held.push_back(reply),
+                None if self.held.len() as u64 > self.pairing.unconfirmed() => {}
+                None => return None,
+            }
+        }
+        self.held.pop_front()
     }
 
+    /// The next message to a subscriber. Invalid bytes close the connection.
+    pub(crate) fn next_message(&mut self) -> Option<Bytes> {
+        let parsed = self.messages.parse(&mut self.inbox, MAX_REPLY);
+        parsed
+            .inspect_err(|_| self.close_for(OutOfStep::Unreadable))
+            .ok()?
+    }
+
+    /// The next reply or push in RESP3. It does not wait for an echo, because no client gets it.
     pub(crate) fn next_value(&mut self) -> Option<StoreValue> {
-        let mut rest = &self.inbox[..];
-        let value = value(&mut rest)?;
-        self.inbox.advance(self.inbox.len() - rest.len());
-        Some(value)
+        loop {
+            let mut rest = &self.inbox[..];
+            let value = value(&mut rest)?;
+            let frame = self.inbox.split_to(self.inbox.len() - rest.len());
+            if matches!(value, StoreValue::Push(_)) {
+                return Some(value);
+            }
+            let is_reply = self.pairing.take(&frame);
+            if is_reply.inspect_err(|_| self.close()).ok()? {
+                return Some(value);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::resp::write;
+
+    use super::*;
+    use crate::store::commands;
+
+    #[test]
+    fn a_dropped_or_doubled_reply_reaches_no_other_request() {
+        let own = ["a", "b"].map(|it| write::bulk_reply(it.as_bytes()));
+        for (place, copies) in (0..3).flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+            let mut store = SideConnection::new(LinkId::MOVER, Endpoint::default());
+            let mut outputs = VecDeque::new();
+            store.open();
+            store.handle(Attempt(1), SideEvent::Up);
+            for key in ["a", "b"] {
+                store.send(&write::strings_reply(["DUMP", key]));
+            }
+            store.flush(&mut outputs);
+            let Some(Output::Send { bytes, .. }) = outputs.pop_back() else {
+                panic!("nothing was sent");
+            };
+            let mut passed = Vec::new();
+            for (index, request) in commands(&bytes).enumerate() {
+                let reply = write::bulk_reply(request.arg(1));
+                let reply = reply.repeat(if index == place { copies } else { 1 });
+                store.handle(Attempt(1), SideEvent::Bytes(reply[..].into()));
+                passed.extend(std::iter::from_fn(|| store.next_reply()));
+            }
+            assert!(own.starts_with(&passed), "{copies} of {place}: {passed:?}");
+            assert_eq!(store.is_open(), copies == 1, "{copies} of {place}");
+            assert_eq!(store.take_faults(), u64::from(copies != 1));
+            assert!(copies != 1 || passed == own);
+        }
     }
 }

@@ -11,7 +11,9 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
 use super::block::{Block, BlockContent, Verb, outcome};
-use super::fence::{AnswerReader, Fence};
+use super::fence::Fence;
+use super::out_of_step::OutOfStep;
+use super::pairing::Pairing;
 use super::pipe::{EXEC, MULTI};
 use super::side_connection::{SideEvent, SideLink};
 use crate::error_text;
@@ -29,9 +31,7 @@ const NO_CONNECTION: &str = "ERR Dynomite: WATCH needs a further connection to t
 struct Connection {
     link: SideLink,
     inbox: BytesMut,
-    replies: AnswerReader,
-    /// Answers that the store owes.
-    owed: u64,
+    pairing: Pairing,
     /// The name of its watch, and how many `WATCH` commands that has had.
     watch: Option<(Bytes, u64)>,
     /// The value of `WatchConnections::uses` at its last use.
@@ -43,8 +43,6 @@ struct Connection {
 struct Running {
     place: usize,
     verb: Verb,
-    /// Whether a fence follows the last answer.
-    is_fenced: bool,
     error: Option<Bytes>,
 }
 
@@ -52,7 +50,7 @@ struct Running {
 pub(super) struct WatchConnections {
     endpoint: Endpoint,
     first_link: LinkId,
-    pub(super) fence: Fence,
+    fence: Fence,
     connections: Vec<Connection>,
     by_name: BTreeMap<Bytes, usize>,
     /// Open connections without a watch.
@@ -74,6 +72,10 @@ impl WatchConnections {
         }
     }
 
+    pub(super) fn faults(&self) -> u64 {
+        self.connections.iter().map(|it| it.pairing.faults()).sum()
+    }
+
     pub(super) fn close_all(&mut self) {
         (0..self.connections.len()).for_each(|place| self.close(place));
         (self.running, self.finished) = (None, None);
@@ -90,8 +92,8 @@ impl WatchConnections {
         self.idle.retain(|idle| *idle != place);
         let connection = &mut self.connections[place];
         connection.link.disconnect(&mut self.outputs);
-        (connection.inbox, connection.replies) = Default::default();
-        connection.owed = 0;
+        connection.inbox = BytesMut::new();
+        connection.pairing.reset();
     }
 
     /// Keeps a connection that watches nothing for the next watch, if there are few.
@@ -106,19 +108,25 @@ impl WatchConnections {
 
     pub(super) fn end(&mut self, name: &Bytes) {
         if let Some(&place) = self.by_name.get(name) {
-            self.send(place, &[&UNWATCH], 1);
+            self.send(place, &[&UNWATCH], 1, false);
             self.free(place);
         }
     }
 
-    fn send(&mut self, place: usize, pieces: &[&Bytes], answers: u64) {
+    /// All requests of the shared connection wait for these answers, so an echo shows a missing answer.
+    fn send(&mut self, place: usize, pieces: &[&Bytes], answers: u64, is_fenced: bool) {
         self.uses += 1;
         let connection = &mut self.connections[place];
         for piece in pieces {
             connection.link.out.push(piece);
         }
+        connection.pairing.expect(answers);
+        if is_fenced {
+            connection.pairing.push_fence(&mut connection.link.out);
+        }
+        connection.pairing.push_echo(&mut connection.link.out);
         connection.link.flush(&mut self.outputs);
-        (connection.owed, connection.used) = (connection.owed + answers, self.uses);
+        connection.used = self.uses;
     }
 
     /// A connection for a new watch. At the limit the oldest watch ends: its client may be gone.
@@ -135,6 +143,7 @@ impl WatchConnections {
             let link = LinkId(self.first_link.0 + u32::try_from(count).unwrap_or(0));
             self.connections.push(Connection {
                 link: SideLink::new(link),
+                pairing: Pairing::new(self.fence.clone()),
                 ..Connection::default()
             });
             count
@@ -167,11 +176,8 @@ impl WatchConnections {
                 place,
                 &[&MULTI, &block.requests, &EXEC],
                 content.requests + 2,
+                content.needs_fence,
             );
-            if content.needs_fence {
-                let fence = self.fence.request.clone();
-                self.send(place, &[&fence], 0);
-            }
             place
         } else {
             let place = match self.whole_watch(&block.watch, block.count.saturating_sub(1)) {
@@ -182,13 +188,12 @@ impl WatchConnections {
             };
             self.connections[place].watch = Some((block.watch.clone(), block.count));
             self.by_name.insert(block.watch.clone(), place);
-            self.send(place, &[&block.requests], 1);
+            self.send(place, &[&block.requests], 1, false);
             place
         };
         self.running = Some(Running {
             place,
             verb,
-            is_fenced: content.needs_fence,
             error: None,
         });
         None
@@ -210,17 +215,18 @@ impl WatchConnections {
                 connection.inbox.extend_from_slice(&bytes);
                 self.read(place);
             }
-            SideEvent::Down => self.fail(place),
+            SideEvent::Down => self.fail(place, None),
         }
         true
     }
 
-    fn fail(&mut self, place: usize) {
+    fn fail(&mut self, place: usize, fault: Option<OutOfStep>) {
         self.close(place);
         if let Some(running) = self.running.take_if(|it| it.place == place) {
-            self.finished = Some(match running.verb {
-                Verb::Exec => error_text::reply(error_text::UNKNOWN_OUTCOME),
-                _ => write::error_reply(NO_CONNECTION),
+            self.finished = Some(match (fault, running.verb) {
+                (Some(_), _) => error_text::reply(error_text::OUT_OF_STEP),
+                (None, Verb::Exec) => error_text::reply(error_text::UNKNOWN_OUTCOME),
+                (None, _) => write::error_reply(NO_CONNECTION),
             });
         }
     }
@@ -228,20 +234,21 @@ impl WatchConnections {
     fn read(&mut self, place: usize) {
         loop {
             let connection = &mut self.connections[place];
-            let running = self.running.as_ref().filter(|it| it.place == place);
-            let is_fenced = connection.owed == 1 && running.is_some_and(|it| it.is_fenced);
-            let fence = is_fenced.then_some(&self.fence);
-            let answer = match connection.replies.read(&mut connection.inbox, fence) {
-                Ok(Some(answer)) if connection.owed > 0 => answer,
+            let answer = match connection.pairing.read(&mut connection.inbox) {
+                Ok(Some(answer)) => answer,
                 Ok(None) if connection.inbox.is_empty() => {
                     connection.inbox = BytesMut::new();
                     return;
                 }
                 Ok(None) => return,
-                _ => return self.fail(place),
+                Err(fault) => return self.fail(place, Some(fault)),
             };
-            connection.owed -= 1;
-            let is_last = connection.owed == 0;
+            let is_last = !connection.pairing.owes_answers();
+            let is_exec = |it: &Running| it.place == place && it.verb == Verb::Exec;
+            if is_last && answer.starts_with(b"+") && self.running.as_ref().is_some_and(is_exec) {
+                let fault = connection.pairing.record(OutOfStep::Misfit);
+                return self.fail(place, Some(fault));
+            }
             let is_error = reply::is_error(&answer);
             if let Some(running) = self.running.take_if(|it| it.place == place && is_last) {
                 if is_error {

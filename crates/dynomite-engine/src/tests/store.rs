@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
-use crate::store::FENCE_PREFIX;
+use crate::store::{ECHO_PREFIX, FENCE_PREFIX};
 
 /// The data of one store, and everything it was asked.
 #[derive(Debug, Default)]
@@ -56,6 +56,9 @@ impl Store {
         let words: Vec<_> = request.args_from(0).map(String::from_utf8_lossy).collect();
         if words[0].starts_with(FENCE_PREFIX) {
             return write::error_reply(&format!("ERR unknown command '{}'", words[0]));
+        }
+        if request.arg(1).starts_with(ECHO_PREFIX.as_bytes()) {
+            return write::bulk_reply(request.arg(1));
         }
         self.log.push(words.join(" "));
         if let Some(text) = self.refuses_with {

@@ -98,8 +98,10 @@ impl Change {
         }
     }
 
+    /// The line must not end in the key. Since 1.6.40, memcached takes a last word `noreply` for the
+    /// option, and does not answer.
     pub fn delete(key: &[u8]) -> Self {
-        Self::new(ChangeKind::Overwrite, b"delete", key, format_args!(""))
+        Self::new(ChangeKind::Overwrite, b"delete", key, format_args!(" 0"))
     }
 
     pub fn flush() -> Self {

@@ -13,14 +13,8 @@ pub const TOO_LARGE: &[u8] = b"SERVER_ERROR Dynomite: the answer is too large to
 
 /// A line after which replies can no longer be matched with their requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unexpected reply of memcached: {0}")]
-pub struct BrokenReply(String);
-
-impl BrokenReply {
-    fn new(line: &[u8]) -> Self {
-        Self(line[..line.len().min(80)].escape_ascii().to_string())
-    }
-}
+#[error("unexpected reply of memcached")]
+pub struct BrokenReply;
 
 /// An incremental parser of the replies to classic commands, `mg` and `mn`.
 #[derive(Debug, Default)]
@@ -31,6 +25,9 @@ pub struct ReplyParser {
     has_end: bool,
     /// The reply is too large: its bytes are dropped as they arrive.
     dropping: bool,
+    /// `VALUE` lines before `position`, and in the last whole reply.
+    hits: usize,
+    last_hits: usize,
 }
 
 impl ReplyParser {
@@ -45,8 +42,8 @@ impl ReplyParser {
             && let Some(rest) = buffer.get(self.position..)
         {
             match first_line(rest) {
-                Some(line) => self.pass(line).ok_or_else(|| BrokenReply::new(line))?,
-                None if rest.len() > MAX_LINE => return Err(BrokenReply::new(rest)),
+                Some(line) => self.pass(line).ok_or(BrokenReply)?,
+                None if rest.len() > MAX_LINE => return Err(BrokenReply),
                 None => break,
             }
         }
@@ -60,8 +57,12 @@ impl ReplyParser {
             return Ok(None);
         }
         let Self {
-            position, dropping, ..
+            position,
+            dropping,
+            hits,
+            ..
         } = std::mem::take(self);
+        self.last_hits = if dropping { 0 } else { hits };
         Ok(Some(if dropping {
             Bytes::from_static(TOO_LARGE)
         } else {
@@ -69,9 +70,15 @@ impl ReplyParser {
         }))
     }
 
+    /// How many hits the reply has that [`parse`](Self::parse) has just returned.
+    pub fn last_hits(&self) -> usize {
+        self.last_hits
+    }
+
     /// Moves past a line and its value.
     fn pass(&mut self, line: &[u8]) -> Option<()> {
         let (data, is_last) = if line.starts_with(b"VALUE ") {
+            self.hits += 1;
             (data_length(words(line).nth(3)?)?, false)
         } else if line.starts_with(b"VA ") {
             (data_length(words(line).nth(1)?)?, true)

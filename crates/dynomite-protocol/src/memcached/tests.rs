@@ -38,8 +38,8 @@ fn a_store_gets_the_plainest_spelling() {
     for (sent, plain, noreply) in [
         ("  get  a   b \n", "get a b\r\n", false),
         ("get noreply\r\n", "get noreply\r\n", false),
-        ("delete noreply\r\n", "delete noreply\r\n", false),
-        ("delete a 0 noreply\r\n", "delete a\r\n", true),
+        ("delete noreply\r\n", "delete noreply 0\r\n", false),
+        ("delete a 0 noreply\r\n", "delete a 0\r\n", true),
         (
             "cas a 007 -1 +2 9 noreply\nxy\r\n",
             "cas a 7 -1 2 9\r\nxy\r\n",

@@ -322,6 +322,11 @@ pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> St
     page.writes(report);
     page.order(&report.order);
     page.links(report);
+    page.counter(
+        "store_out_of_step_total",
+        "Connections to the store that were closed because an answer was missing, surplus or did not fit its request.",
+        report.store_out_of_step,
+    );
     page.access(access);
     page.0
 }

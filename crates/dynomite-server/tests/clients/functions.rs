@@ -71,12 +71,13 @@ fn functions_outlive_their_leader() {
         let leader = grid.leader();
         let mut client = grid.client(leader + 1);
         client.expect(&format!("FUNCTION LOAD {LIBRARY}"), "\"lib\"");
-        client.expect("FCALL run 1 n INCR n; WATCH n", ":1; +OK");
+        // The store lists a connection whose watched key has changed with the flag `d`.
+        client.expect("WATCH n; FCALL run 1 n INCR n", "+OK; :1");
         let watching = || grid.store(leader).ask(&["CLIENT", "LIST"]).text();
-        assert!(watching().contains("cmd=watch"));
+        assert!(watching().contains(" flags=d"));
         grid.node(leader).get("/state/standby");
         eventually("the former leader has closed the watch", || {
-            !watching().contains("cmd=watch")
+            !watching().contains(" flags=d")
         });
         client.expect("UNWATCH; FCALL run 1 n INCR n", "+OK; :2");
     }

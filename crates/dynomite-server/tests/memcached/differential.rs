@@ -15,12 +15,31 @@ fn requests() -> impl Strategy<Value = String> {
     let storage = (line, value, "( noreply)?");
     prop_oneof![
         40 => storage.prop_map(|(line, value, end)| format!("{line} {}{end}\r\n{value}", value.len())),
-        30 => " ?(get|get|gets|gat 9000|gats 0)( {1,2}k[0-7]){1,5}",
+        30 => "(get|get|gets|gat 9000|gats 0)( {1,2}k[0-7]){1,5}",
         20 => "((incr|decr) k[0-7] (1|5|x|-1)|delete k[0-7]( 0)?|touch k[0-7] (0|9000|-1|x))( noreply)?",
         3 => "cas k[0-7] 0 0 1 (0|99999999999)\r\nx",
-        3 => "get|gat|gat 1|gat x k1|incr k1|delete|delete k1 5|GET k1|verbosity 0|stats x|set k1 0 0||delete noreply",
+        3 => "gat x k1|GET k1|verbosity 0|stats x|delete noreply 0|get noreply",
         1 => "flush_all( 0)?( noreply)?",
     ]
+}
+
+/// Releases of memcached differ in these lines. A ring answers as 1.6.18 does, whichever release it has.
+#[test]
+fn odd_lines_get_the_same_answer_with_every_release() {
+    let Some(ring) = Ring::start("odd", 1, 1, "") else {
+        return;
+    };
+    let mut client = ring.client(0);
+    for (lines, answer) in [
+        ("get|gat|incr k|delete|set k 0 0|", "ERROR\r\n"),
+        ("gat 1| get k", "END\r\n"),
+        ("delete noreply", "NOT_FOUND\r\n"),
+        ("delete k 5", "CLIENT_ERROR bad command line format.  Usage"),
+    ] {
+        for line in lines.split('|') {
+            assert!(client.ask(line).starts_with(answer), "{line}");
+        }
+    }
 }
 
 /// The answers to a pipeline, without CAS numbers.

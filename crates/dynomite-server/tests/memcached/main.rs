@@ -7,6 +7,8 @@
 )]
 #[path = "../rig/mod.rs"]
 mod rig;
+#[path = "../rig/store_relay.rs"]
+mod store_relay;
 
 #[expect(dead_code, reason = "only valid certificates of clients are needed")]
 #[path = "../access/authority.rs"]
@@ -20,6 +22,7 @@ mod ring;
 
 mod differential;
 mod faults;
+mod out_of_step;
 mod outside;
 mod refusals;
 mod replicas;

@@ -8,6 +8,7 @@ use rustix::process::Pid;
 
 use crate::client::Client;
 use crate::rig::{Dir, Node, Provider, eventually, socket_dir};
+use crate::store_relay::StoreRelay;
 
 pub const QUORUM: &str = "  read_consistency: dc_safe_quorum\n  write_consistency: dc_quorum\n";
 pub const FLUSH: &str = "  allow_flush: true\n";
@@ -85,6 +86,26 @@ pub struct Ring {
 
 impl Ring {
     pub fn start(name: &str, racks: u32, tokens: u32, settings: &str) -> Option<Self> {
+        Self::start_with(name, racks, tokens, settings, |_| {})
+    }
+
+    /// A ring of one token, with a relay before the store of its first decider.
+    pub fn start_with_relay(name: &str, racks: u32) -> Option<(Self, StoreRelay)> {
+        let mut relay = None;
+        let ring = Self::start_with(name, racks, 1, "", |socket| {
+            relay.get_or_insert_with(|| StoreRelay::before(socket));
+        });
+        ring.zip(relay)
+    }
+
+    /// `prepare` gets the socket of each store before its engine starts.
+    fn start_with(
+        name: &str,
+        racks: u32,
+        tokens: u32,
+        settings: &str,
+        mut prepare: impl FnMut(&Path),
+    ) -> Option<Self> {
         let (dir, provider) = (socket_dir(name), Provider::start());
         let settings = format!(
             "  data_store: 1\n  dyn_seed_provider: florida_provider\n  gos_interval: 250\n{settings}"
@@ -93,7 +114,9 @@ impl Ring {
         for index in 0..racks * tokens {
             let (name, rack) = (format!("n{index}"), format!("r{}", index / tokens));
             let token = u32::MAX / tokens * (index % tokens + 1);
-            stores.push(Memcached::start(&dir.join(format!("{name}.sock")))?);
+            let socket = dir.join(format!("{name}.sock"));
+            stores.push(Memcached::start(&socket)?);
+            prepare(&socket);
             nodes.push(Node::start(
                 &dir,
                 &name,

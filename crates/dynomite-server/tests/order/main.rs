@@ -10,6 +10,8 @@
 )]
 #[path = "../rig/mod.rs"]
 mod rig;
+#[path = "../rig/store_relay.rs"]
+mod store_relay;
 
 #[expect(dead_code, reason = "these tests need no invalid certificates")]
 #[path = "../access/authority.rs"]
@@ -43,6 +45,7 @@ mod measured;
 mod measured_datacenters;
 mod measured_stores;
 mod measured_writes;
+mod out_of_step;
 mod races;
 mod rescale;
 mod side_by_side;

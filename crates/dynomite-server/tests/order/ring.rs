@@ -21,6 +21,7 @@ use crate::connection::{Connection, Reply};
 use crate::relay::Relay;
 use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
 use crate::server::{Server, is_kvrocks, programs};
+use crate::store_relay::StoreRelay;
 use crate::usage;
 
 pub const TOKEN: u32 = 1_383_429_731;
@@ -55,6 +56,7 @@ pub struct Shape {
     skew: usize,
     /// Whether the stores keep append-only files, and the engines their logs.
     has_volumes: bool,
+    has_store_relays: bool,
     seeds_interval: Duration,
 }
 
@@ -70,6 +72,7 @@ impl Shape {
         engine: OWN_ENGINE,
         skew: 0,
         has_volumes: false,
+        has_store_relays: false,
         seeds_interval: Duration::from_millis(250),
     };
     pub const THREE_AT_QUORUM: Self = Self {
@@ -104,6 +107,14 @@ impl Shape {
     pub fn delayed(self, delay: Duration) -> Self {
         Self {
             relayed: Some(delay),
+            ..self
+        }
+    }
+
+    /// Engines reach their stores through relays, so that the test can spoil an answer.
+    pub fn with_store_relays(self) -> Self {
+        Self {
+            has_store_relays: true,
             ..self
         }
     }
@@ -153,6 +164,7 @@ impl Shape {
 struct Member {
     node: Node,
     store: Server,
+    store_relay: Option<StoreRelay>,
     provider: Provider,
     feed_port: u16,
     killed: Cell<bool>,
@@ -193,12 +205,16 @@ impl Member {
         eventually("the store has loaded its files", || {
             store.client().info("loading") == "0"
         });
+        let store_relay = shape
+            .has_store_relays
+            .then(|| StoreRelay::before(&store.socket));
         let node = Node::start_program(engine, dir, &name, TOKEN, &extra, &provider);
         let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
         eventually("the admin port answers", || node.get(&timeout).is_some());
         Self {
             node,
             store,
+            store_relay,
             provider,
             feed_port,
             killed: Cell::new(false),
@@ -305,6 +321,10 @@ impl Ring {
     /// A connection to a rack's store that bypasses the engine.
     pub fn store(&self, rack: usize) -> Connection {
         self.members[rack].store.client()
+    }
+
+    pub fn store_relay(&self, rack: usize) -> &StoreRelay {
+        self.members[rack].store_relay.as_ref().unwrap()
     }
 
     pub fn store_pid(&self, rack: usize) -> Pid {

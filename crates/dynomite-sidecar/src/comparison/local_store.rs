@@ -33,6 +33,8 @@ pub(super) struct LocalStore {
     connection: MultiplexedConnection,
     /// Whether the store evicts keys when its memory is full.
     evicts: bool,
+    /// The commands so far.
+    asked: u64,
     votes_script: Option<&'static str>,
 }
 
@@ -44,6 +46,7 @@ impl LocalStore {
         let mut own = Self {
             connection: connection.map_err(|error| away(&error.into()))?,
             evicts: false,
+            asked: 0,
             votes_script: store::of(kind).votes_script(),
         };
         let info: String = own
@@ -69,8 +72,22 @@ impl LocalStore {
         Ok(own)
     }
 
+    /// An `ECHO` follows each command. After a missing or surplus reply, a repair could otherwise spread
+    /// the value of another key.
     async fn ask<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, StoreError> {
-        Ok(command.query_async(&mut self.connection).await?)
+        self.asked += 1;
+        let (mut echo, mut beside) = (redis::cmd("ECHO"), self.connection.clone());
+        echo.arg(self.asked);
+        let (reply, echoed) = tokio::join!(
+            biased;
+            command.query_async::<Value>(&mut self.connection),
+            echo.query_async::<Value>(&mut beside),
+        );
+        let reply = reply?;
+        if echoed? != Value::BulkString(self.asked.to_string().into_bytes()) {
+            return Err(StoreError::BadReply);
+        }
+        redis::from_redis_value(reply).map_err(|_| StoreError::BadReply)
     }
 
     /// Makes a store that follows its engine a primary, so that it takes writes.

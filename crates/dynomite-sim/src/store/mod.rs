@@ -372,6 +372,7 @@ impl Store {
         match words[..] {
             ["PING"] if self.refusal == Some(VOLUME_FULL) => write::error_reply(VOLUME_FULL),
             ["PING"] => write::status_reply("PONG"),
+            ["ECHO", _] => write::bulk_reply(request.arg(1)),
             // The engine finds its place among the replies by the name in this error.
             [fence] if fence.starts_with("DYNOMITE_FENCE_") => {
                 let name = request.arg(0).escape_ascii();

@@ -9,7 +9,7 @@ use dynomite_protocol::resp::{Request, reply};
 use crate::interface::{Attempt, LinkId};
 use crate::limits::MAX_LINK_IN_FLIGHT;
 use crate::link::{Asker, Publication, Topic, TopicKind};
-use crate::store::{SideConnection, SideEvent};
+use crate::store::{OutOfStep, SideConnection, SideEvent};
 
 #[derive(Debug)]
 pub(super) struct Listener {
@@ -17,6 +17,8 @@ pub(super) struct Listener {
     /// Commands and their answers on this connection.
     sent: u64,
     answered: u64,
+    /// The name that each open command's answer repeats; `None` for a `PING`.
+    names: VecDeque<Option<Bytes>>,
     /// Engines that want to know when so many commands are answered, each with its number.
     syncs: VecDeque<(u64, Asker, u64)>,
 }
@@ -46,12 +48,14 @@ impl Listener {
             store: SideConnection::new(LinkId::LISTENER, endpoint),
             sent: 0,
             answered: 0,
+            names: VecDeque::new(),
             syncs: VecDeque::new(),
         }
     }
 
     pub(super) fn open<'a>(&mut self, topics: impl Iterator<Item = &'a Topic>) {
         self.store.open();
+        self.names.clear();
         topics.for_each(|topic| self.send("subscribe", topic));
     }
 
@@ -64,12 +68,19 @@ impl Listener {
     pub(super) fn send(&mut self, verb: &str, topic: &Topic) {
         if self.store.is_open() {
             let request = Request::from_args(&[&topic.kind.word(verb), &topic.name]);
-            self.store.send(request.raw());
+            self.store.send_unpaired(request.raw());
+            self.names.push_back(Some(topic.name.clone()));
             self.sent += 1;
         }
     }
 
     pub(super) fn sync(&mut self, asker: Asker, number: u64) {
+        // If the last answer is lost, the answer to this `PING` shows that.
+        if self.store.is_open() && matches!(self.names.back(), Some(Some(_))) {
+            self.store
+                .send_unpaired(Request::from_args(&["PING"]).raw());
+            self.names.push_back(None);
+        }
         self.syncs.push_back((self.sent, asker, number));
         if self.syncs.len() > MAX_LINK_IN_FLIGHT {
             self.close();
@@ -92,14 +103,10 @@ impl Listener {
             return None;
         }
         let mut heard = Vec::new();
-        while let Some(answer) = self.store.next_reply() {
-            // `ERR` is a command that this store lacks. Other errors pass, so the next tick retries.
-            if reply::is_error(&answer) && !answer.starts_with(b"-ERR") {
-                self.store.close();
-            } else if let Some(publication) = publication(&answer) {
-                heard.push(publication);
-            } else {
-                self.answered += 1;
+        while let Some(answer) = self.store.next_message() {
+            match publication(&answer) {
+                Some(publication) => heard.push(publication),
+                None => self.take_answer(&answer),
             }
         }
         if !self.store.is_open() {
@@ -107,5 +114,24 @@ impl Listener {
         }
         self.store.shrink();
         Some(heard)
+    }
+
+    fn take_answer(&mut self, answer: &Bytes) {
+        let echoed = match reply::elements(answer).as_deref() {
+            Some([_, name, _]) => reply::string(name),
+            _ => None,
+        };
+        match self.names.pop_front() {
+            None => self.store.close_for(OutOfStep::Surplus),
+            Some(name) if name != echoed && !reply::is_error(answer) => {
+                self.store.close_for(OutOfStep::Misfit);
+            }
+            Some(None) => {}
+            // `ERR` is a command that this store lacks. Other errors pass, so the next tick retries.
+            Some(_) if reply::is_error(answer) && !answer.starts_with(b"-ERR") => {
+                self.store.close();
+            }
+            Some(_) => self.answered += 1,
+        }
     }
 }

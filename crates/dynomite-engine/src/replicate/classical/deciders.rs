@@ -54,7 +54,7 @@ impl Classical {
                 cx.links.send(cx.now, target, message, cx.counters).is_ok()
             });
         let error = match (deciding.is_in_doubt, has_quorum) {
-            (true, _) => error_text::UNKNOWN_OUTCOME,
+            (true, _) => deciding.decision.doubt(),
             (false, true) => error_text::NO_REPLICA,
             (false, false) => error_text::NO_QUORUM,
         };
@@ -123,6 +123,17 @@ impl Classical {
             // A decider that is only overloaded goes on deciding for other coordinators.
             Vote::Gone(error) if error == error_text::OVERLOADED => {
                 cx.finish_part(job, index, error);
+            }
+            Vote::Bad(error) if error == error_text::OUT_OF_STEP => {
+                let has_item = cx.jobs.deciding_mut(job, index).is_some_and(|deciding| {
+                    deciding.is_in_doubt = true;
+                    deciding.decision.note_out_of_step()
+                });
+                if has_item {
+                    self.ask_decider(cx, job, index, next);
+                } else {
+                    cx.finish_part(job, index, error);
+                }
             }
             Vote::Bad(error) => cx.finish_part(job, index, error),
             Vote::Doubtful if !has_successor() => {}

@@ -523,6 +523,11 @@ impl Ordered {
         self.replica.store().is_awaited()
     }
 
+    /// How many of its connections to the store were out of step.
+    pub(crate) fn store_faults(&self) -> u64 {
+        self.replica.store().faults()
+    }
+
     pub(crate) fn take_changed_keys(&mut self) -> ChangedKeys {
         self.replica.store_mut().take_changed_keys()
     }

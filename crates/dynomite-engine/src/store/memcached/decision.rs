@@ -92,6 +92,23 @@ impl Decision {
         }
     }
 
+    /// The request may have put a decider's connection out of step, so no other store may get it. Returns
+    /// whether the next decider must still report its item, to make the replicas equal.
+    pub(crate) fn note_out_of_step(&mut self) -> bool {
+        (self.change.line, self.change.data) = (NO_OP, Bytes::new());
+        self.action = Action::Decide;
+        self.answer = Some(error_text::reply(error_text::OUT_OF_STEP));
+        !self.key().is_empty()
+    }
+
+    /// The client's error if a decider may have executed the request, and no other decider is left.
+    pub(crate) fn doubt(&self) -> &'static [u8] {
+        match self.answer.as_deref() {
+            Some(error_text::OUT_OF_STEP) => error_text::OUT_OF_STEP,
+            _ => error_text::UNKNOWN_OUTCOME,
+        }
+    }
+
     /// The payload that removes the request's result from a decider.
     pub(crate) fn undo(&self) -> Option<Bytes> {
         (!self.key().is_empty())

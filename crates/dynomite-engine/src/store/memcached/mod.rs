@@ -20,7 +20,7 @@
 //! |---|---|
 //! | `operation` | what the engines exchange |
 //! | `decision`, `hits` | the coordinator's side of a write, and of a read |
-//! | `pipe` | the connection to the store |
+//! | `pipe`, `shape` | the connection to the store, and the check of its replies |
 //! | `stamps`, `cas` | the order of a key's writes; CAS numbers |
 
 mod cas;
@@ -28,6 +28,7 @@ mod decision;
 mod hits;
 mod operation;
 mod pipe;
+mod shape;
 mod stamps;
 
 use super::kind::StoreProfile;

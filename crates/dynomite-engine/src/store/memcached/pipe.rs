@@ -1,19 +1,27 @@
 //! Turns the engine's requests into commands of memcached. Each request has one answer, in order.
+//!
+//! A reply belongs to the command at its position, so a missing or surplus reply would give clients each
+//! other's values. Therefore each reply must fit its command, and `mn` ends each batch of commands as a
+//! marker. A hit repeats its key, and leaves at once. A miss or `STORED` repeats nothing, and waits for
+//! the next hit or marker.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::memcached::Change;
-use dynomite_protocol::memcached::reply::{BrokenReply, ReplyParser, first_line};
+use dynomite_protocol::memcached::reply::{ReplyParser, first_line};
 
 use super::cas::CasMask;
 use super::operation::{Action, Operation, Ruling};
+use super::shape::{Fit, Shape};
 use super::stamps::{Age, RecentStamps, WriteStamp};
 use crate::buffer::Outgoing;
 use crate::limits::MAX_MEMCACHED_REPLY;
+use crate::store::out_of_step::OutOfStep;
 
 /// Does nothing, and keeps a request's place among the answers.
 pub(super) const NO_OP: Bytes = Bytes::from_static(b"mn\r\n");
+const VERSION: Bytes = Bytes::from_static(b"version\r\n");
 const APPLIED: Bytes = Bytes::from_static(b"OK\r\n");
 
 /// What becomes of the store's next reply.
@@ -21,19 +29,24 @@ const APPLIED: Bytes = Bytes::from_static(b"OK\r\n");
 enum Expected {
     Answer,
     Substitute(Bytes),
-    /// It is the reply in a ruling. The reply to `mg` follows if `has_item`.
-    Reply {
-        stamp: WriteStamp,
-        has_item: bool,
-    },
-    /// It is the item in a ruling that has this stamp and reply.
-    Item(WriteStamp, Bytes),
+    /// It is the reply in a ruling that has this stamp and no item.
+    Reply(WriteStamp),
+    /// It is the reply in a ruling whose item follows.
+    ReplyBeforeItem,
+    Item(WriteStamp),
+    /// It only checks the position.
+    Marker,
 }
 
 #[derive(Debug)]
 pub(crate) struct MemcachedPipe {
-    expected: VecDeque<Expected>,
+    expected: VecDeque<(Shape, Expected)>,
     replies: ReplyParser,
+    reply_before_item: Bytes,
+    /// Answers that have not left yet. The first `proven` of them may leave.
+    held: VecDeque<Bytes>,
+    proven: usize,
+    faults: u64,
     mask: CasMask,
     stamps: RecentStamps,
 }
@@ -43,14 +56,24 @@ impl MemcachedPipe {
         Self {
             expected: VecDeque::new(),
             replies: ReplyParser::default(),
+            reply_before_item: Bytes::new(),
+            held: VecDeque::new(),
+            proven: 0,
+            faults: 0,
             mask: CasMask::new(incarnation),
             stamps: RecentStamps::default(),
         }
     }
 
+    /// How many connections were out of step.
+    pub(crate) fn faults(&self) -> u64 {
+        self.faults
+    }
+
     /// The connection has ended, and the next connection may lead to a new store.
     pub(crate) fn reset(&mut self) {
         self.expected.clear();
+        (self.held, self.proven) = Default::default();
         self.replies = ReplyParser::default();
         self.mask = self.mask.next();
         self.stamps.forget(WriteStamp::default());
@@ -63,16 +86,40 @@ impl MemcachedPipe {
     }
 
     pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
-        let expected = if let Some((operation, command)) = Operation::read(payload) {
-            self.push_operation(operation, &payload.slice_ref(command), out)
+        if let Some((operation, command)) = Operation::read(payload) {
+            self.push_operation(operation, payload, &payload.slice_ref(command), out);
         } else if payload.starts_with(b"*") {
-            out.push(&NO_OP);
-            Expected::Substitute(self.answer_question(payload))
+            let answer = self.answer_question(payload);
+            self.send(&NO_OP, Expected::Substitute(answer), out);
         } else {
-            out.push(payload);
-            Expected::Answer
-        };
-        self.expected.push_back(expected);
+            self.send(payload, Expected::Answer, out);
+        }
+    }
+
+    fn send(&mut self, command: &Bytes, expected: Expected, out: &mut Outgoing) {
+        // A coordinator of an earlier release sends this line, which memcached may not answer.
+        if command == "delete noreply\r\n" {
+            return self.send(&Change::delete(b"noreply").line, expected, out);
+        }
+        out.push(command);
+        self.expected.push_back((Shape::of(command), expected));
+    }
+
+    /// Call it before the commands leave for the store.
+    pub(crate) fn end_batch(&mut self, out: &mut Outgoing) {
+        if !matches!(
+            self.expected.back(),
+            None | Some((Shape::NoOp, _) | (_, Expected::Marker))
+        ) {
+            self.send(&NO_OP, Expected::Marker, out);
+        }
+    }
+
+    /// Answers may wait for a marker whose reply is lost. Only another kind of reply can show that.
+    pub(crate) fn tick(&mut self, out: &mut Outgoing) {
+        if matches!(self.expected.back(), Some((Shape::NoOp, _))) {
+            self.send(&VERSION, Expected::Marker, out);
+        }
     }
 
     /// The `INFO` of a cut and the `PING` of a probe both get the newest stamp.
@@ -89,82 +136,104 @@ impl MemcachedPipe {
     fn push_operation(
         &mut self,
         operation: Operation<'_>,
+        payload: &Bytes,
         command: &Bytes,
         out: &mut Outgoing,
-    ) -> Expected {
+    ) {
         let Operation {
             action, key, stamp, ..
         } = operation;
         match action {
-            Action::Consult => {
-                out.push(command);
-                Expected::Reply {
-                    stamp,
-                    has_item: false,
-                }
+            Action::Consult => self.send(command, Expected::Reply(stamp), out),
+            Action::Order => {
+                let stamp = self.give_stamp(operation);
+                self.send(command, Expected::Reply(stamp), out);
             }
-            Action::Order | Action::Decide => self.push_decision(operation, command, out),
+            Action::Decide => {
+                let stamp = self.give_stamp(operation);
+                self.push_decision(payload.slice_ref(key), stamp, command, out);
+            }
             Action::Apply => {
-                match self.stamps.admit(key, stamp) {
-                    Age::Newest => out.push(command),
-                    Age::Superseded => out.push(&NO_OP),
-                    Age::Unknown => out.push(&Change::delete(key).line),
-                }
+                let command = match self.stamps.admit(key, stamp) {
+                    Age::Newest => command,
+                    Age::Superseded => &NO_OP,
+                    Age::Unknown => &Change::delete(key).line,
+                };
                 // A store without room for the value drops the former value, as in an eviction.
-                Expected::Substitute(APPLIED)
+                self.send(command, Expected::Substitute(APPLIED), out);
             }
-            Action::Forget => {
-                out.push(&Change::delete(key).line);
-                Expected::Answer
-            }
+            Action::Forget => self.send(&Change::delete(key).line, Expected::Answer, out),
         }
+    }
+
+    fn give_stamp(&mut self, operation: Operation<'_>) -> WriteStamp {
+        let stamp = operation.stamp.after(self.stamps.newest());
+        self.stamps.admit(operation.key, stamp);
+        stamp
     }
 
     /// Only this connection writes to a serving store, so nothing comes between the command and its `mg`.
     fn push_decision(
         &mut self,
-        operation: Operation<'_>,
+        key: Bytes,
+        stamp: WriteStamp,
         command: &Bytes,
         out: &mut Outgoing,
-    ) -> Expected {
-        let stamp = operation.stamp.after(self.stamps.newest());
-        self.stamps.admit(operation.key, stamp);
+    ) {
         match first_line(command).filter(|line| line.starts_with(b"cas ")) {
             Some(line) => {
                 out.write(|out| self.mask.write_line(line, out));
                 out.push(&command.slice(line.len()..));
+                self.expected
+                    .push_back((Shape::Status, Expected::ReplyBeforeItem));
             }
-            None => out.push(command),
+            None => self.send(command, Expected::ReplyBeforeItem, out),
         }
-        let has_item = operation.action == Action::Decide;
-        if has_item {
-            for piece in [b"mg ", operation.key, b" f t v\r\n"] {
-                out.write(|out| out.extend_from_slice(piece));
-            }
+        for piece in [b"mg ", &key[..], b" f t k v\r\n"] {
+            out.write(|out| out.extend_from_slice(piece));
         }
-        Expected::Reply { stamp, has_item }
+        self.expected
+            .push_back((Shape::Item(key), Expected::Item(stamp)));
     }
 
-    /// The answer to the oldest request, when it is complete.
-    pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, BrokenReply> {
-        while let Some(next) = self.replies.parse(inbox, MAX_MEMCACHED_REPLY)? {
-            let (stamp, reply, item) = match self.expected.pop_front() {
-                None | Some(Expected::Answer) => return Ok(Some(next)),
-                Some(Expected::Substitute(answer)) => return Ok(Some(answer)),
-                Some(Expected::Reply {
-                    stamp,
-                    has_item: true,
-                }) => {
-                    self.expected.push_front(Expected::Item(stamp, next));
-                    continue;
-                }
-                Some(Expected::Reply { stamp, .. }) => (stamp, next, Bytes::new()),
-                Some(Expected::Item(stamp, reply)) => (stamp, reply, next),
+    /// The answer to the oldest request, when it is complete and known to be in step.
+    pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
+        while self.proven == 0 {
+            let taken = match self.replies.parse(inbox, MAX_MEMCACHED_REPLY) {
+                Ok(Some(reply)) => self.take(reply),
+                Ok(None) => return Ok(None),
+                Err(_) => Err(OutOfStep::Unreadable),
             };
-            let reply = self.mask.cover(reply);
-            return Ok(Some(Ruling { stamp, reply, item }.answer()));
+            taken.map_err(|fault| fault.record(&mut self.faults))?;
         }
-        Ok(None)
+        self.proven -= 1;
+        Ok(self.held.pop_front())
+    }
+
+    fn take(&mut self, next: Bytes) -> Result<(), OutOfStep> {
+        let (shape, expected) = self.expected.pop_front().ok_or(OutOfStep::Surplus)?;
+        let fit = shape.judge(&next, self.replies.last_hits());
+        let ruling = |stamp, reply, item| {
+            let reply = self.mask.cover(reply);
+            Ruling { stamp, reply, item }.answer()
+        };
+        match expected {
+            Expected::Marker if fit == Fit::Impossible => return Err(OutOfStep::Marker),
+            _ if fit == Fit::Impossible => return Err(OutOfStep::Misfit),
+            Expected::Answer => self.held.push_back(next),
+            Expected::Substitute(answer) => self.held.push_back(answer),
+            Expected::Reply(stamp) => self.held.push_back(ruling(stamp, next, Bytes::new())),
+            Expected::ReplyBeforeItem => self.reply_before_item = next,
+            Expected::Item(stamp) => {
+                let reply = std::mem::take(&mut self.reply_before_item);
+                self.held.push_back(ruling(stamp, reply, next));
+            }
+            Expected::Marker => {}
+        }
+        if fit == Fit::Proven {
+            self.proven = self.held.len();
+        }
+        Ok(())
     }
 
     /// Bytes that `inbox` lacks of the next reply, if that is known.
@@ -182,7 +251,7 @@ mod tests {
         let (mut pipe, mut out) = (MemcachedPipe::new("run"), Outgoing::default());
         pipe.begin_copy(WriteStamp(10));
         for (stamp, sent) in [
-            (9, "delete k\r\n"),
+            (9, "delete k 0\r\n"),
             (12, "set k 0 0 1\r\nx\r\n"),
             (11, "mn\r\n"),
         ] {
@@ -192,6 +261,46 @@ mod tests {
             };
             pipe.push(&operation.payload(b"set k 0 0 1\r\n", b"x\r\n"), &mut out);
             assert_eq!(out.pop().unwrap(), sent);
+        }
+    }
+
+    #[test]
+    fn the_delete_of_an_earlier_coordinator_does_not_end_in_noreply() {
+        let (mut pipe, mut out) = (MemcachedPipe::new("run"), Outgoing::default());
+        let operation = Operation::new(Action::Order, b"noreply");
+        pipe.push(&operation.payload(b"delete noreply\r\n", b""), &mut out);
+        pipe.end_batch(&mut out);
+        pipe.end_batch(&mut out);
+        assert_eq!(out.pop().unwrap(), "delete noreply 0\r\nmn\r\n");
+    }
+
+    #[test]
+    fn a_dropped_or_doubled_reply_reaches_no_other_request() {
+        let exchanges = [
+            ("get a", "END\r\n"),
+            ("get b", "VALUE b 0 1\r\nb\r\nEND\r\n"),
+            ("get c", "VALUE c 0 1\r\nc\r\nEND\r\n"),
+            ("delete d 0", "DELETED\r\n"),
+            ("delete e 0", "NOT_FOUND\r\n"),
+            ("delete f 0", "DELETED\r\n"),
+        ];
+        let own = exchanges.map(|(_, reply)| Bytes::from(reply));
+        for (place, copies) in (0..=own.len()).flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+            let (mut pipe, mut out) = (MemcachedPipe::new("run"), Outgoing::default());
+            for (command, _) in exchanges {
+                pipe.push(&format!("{command}\r\n").into(), &mut out);
+            }
+            pipe.end_batch(&mut out);
+            pipe.tick(&mut out);
+            let mut replies = own.to_vec();
+            replies.extend(["MN\r\n", "VERSION 1\r\n"].map(Bytes::from));
+            let reply = replies[place].clone();
+            replies.splice(place..=place, vec![reply; copies]);
+            let mut inbox = BytesMut::from(&replies.concat()[..]);
+            let passed: Vec<Bytes> = std::iter::from_fn(|| pipe.read(&mut inbox).ok()?).collect();
+            assert!(own.starts_with(&passed), "{copies} of {place}: {passed:?}");
+            assert_eq!(pipe.faults(), u64::from(copies != 1), "{copies} of {place}");
+            assert!(copies != 1 || passed == own);
         }
     }
 }

@@ -134,6 +134,19 @@ impl StoreLinks {
         self.expected.push_back(Expected::Marker);
     }
 
+    /// The answers of a batch wait for its marker, whose own answer could be that of any request.
+    pub(super) fn send_echo(&mut self) {
+        self.pipe.push_echo(&mut self.commands.out);
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.pipe.tick(&mut self.commands.out);
+    }
+
+    pub(super) fn faults(&self) -> u64 {
+        self.pipe.faults()
+    }
+
     pub(super) fn note_refused_marker(&mut self) {
         self.refused_markers += 1;
     }

@@ -127,6 +127,11 @@ impl OwnStore {
         &mut self.moves
     }
 
+    /// How many connections were out of step.
+    pub(crate) fn faults(&self) -> u64 {
+        self.links.faults()
+    }
+
     pub(crate) fn rewinds(&self) -> u64 {
         self.rewinds
     }

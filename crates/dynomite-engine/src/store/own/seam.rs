@@ -66,6 +66,7 @@ impl Store for OwnStore {
 
     fn tick(&mut self, is_level: bool) {
         self.window.tick();
+        self.links.tick();
         // A marker between two pieces would put effects into an entry without their request.
         if self.backlog_read.is_none() {
             self.links.repeat_markers();
@@ -201,11 +202,14 @@ impl Store for OwnStore {
     }
 
     fn end_batch(&mut self) {
-        if self.backlog_read.is_none() {
-            match self.batches.end() {
-                Some(true) => self.links.send_marker(),
-                Some(false) => self.links.ping(Expected::Marker),
-                None => {}
+        if self.backlog_read.is_none()
+            && let Some(has_effects) = self.batches.end()
+        {
+            self.links.send_echo();
+            if has_effects {
+                self.links.send_marker();
+            } else {
+                self.links.ping(Expected::Marker);
             }
         }
     }

@@ -30,6 +30,8 @@ impl Client {
     async fn see(&mut self) -> io::Result<StoreSight> {
         if let Some(connection) = &mut self.connection
             && let Ok(stats) = Stats::read(connection).await
+            // After a surplus reply, every later reply would be that of an earlier check.
+            && connection.pipeline(&[]).await.is_ok()
         {
             return stats.store();
         }

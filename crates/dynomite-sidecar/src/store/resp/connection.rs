@@ -38,14 +38,18 @@ impl OwnStore {
                 .query_async(connection)
                 .await
             {
-                Ok((redis::Value::SimpleString(_), info)) => return Ok((info, None)),
+                Ok((redis::Value::SimpleString(_), redis::Value::BulkString(info))) => {
+                    return Ok((String::from_utf8_lossy(&info).into_owned(), None));
+                }
+                // The replies are out of step, and would stay so on this connection.
+                Ok(_) => self.connection = None,
                 Err(error) if error.is_timeout() => return Err(error),
-                _ => {}
+                Err(_) => {}
             }
         }
         let complaint = match self.ask(redis::cmd("PING")).await {
             Ok(redis::Value::SimpleString(_)) => None,
-            Ok(other) => Some(format!("PING was answered with {other:?}")),
+            Ok(_) => Some("PING was not answered with PONG".to_owned()),
             Err(error) if is_reply(&error) && !is_busy(&error) => Some(describe(&error)),
             Err(error) => return Err(error),
         };

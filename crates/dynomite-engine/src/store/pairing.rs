@@ -1,0 +1,247 @@
+//! Pairs the answers of one RESP connection with its requests, and notices when that fails.
+//!
+//! An answer names no request, so it belongs to the request at its position. One answer too many or too
+//! few would give every later answer to the wrong request. An *echo* is a marker that checks the position:
+//!
+//! ```text
+//!   requests   GET a   GET b   ECHO 7f
+//!   answers    a       b       7f        in step
+//!              b       7f                the answer to `GET a` is missing
+//!              a       a       b  7f     the answer to `GET a` came twice
+//! ```
+//!
+//! Only a reader that holds answers back until the echo arrives is sure of them. For other readers,
+//! an echo limits how long a fault lasts.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::{reply, write};
+
+use super::fence::{AnswerReader, Fence};
+use super::out_of_step::OutOfStep;
+use crate::buffer::Outgoing;
+
+#[derive(Debug)]
+struct Echo {
+    /// The number of the answer before it.
+    after: u64,
+    answer: Bytes,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Pairing {
+    fence: Fence,
+    reader: AnswerReader,
+    /// Answers that were asked for, and that have arrived. Fences and echoes have no number.
+    sent: u64,
+    received: u64,
+    /// The numbers of the answers that end at a fence.
+    fenced: VecDeque<u64>,
+    echoes: VecDeque<Echo>,
+    echoes_sent: u64,
+    /// The number of the last answer that an echo follows.
+    marked: u64,
+    /// The number of the last answer whose echo has arrived.
+    confirmed: u64,
+    /// The echo whose position has just passed. It must not arrive now.
+    passed: Option<Bytes>,
+    faults: u64,
+}
+
+impl Pairing {
+    pub(super) fn new(fence: Fence) -> Self {
+        Self {
+            fence,
+            ..Self::default()
+        }
+    }
+
+    /// The connection has ended.
+    pub(super) fn reset(&mut self) {
+        *self = Self {
+            echoes_sent: self.echoes_sent,
+            faults: self.faults,
+            ..Self::new(std::mem::take(&mut self.fence))
+        };
+    }
+
+    pub(super) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    pub(super) fn received(&self) -> u64 {
+        self.received
+    }
+
+    pub(super) fn owes_answers(&self) -> bool {
+        self.received < self.sent
+    }
+
+    /// Whether requests were sent since the last echo.
+    pub(super) fn has_unmarked(&self) -> bool {
+        self.marked < self.sent
+    }
+
+    /// The answers that have arrived since the last echo.
+    pub(super) fn unconfirmed(&self) -> u64 {
+        self.received - self.confirmed
+    }
+
+    /// How many connections were out of step.
+    pub(super) fn faults(&self) -> u64 {
+        self.faults
+    }
+
+    pub(super) fn record(&mut self, fault: OutOfStep) -> OutOfStep {
+        fault.record(&mut self.faults)
+    }
+
+    pub(super) fn expect(&mut self, answers: u64) {
+        self.sent += answers;
+    }
+
+    pub(super) fn push_fence(&mut self, out: &mut Outgoing) {
+        out.push(&self.fence.request);
+        self.fenced.push_back(self.sent);
+    }
+
+    pub(super) fn push_echo(&mut self, out: &mut Outgoing) {
+        self.echoes_sent += 1;
+        let answer = write::bulk_reply(&self.fence.echo_text(self.echoes_sent));
+        out.write(|out| {
+            out.extend_from_slice(b"*2\r\n$4\r\nECHO\r\n");
+            out.extend_from_slice(&answer);
+        });
+        self.marked = self.sent;
+        self.echoes.push_back(Echo {
+            after: self.sent,
+            answer,
+        });
+    }
+
+    /// Bytes that are missing of a string in the next answer.
+    pub(super) fn missing(&self) -> usize {
+        self.reader.missing()
+    }
+
+    /// The next answer to a request, once it has fully arrived.
+    pub(super) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
+        loop {
+            let echo = self.echoes.front();
+            let is_fenced = self.fenced.front() == Some(&(self.received + 1))
+                && echo.is_none_or(|it| it.after > self.received);
+            let frame = if is_fenced {
+                let echo = echo.map(|it| &it.answer[..]);
+                self.reader.read_fenced(inbox, &self.fence, echo)
+            } else {
+                self.reader.read(inbox)
+            };
+            let Some(frame) = frame.map_err(|fault| self.record(fault))? else {
+                return Ok(None);
+            };
+            if is_fenced {
+                self.fenced.pop_front();
+            }
+            if self.take(&frame)? {
+                return Ok(Some(frame));
+            }
+        }
+    }
+
+    /// Takes the next frame of the store. Returns false for an echo.
+    pub(super) fn take(&mut self, frame: &[u8]) -> Result<bool, OutOfStep> {
+        let passed = self.passed.take();
+        let due = self.echoes.pop_front_if(|it| it.after == self.received);
+        if self.is_stray_marker(frame, passed.as_ref()) {
+            return Err(self.record(OutOfStep::Marker));
+        }
+        let Some(Echo { after, answer }) = due else {
+            if !self.owes_answers() {
+                return Err(self.record(OutOfStep::Surplus));
+            }
+            self.received += 1;
+            return Ok(true);
+        };
+        // A store that loads or runs a long script refuses `ECHO`. That proves nothing, so a second
+        // echo at this position decides.
+        if answer != frame && !reply::is_error(frame) {
+            return Err(self.record(OutOfStep::Marker));
+        }
+        if answer == frame || self.echoes.front().is_none_or(|it| it.after != after) {
+            self.confirmed = after;
+        }
+        self.passed = Some(answer);
+        Ok(false)
+    }
+
+    /// Without a secret, a client could store a value that looks like a marker.
+    fn is_stray_marker(&self, frame: &[u8], passed: Option<&Bytes>) -> bool {
+        let mut echoes = self.echoes.front().map(|it| &it.answer).into_iter();
+        let is_echo = echoes.any(|it| it == frame) || passed.is_some_and(|it| it == frame);
+        self.fence.is_secret() && (is_echo || self.fence.is_answered_by(frame))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The answers to `GET`, an echo, a script with its fence, an echo, `GET` and an echo.
+    fn conversation() -> (Pairing, Vec<Bytes>) {
+        let (mut pairing, out) = (Pairing::new(Fence::new("run")), &mut Outgoing::default());
+        let name = pairing.fence.request.split(|it| *it == b'\n').nth(2);
+        let fence = [b"-ERR unknown command ", name.unwrap(), b"\n"].concat();
+        let mut answers = Vec::new();
+        for value in ["first", "script", "last"] {
+            pairing.expect(1);
+            answers.push(write::bulk_reply(value.as_bytes()));
+            if value == "script" {
+                pairing.push_fence(out);
+                answers.push(fence.clone().into());
+            }
+            pairing.push_echo(out);
+            answers.extend(pairing.echoes.back().map(|it| it.answer.clone()));
+        }
+        (pairing, answers)
+    }
+
+    /// The answers that pass, and whether a fault has ended them.
+    fn outcome(mut pairing: Pairing, answers: &[Bytes]) -> (Vec<Bytes>, bool) {
+        let (mut inbox, mut passed) = (BytesMut::new(), Vec::new());
+        for byte in answers.concat() {
+            inbox.extend([byte]);
+            match pairing.read(&mut inbox) {
+                Ok(answer) => passed.extend(answer),
+                Err(_) => break,
+            }
+        }
+        (passed, pairing.faults() == 1)
+    }
+
+    #[test]
+    fn a_dropped_or_doubled_answer_reaches_no_other_request() {
+        let own = ["first", "script", "last"].map(|it| write::bulk_reply(it.as_bytes()));
+        let (pairing, answers) = conversation();
+        assert_eq!(outcome(pairing, &answers), (own.to_vec(), false));
+        for (place, copies) in (0..answers.len()).flat_map(|it| [(it, 0), (it, 2)]) {
+            let (pairing, mut answers) = conversation();
+            let answer = answers[place].clone();
+            answers.splice(place..=place, vec![answer; copies]);
+            let (passed, is_closed) = outcome(pairing, &answers);
+            assert!(own.starts_with(&passed), "{copies} of {place}: {passed:?}");
+            // Nothing waits for the last echo.
+            assert_eq!(is_closed, (place, copies) != (6, 0), "{copies} of {place}");
+        }
+    }
+
+    #[test]
+    fn a_store_may_refuse_echoes() {
+        let (pairing, mut answers) = conversation();
+        for place in [1, 4, 6] {
+            answers[place] = "-BUSY\r\n".into();
+        }
+        let (passed, is_closed) = outcome(pairing, &answers);
+        assert_eq!((passed.len(), is_closed), (3, false));
+    }
+}

@@ -1,0 +1,93 @@
+//! A relay before Redis and Kvrocks drops or doubles one answer.
+
+use crate::connection::{Connection, Reply};
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::server::{is_redis_6, kvrocks, programs};
+use crate::store_relay::{FAULTS, closed_connections};
+
+const CLIENTS: usize = 6;
+
+/// All clients send a request for their own key at the same time. Returns the answers that are no errors.
+fn ask_all(clients: &mut [Connection], words: &[&str]) -> Vec<(usize, String)> {
+    for (index, client) in clients.iter_mut().enumerate() {
+        let key = format!("key{index}");
+        client.send(&[&[words, &[&key]].concat()]).unwrap();
+    }
+    let replies = clients.iter_mut().map(|it| it.reply().unwrap()).enumerate();
+    let values = replies.filter(|(_, reply)| !matches!(reply, Reply::Error(_)));
+    values.map(|(index, it)| (index, it.text())).collect()
+}
+
+/// The value of a client's key after so many increments.
+fn value(client: usize, increments: usize) -> String {
+    (7_000_000 + 1000 * client + increments).to_string()
+}
+
+fn are_own(answers: &[(usize, String)], increments: usize) -> bool {
+    let is_own = |(client, answer): &(usize, String)| *answer == value(*client, increments);
+    answers.iter().all(is_own)
+}
+
+fn clients(ring: &Ring, rack: usize) -> Vec<Connection> {
+    (0..CLIENTS).map(|_| ring.client(rack)).collect()
+}
+
+/// At `DC_ONE`, reads take the connection that all clients share. Only scripts carry markers there.
+fn spoil_reads(ring: &Ring, rack: usize, copies: usize) {
+    let mut clients = clients(ring, rack);
+    let script = ["EVAL_RO", "return redis.call('GET', KEYS[1])", "1"];
+    let answer = format!("$7\r\n{}\r\n", value(0, 0));
+    for (closed, words, count) in [(1, &script[..], CLIENTS), (2, &["GET"], 1)] {
+        ring.store_relay(rack).spoil(&answer, copies);
+        let answers = ask_all(&mut clients[..count], words);
+        assert!(are_own(&answers, 0), "{words:?}: {answers:?}");
+        eventually("the connection is closed", || {
+            closed_connections(ring.node(rack)) == closed
+        });
+        eventually("the node heals", || {
+            ring.node(rack).info()["store_connected"] == true
+        });
+        let answers = ask_all(&mut clients, &["GET"]);
+        assert!(answers.len() == CLIENTS && are_own(&answers, 0));
+    }
+}
+
+/// Every batch of the leader's store carries a marker.
+fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
+    let (other, closed) = ((leader + 1) % 3, closed_connections(ring.node(leader)));
+    let mut clients = clients(ring, other);
+    let answer = format!(":{}\r\n", value(0, 1));
+    ring.store_relay(leader).spoil(&answer, copies);
+    let answers = ask_all(&mut clients, &["INCR"]);
+    assert!(
+        answers.len() == CLIENTS && are_own(&answers, 1),
+        "{answers:?}"
+    );
+    assert_eq!(closed_connections(ring.node(leader)), closed + 1);
+    // The store has left the order, so its writes count only at the next leader.
+    assert_ne!(ring.leader_among(&ring.racks_without(leader)), leader);
+    let answers = ask_all(&mut clients, &["INCR"]);
+    assert!(
+        answers.len() == CLIENTS && are_own(&answers, 2),
+        "{answers:?}"
+    );
+}
+
+#[test]
+fn a_request_with_a_marker_gets_no_foreign_answer_and_no_write_counts_twice() {
+    let redis = programs().into_iter().find(|it| !is_redis_6(it));
+    for program in redis.into_iter().chain(kvrocks()) {
+        for copies in FAULTS {
+            let ring = Ring::start_with(&program, Shape::THREE_AT_ONE.with_store_relays());
+            let leader = ring.leader();
+            for index in 0..CLIENTS {
+                let (key, value) = (format!("key{index}"), value(index, 0));
+                assert_eq!(ring.client(leader).ask(&["SET", &key, &value]).text(), "OK");
+            }
+            ring.wait_until_level();
+            spoil_reads(&ring, leader, copies);
+            spoil_writes(&ring, leader, copies);
+        }
+    }
+}
