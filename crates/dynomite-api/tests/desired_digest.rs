@@ -2,7 +2,7 @@
 //!
 //! With another digest, the operator would send such a sidecar the same document for ever.
 
-use dynomite_api::contract::{DesiredMark, DesiredWriteOrder, NodeDesired};
+use dynomite_api::contract::{DesiredMark, DesiredWriteOrder, LastRun, NodeDesired, RunStatus};
 
 /// A document with every top-level field that d68b99e knows, in the order in which it writes them.
 const DOCUMENT: &str = include_str!("desired-document.json");
@@ -38,6 +38,10 @@ fn fields_outside_the_digest_do_not_change_it() {
         it.quorum_racks = vec!["a".to_owned()];
         it.order = DesiredWriteOrder::One { wait_seconds: None };
         it.cluster.created = None;
+        it.history.backup = Some(LastRun {
+            status: RunStatus::Pending,
+            time: jiff::Timestamp::UNIX_EPOCH,
+        });
         let restore = it.restore.as_mut().expect("a restore order");
         (restore.direct, restore.remove_expiry) = (false, true);
     });

@@ -177,6 +177,7 @@ mod tests {
             links: Vec::new(),
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
+            history: dynomite_api::contract::RingHistory::default(),
             order: DesiredWriteOrder::Classical,
             log: dynomite_api::contract::DesiredLog::default(),
             access: None,

@@ -223,10 +223,12 @@ impl FakeCluster {
     /// Calls a part of the planner with the input of a first step.
     pub(crate) fn in_pass<T>(&self, part: impl FnOnce(&Pass<'_>) -> T) -> T {
         let cluster = self.cluster();
+        let ring = Ring::new(&cluster, &self.observed);
         part(&Pass {
             cluster: &cluster,
             observed: &self.observed,
-            ring: &Ring::new(&cluster, &self.observed),
+            ring: &ring,
+            history: crate::history::of(&cluster, &self.observed, &ring, self.now),
             now: self.now,
             earlier: &Plan::default(),
             compared: &NextComparison::default(),

@@ -30,7 +30,7 @@
 //! | a change of size | `rescale/` |
 //! | the whole ring stops and starts | `hibernation` |
 //! | a node is lost | `replacement/` |
-//! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `bucket_tasks`, `rest_calls`, `orphans` |
+//! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `history`, `bucket_tasks`, `rest_calls`, `orphans` |
 //! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
@@ -46,6 +46,7 @@ mod digest;
 mod fake_cluster;
 mod hash_tag;
 mod hibernation;
+mod history;
 mod home;
 mod kubectl;
 mod object_names;

@@ -1,6 +1,6 @@
 //! The input and the decisions of one step of a plan.
 
-use dynomite_api::contract::NodeDesired;
+use dynomite_api::contract::{NodeDesired, RingHistory};
 use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
@@ -26,6 +26,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) earlier: &'a Plan,
     /// The current comparison. It is costly to compute, and the same for every node.
     pub(crate) compared: &'a schedule::NextComparison,
+    /// The last backup and restore, which are the same for every node too.
+    pub(crate) history: RingHistory,
 }
 
 impl Pass<'_> {

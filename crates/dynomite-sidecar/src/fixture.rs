@@ -85,6 +85,7 @@ pub(crate) fn desired() -> NodeDesired {
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
+        history: dynomite_api::contract::RingHistory::default(),
         order: DesiredWriteOrder::Classical,
         log: dynomite_api::contract::DesiredLog::default(),
         access: None,

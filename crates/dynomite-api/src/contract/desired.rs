@@ -99,6 +99,9 @@ pub struct NodeDesired {
     /// operator does not open it. The report repeats its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::NodeAccess>,
+    /// The ring's last backup and restore. The report repeats this field.
+    #[serde(default, skip_serializing_if = "super::RingHistory::is_empty")]
+    pub history: super::RingHistory,
     /// How the engine runs.
     pub engine: EngineSettings,
     /// How the store runs.
@@ -410,7 +413,8 @@ impl NodeDesired {
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),
     /// [`quorum_racks`](Self::quorum_racks), [`order`](Self::order), [`access`](Self::access),
-    /// [`ClusterRef::created`], [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
+    /// [`log`](Self::log), [`history`](Self::history), [`ClusterRef::created`],
+    /// [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
     pub fn digest(&self) -> String {
         // A struct of strings, numbers and string maps always serialises.
         let bytes = serde_json::to_vec(&self.clone().digested()).unwrap_or_default();
@@ -433,6 +437,7 @@ impl NodeDesired {
             quorum_racks: Vec::new(),
             order: DesiredWriteOrder::Classical,
             log: super::DesiredLog::default(),
+            history: super::RingHistory::default(),
 
             // Partly outside: these parts change only with the UID, or with the restore's attempt.
             cluster: ClusterRef {

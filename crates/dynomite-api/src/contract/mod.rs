@@ -8,6 +8,7 @@ mod access;
 mod comparison;
 mod cut;
 mod desired;
+mod history;
 mod link;
 mod object_storage;
 mod paths;
@@ -36,6 +37,7 @@ pub use dynomite_protocol::home::{
 };
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};
+pub use history::{LastRun, RingHistory, RunStatus};
 pub use link::{DatacenterLink, is_unreachable};
 pub use object_storage::{
     BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,

@@ -262,6 +262,9 @@ pub struct DesiredMark {
     /// the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<String>,
+    /// Its [`history`](super::NodeDesired::history); absent when the sidecar does not know the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<super::RingHistory>,
 }
 
 impl DesiredMark {
@@ -277,6 +280,7 @@ impl DesiredMark {
             quorum_racks: Some(desired.quorum_racks.clone()),
             order: Some(desired.order),
             log: Some(desired.log),
+            history: Some(desired.history),
             access: Some(access.map(|access| access.id.clone()).unwrap_or_default()),
         }
     }

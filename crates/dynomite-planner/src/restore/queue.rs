@@ -29,7 +29,7 @@ pub(crate) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'
 }
 
 /// Whether a restore is of this ring and has not ended.
-pub(super) fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
+pub(crate) fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begun = phase(restore) > RestorePhase::Pending;
     let ours = restore
         .status

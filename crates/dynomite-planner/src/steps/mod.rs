@@ -80,6 +80,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     }
     let restore = crate::restore::active(cluster, observed);
     let compared = schedule::next(cluster, observed, &ring, now);
+    let history = crate::history::of(cluster, observed, &ring, now);
     for (name, step) in STEPS {
         if let Some(restore) = restore
             && yields_to_restore(*name, crate::restore::phase(restore))
@@ -100,6 +101,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
             now,
             earlier: &plan,
             compared: &compared,
+            history,
         });
         let stop = decided.stop;
         record(&mut plan, *name, decided);

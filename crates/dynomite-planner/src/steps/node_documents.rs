@@ -64,6 +64,10 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         }
         let desired = desired(pass, node, report);
         if holds(pass, node, report, &desired) {
+            if lacks_history(report, &desired) {
+                let why = "the ring's last backup or restore has changed";
+                step.assign(address, desired, why);
+            }
             continue;
         }
         if let Some(why) = pass.observed.documents_refused.get(&node.name) {
@@ -96,7 +100,8 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         }
         let desired = desired(pass, node, report);
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
-        let is_current = held == Some(&desired.digest()) || !holds_undigested(report, &desired);
+        let is_sent = !holds_undigested(report, &desired) || lacks_history(report, &desired);
+        let is_current = is_sent || held == Some(&desired.digest());
         if is_current || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
@@ -133,6 +138,13 @@ fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
         && held
             .and_then(|held| held.log)
             .is_none_or(|log| log == desired.log)
+}
+
+/// Whether a node is sent its document for the history alone. No other step waits for that. A
+/// document with a distrust counts as a disruption, so it is not repeated for this.
+fn lacks_history(report: &NodeReport, desired: &NodeDesired) -> bool {
+    let held = report.desired.as_ref().and_then(|held| held.history);
+    held.is_some_and(|held| held != desired.history) && desired.distrust.is_none()
 }
 
 /// Whether a node holds its desired document except for the snapshot order.
@@ -223,6 +235,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         rescale: pass.ring.rescale.wish().cloned(),
         save_copy: rescale::save_copy(pass.ring, node),
         access: pass.ring.access.for_node(report),
+        history: pass.history,
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store,
         health: cluster.health.clone(),
@@ -242,7 +255,7 @@ pub(crate) fn if_up_to_date<'n>(
     let desired = desired(pass, node, report);
     let held = report.desired.as_ref()?;
     let holds = held.digest == desired.digest() && holds_undigested(report, &desired);
-    holds.then_some((desired, address))
+    (holds && !lacks_history(report, &desired)).then_some((desired, address))
 }
 
 /// The restore's terms for a node; `None` while they are unknown.

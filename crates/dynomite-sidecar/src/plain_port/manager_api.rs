@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use dynomite_api::contract::{
-    NodeDesired, NodePhase, NodeReport, PORT_SECURE, PREFIX_ADMIN, ProofKind,
+    LastRun, NodeDesired, NodePhase, NodeReport, PORT_SECURE, PREFIX_ADMIN, ProofKind, StoreKind,
 };
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER};
 use dynomite_protocol::rescale::RESCALE_HEADER;
@@ -11,6 +11,7 @@ use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed};
 use dynomite_protocol::token::Token;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
+use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -215,11 +216,12 @@ fn status(ring: &RingFacts<'_>) -> Value {
     let storage = report.store_process.running && report.store.is_some();
     let node = &ring.desired.node;
     let token = ring.range_end(&node.datacenter, Token(node.token.0));
-    let never = json!({"status": "not started", "time": ""});
+    let history = ring.desired.history;
+    let (warm_up, warm_up_time) = warm_up(report);
     let mut status = json!({
-        "warmup": {"status": warm_up(report), "time": report.since.to_string()},
-        "backup": never.clone(),
-        "restore": never,
+        "warmup": {"status": warm_up, "time": warm_up_time.to_string()},
+        "backup": last_run(history.backup),
+        "restore": last_run(history.restore),
         "consistency": {
             "read": ring.desired.consistency.read.name(),
             "write": ring.desired.consistency.write.name(),
@@ -230,7 +232,7 @@ fn status(ring: &RingFacts<'_>) -> Value {
             "Overall": report.ready,
         },
         "tokens": token.map(|it| it.to_string()).unwrap_or_default(),
-        "storage engine": "Redis",
+        "storage engine": storage_engine(ring.desired.store.kind),
     });
     if let Some(tag) = hashtag(ring) {
         status["hashtag"] = json!(tag);
@@ -238,16 +240,29 @@ fn status(ring: &RingFacts<'_>) -> Value {
     status
 }
 
-/// The warm-up status, in the manager's terms.
-fn warm_up(report: &NodeReport) -> &'static str {
-    if report.warm_up.is_some() {
-        "pending"
+fn last_run(run: Option<LastRun>) -> Value {
+    match run {
+        Some(run) => json!({"status": run.status, "time": run.time}),
+        None => json!({"status": "not started", "time": ""}),
+    }
+}
+
+/// The name of the kind with a capital, because the manager's scripts compare it with `Redis`.
+fn storage_engine(kind: StoreKind) -> String {
+    let (first, rest) = kind.name().split_at(1);
+    first.to_ascii_uppercase() + rest
+}
+
+/// The warm-up's status in the manager's terms, and since when it holds.
+fn warm_up(report: &NodeReport) -> (&'static str, Timestamp) {
+    if let Some(progress) = &report.warm_up {
+        ("pending", progress.started_at)
     } else if report.proof.kind == ProofKind::WarmUp {
-        "completed"
+        ("completed", report.proof.since.unwrap_or(report.since))
     } else if report.phase == NodePhase::Failed {
-        "failed: error in warmup"
+        ("failed: error in warmup", report.since)
     } else {
-        "not started"
+        ("not started", report.since)
     }
 }
 

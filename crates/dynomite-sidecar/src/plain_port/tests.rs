@@ -258,6 +258,27 @@ async fn the_old_paths_answer_in_the_old_shapes() {
     assert_eq!(node.json("/v1/admin/info").await["node"], fixture::NODE);
 }
 
+#[tokio::test]
+async fn the_status_has_the_last_backup_the_last_restore_and_the_kind_of_store() {
+    let node = node();
+    let run = |status| json!({"status": status, "time": "2026-11-20T02:30:00Z"});
+    for (backup, restore, kind, name) in [
+        ("pending", "completed", "redis", "Redis"),
+        ("completed", "unsuccessful", "kvrocks", "Kvrocks"),
+        ("unsuccessful", "pending", "memcached", "Memcached"),
+    ] {
+        let mut desired = json!(fixture::desired());
+        desired["history"] = json!({"backup": run(backup), "restore": run(restore)});
+        desired["store"]["kind"] = json!(kind);
+        let desired = Arc::new(serde_json::from_value(desired).unwrap());
+        node.view.send_modify(|view| view.desired = Some(desired));
+        let status = node.json("/REST/v1/admin/status").await;
+        assert_eq!(status["backup"], run(backup));
+        assert_eq!(status["restore"], run(restore));
+        assert_eq!(status["storage engine"], name);
+    }
+}
+
 /// The request of Netflix's engine, and the parts of the response that it needs.
 #[tokio::test]
 async fn an_old_engine_gets_its_seeds_over_http_1_0() {

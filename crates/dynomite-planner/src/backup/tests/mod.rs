@@ -15,6 +15,7 @@ use crate::fake_cluster::FakeCluster;
 use crate::plan::{Action, Plan};
 
 mod catalog;
+mod history;
 mod limits;
 mod manifest;
 mod rest_call;

@@ -124,3 +124,31 @@ fn a_damaged_newest_backup_is_named_and_the_next_try_takes_the_one_before() {
         &format!("damaged or incomplete: {newest}"),
     );
 }
+
+#[test]
+fn every_node_learns_the_outcome_and_keeps_it_without_the_object() {
+    use dynomite_api::contract::RunStatus;
+    let all_say = |world: &FakeCluster, status| {
+        let mut documents = world.lives.values().flat_map(|life| &life.desired);
+        documents.all(|it| it.history.restore.map(|run| run.status) == Some(status))
+    };
+    for (aborts, end, outcome) in [
+        (false, RestorePhase::Completed, RunStatus::Completed),
+        (true, RestorePhase::Aborted, RunStatus::Unsuccessful),
+    ] {
+        let mut world = asked(3, 2);
+        let restore = world.observed.restores.get_mut(NAME);
+        restore.expect("it is there").metadata.creation_timestamp = Some(
+            k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now),
+        );
+        until(&mut world, RestorePhase::Staging);
+        assert!(all_say(&world, RunStatus::Pending));
+        let restore = world.observed.restores.get_mut(NAME);
+        restore.expect("it is there").spec.abort = aborts;
+        until(&mut world, end);
+        world.settle();
+        world.observed.restores.clear();
+        world.settle();
+        assert!(all_say(&world, outcome), "{outcome:?}");
+    }
+}

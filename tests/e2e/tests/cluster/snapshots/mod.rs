@@ -326,6 +326,24 @@ fn wait_alive(fixture: &Fixture, pod: &str, process: &str, alive: bool) -> Resul
     })
 }
 
+/// Waits until every node reports this object as the ring's last `backup` or `restore`.
+fn wait_last_run(fixture: &Fixture, field: &str, object: &Value) -> Result<()> {
+    let wanted = json!({"status": "completed", "time": object["status"]["completedAt"]});
+    let what = format!("all nodes to report the {field} as {wanted}");
+    let selector = "app.kubernetes.io/instance=ring,dynomite.io/rack";
+    wait_for(&what, Duration::from_secs(30), || {
+        let pods = fixture.kubectl(&["get", "pods", "-l", selector, "-o", "name"])?;
+        ensure!(!pods.trim().is_empty(), "the ring has no pods");
+        for pod in pods.lines() {
+            let status = rest_status(fixture, pod.trim_start_matches("pod/"))?;
+            if status[field] != wanted {
+                return Ok(Err(format!("{pod}: {status}")));
+            }
+        }
+        Ok(Ok(()))
+    })
+}
+
 /// The old REST calls: a person stops and starts a node's processes, and has the ring backed up.
 #[test]
 fn people_stop_start_and_back_up_by_rest() -> Result<()> {
@@ -356,6 +374,7 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     let words = ok("backup?name=by-rest")?;
     ensure!(words[1] == "DynomiteBackup by-rest", "{words:?}");
     let backup = fixture.completed("dynb", "by-rest")?;
+    wait_last_run(fixture, "backup", &backup)?;
     let (status, text) = admin.call(pod, "backup?name=by-rest", true)?;
     ensure!(status == 409 && text.contains("another name"), "{text}");
     let keys = whole(&ring)?.keys;
@@ -389,8 +408,9 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     ensure!(whole(&ring)?.keys > keys, "the ring has more by now");
     let words = ok("restore?from=by-rest")?;
     let restore = words[1].strip_prefix("DynomiteRestore ");
-    fixture.completed("dynr", restore.with_context(|| format!("{words:?}"))?)?;
+    let restore = fixture.completed("dynr", restore.with_context(|| format!("{words:?}"))?)?;
     ring.wait_ready()?;
+    wait_last_run(fixture, "restore", &restore)?;
     ensure!(whole(&ring)?.keys == keys, "it has what the backup has");
     Ok(())
 }
