@@ -94,7 +94,8 @@ pub use interface::{
     Attempt, CommandKind, Committed, Conn, Counters, Cut, CutId, CutRefused, Histogram, LinkId,
     NotCaptured, NotCounted, Now, Output, Protection, RunState, SessionId, Settings,
 };
-pub use link::{LinkCounters, LinkReport, UnknownPeer};
+pub use interface::{Exchanges, StoreTraffic};
+pub use link::{LinkCounters, LinkGroup, LinkReport, LinkStatistics, UnknownPeer};
 pub use session::{Refused, SessionKind};
 
 #[cfg(test)]

@@ -1,11 +1,22 @@
 //! Sets up the log's level and destination.
 
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use anyhow::Context as _;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Registry, reload};
 
 use crate::flags::Flags;
+
+const VERBOSITY_MAX: u8 = 11;
+
+// The log belongs to the process, and so does its level.
+static VERBOSITY: AtomicU8 = AtomicU8::new(0);
+static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 
 /// The levels of Netflix's engine run from 0 to 11; 5 is "notice".
 fn level(verbosity: u8) -> LevelFilter {
@@ -18,20 +29,38 @@ fn level(verbosity: u8) -> LevelFilter {
     }
 }
 
+/// Changes the verbosity of the running process.
+pub(crate) fn change_verbosity(change: impl FnOnce(u8) -> u8) {
+    let verbosity = change(VERBOSITY.load(Ordering::Relaxed)).min(VERBOSITY_MAX);
+    VERBOSITY.store(verbosity, Ordering::Relaxed);
+    if let Some(filter) = FILTER.get() {
+        // This fails only without a subscriber, and then there is no log to change.
+        let _ = filter.reload(level(verbosity));
+    }
+}
+
 pub(crate) fn init(flags: &Flags) -> anyhow::Result<()> {
-    let format = tracing_subscriber::fmt()
-        .with_max_level(level(flags.verbosity))
-        .with_target(false);
-    match &flags.output {
-        None => format.with_writer(std::io::stderr).with_ansi(false).init(),
+    let writer = match &flags.output {
+        None => BoxMakeWriter::new(std::io::stderr),
         Some(path) => {
             let file = std::fs::OpenOptions::new()
                 .append(true)
                 .create(true)
                 .open(path)
                 .with_context(|| format!("cannot open log file '{}'", path.display()))?;
-            format.with_ansi(false).with_writer(Mutex::new(file)).init();
+            BoxMakeWriter::new(Mutex::new(file))
         }
-    }
+    };
+    let (filter, handle) = reload::Layer::new(level(flags.verbosity));
+    let format = tracing_subscriber::fmt::layer()
+        .with_target(false)
+        .with_ansi(false)
+        .with_writer(writer);
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(format)
+        .init();
+    FILTER.get_or_init(|| handle);
+    VERBOSITY.store(flags.verbosity, Ordering::Relaxed);
     Ok(())
 }

@@ -48,7 +48,7 @@ use crate::thread_count::ThreadCount;
 fn main() -> ExitCode {
     let flags = Flags::parse();
     if flags.describe_stats {
-        print!("{}", admin::DESCRIPTIONS);
+        print!("{}", admin::descriptions());
         return ExitCode::SUCCESS;
     }
     if let Some(kind) = &flags.test_store {

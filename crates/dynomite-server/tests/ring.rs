@@ -42,12 +42,20 @@ fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
     });
     assert_eq!(b.client().ask(&["GET", "k"]), "$1\r\nv\r\n");
 
+    let count = |name: &str| a.info()["dyn_o_mite"][name].as_u64().unwrap();
+    assert_eq!((count("peer_err"), count("peer_ejects")), (0, 0));
+    assert!(a.info()["99_cross_zone_latency"].as_u64() > Some(0));
     drop(b);
+    eventually("the lost peer is counted", || count("peer_err") > 0);
     provider.set("");
     eventually("the peer is forgotten", || {
         a.info()["peers"].as_array().is_some_and(Vec::is_empty)
     });
     assert_eq!(client.ask(&["SET", "k", "w"]), "+OK\r\n");
+    assert_eq!(count("peer_ejects"), 1);
+    for name in ["peer_err", "peer_eof", "peer_ejected_at", "peer_requests"] {
+        assert!(count(name) > 0, "{name} outlasts the peer");
+    }
 }
 
 #[test]
@@ -98,6 +106,9 @@ fn a_store_that_is_replaced_behind_its_path_is_found_at_once() {
     eventually("the loss is seen", || {
         client.ask(&["GET", "k"]) == "-ERR Storage: Datastore refused connection\r\n"
     });
+    eventually("a failed connection is counted", || {
+        node.info()["dyn_o_mite"][path.to_str().unwrap()]["server_err"].as_u64() > Some(0)
+    });
     let hidden = dir.join("hidden.sock");
     let second = Store::start(&hidden);
     assert_eq!(
@@ -110,6 +121,14 @@ fn a_store_that_is_replaced_behind_its_path_is_found_at_once() {
     });
     assert_eq!(client.ask(&["SET", "k", "new"]), "+OK\r\n");
     assert_eq!(second.get("k"), Some("new".into()));
+
+    let pool = &node.info()["dyn_o_mite"];
+    let store = &pool[path.to_str().unwrap()];
+    assert_eq!(pool["server_ejects"], 1);
+    assert!(store["server_ejected_at"].as_u64() > Some(0), "{store}");
+    assert_eq!(store["write_responses"], 2);
+    assert_eq!(store["write_response_bytes"], 2 * "+OK\r\n".len());
+    assert!(store["read_request_bytes"].as_u64() > Some(0), "{store}");
 }
 
 #[test]
@@ -292,6 +311,41 @@ fn info_has_every_name_the_original_has() {
     }
     assert_eq!(pool["client_write_requests"], 1);
     assert!(pool[dir.join("a.sock").to_str().unwrap()]["write_requests"].is_u64());
+}
+
+#[test]
+fn a_client_that_breaks_its_connection_counts_as_an_error() {
+    let dir = socket_dir("broken");
+    let _store = Store::start(&dir.join("a.sock"));
+    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
+    node.wait_until_it_serves();
+    let count = |name: &str| node.info()["dyn_o_mite"][name].as_u64().unwrap();
+    assert_eq!(node.client().ask(&["PING"]), "+PONG\r\n");
+    eventually("all have left", || count("client_connections") == 0);
+    assert_eq!(count("client_err"), 0);
+    let mut client = node.client();
+    client.send(&["PING"]);
+    // A socket that closes with unread bytes resets its connection.
+    client.stream.peek(&mut [0]).unwrap();
+    drop(client);
+    eventually("the reset is counted", || count("client_err") == 1);
+}
+
+#[test]
+fn the_admin_port_changes_the_level_of_the_log() {
+    let dir = socket_dir("level");
+    let _store = Store::start(&dir.join("a.sock"));
+    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
+    node.wait_until_it_serves();
+    let warnings_after = |path: &str| {
+        node.get(path).unwrap();
+        node.get("/peer/reset/nobody").unwrap();
+        let log = std::fs::read_to_string(dir.join("a.log")).unwrap();
+        log.matches("/peer/reset failed").count()
+    };
+    assert_eq!(warnings_after("/setloglevel/3"), 0);
+    assert_eq!(warnings_after("/loglevelup"), 1);
+    assert_eq!(warnings_after("/logleveldown"), 1);
 }
 
 #[test]

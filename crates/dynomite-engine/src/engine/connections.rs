@@ -56,6 +56,7 @@ impl Engine {
 
     /// A client or peer disconnected. Its requests continue, and their answers are dropped.
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
+        self.sessions.count_loss(id, &mut self.counters);
         if !self.sessions.keep_for_parked(id) {
             self.remove_session(now, id);
         }

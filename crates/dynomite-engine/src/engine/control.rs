@@ -142,6 +142,7 @@ impl Engine {
 
     pub fn reset_histograms(&mut self) {
         self.jobs.reset_latency();
+        self.links.reset_histograms();
         self.payload = Histogram::default();
     }
 }

@@ -10,8 +10,9 @@ use dynomite_protocol::topology::Datacenter;
 use super::Engine;
 use crate::interface::{
     CommandKind, Counters, Histogram, LinkId, NotCaptured, NotCounted, Now, RunState, Settings,
+    StoreTraffic,
 };
-use crate::link::LinkReport;
+use crate::link::{LinkReport, LinkStatistics};
 use crate::replicate::View;
 
 #[derive(Debug)]
@@ -35,6 +36,9 @@ pub struct Report<'a> {
     pub topology_known: bool,
     /// Store and peers.
     pub links: Vec<LinkReport>,
+    pub link_statistics: &'a LinkStatistics,
+    /// What a leader has exchanged with its store. It does not use the store's link for that.
+    pub leader_traffic: StoreTraffic,
     pub datacenters: &'a [Datacenter<LinkId>],
     /// Numbered writes that did not arrive here, as far as they are remembered.
     pub missing_writes: u64,
@@ -74,6 +78,8 @@ impl Engine {
                 .iter()
                 .map(|(id, link)| link.report(id))
                 .collect(),
+            link_statistics: self.links.statistics(),
+            leader_traffic: self.replication.ordered().store_traffic(),
             datacenters: self.ring.topology().datacenters(),
             missing_writes: self.replication.missing_writes(),
             sources: self.replication.classical().sources(),

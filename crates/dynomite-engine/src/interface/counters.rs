@@ -25,8 +25,6 @@ pub struct Counters {
     pub fragments: u64,
     pub server_timedout_requests: u64,
     pub server_dropped_requests: u64,
-    pub store_reads: u64,
-    pub store_writes: u64,
     pub read_failover_requests: u64,
     pub held_writes_expired: u64,
     pub late_writes: u64,
@@ -37,6 +35,44 @@ pub struct Counters {
     pub refused_anonymous: u64,
     /// Answers with `NOPERM`, without those within scripts.
     pub refused_permissions: u64,
+}
+
+/// Requests to the store, and their answers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Exchanges {
+    pub requests: u64,
+    pub request_bytes: u64,
+    pub responses: u64,
+    pub response_bytes: u64,
+}
+
+/// What one connection has exchanged with the store since the start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StoreTraffic {
+    pub reads: Exchanges,
+    pub writes: Exchanges,
+}
+
+impl StoreTraffic {
+    fn of(&mut self, is_write: bool) -> &mut Exchanges {
+        if is_write {
+            &mut self.writes
+        } else {
+            &mut self.reads
+        }
+    }
+
+    pub(crate) fn note_request(&mut self, is_write: bool, bytes: usize) {
+        let counted = self.of(is_write);
+        counted.requests += 1;
+        counted.request_bytes += bytes as u64;
+    }
+
+    pub(crate) fn note_response(&mut self, is_write: bool, bytes: usize) {
+        let counted = self.of(is_write);
+        counted.responses += 1;
+        counted.response_bytes += bytes as u64;
+    }
 }
 
 /// The kinds of commands that have a latency histogram each.

@@ -9,7 +9,7 @@ mod range;
 mod run_state;
 mod settings;
 
-pub use self::counters::{CommandKind, Counters, Histogram};
+pub use self::counters::{CommandKind, Counters, Exchanges, Histogram, StoreTraffic};
 pub use self::cut::{Committed, Cut, CutRefused, NotCaptured, NotCounted};
 pub(crate) use self::now::millis;
 pub use self::output::{Attempt, Conn, LinkId, Output, SessionId};

@@ -11,6 +11,7 @@
 //! | `message`, `order_message`, `notice` | what links carry |
 //! | `deferral` | messages that wait for a larger write |
 //! | `seeds` | which peers there are |
+//! | `statistics` | latencies and failures by the kind of link |
 //! | `health`, `load`, `busy_store` | links that are silent or full, and a store that runs a long script |
 
 mod busy_store;
@@ -25,6 +26,7 @@ mod order_message;
 mod renewal;
 mod seeds;
 mod stance;
+mod statistics;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -53,6 +55,9 @@ pub(crate) use self::message::{InFlight, JobId, Leg, Message, Purpose, SourceId,
 pub(crate) use self::notice::{Ability, Asker, Notice, Publication, Topic, TopicKind};
 pub(crate) use self::order_message::{CommitProgress, Hello, OrderMessage};
 pub(crate) use self::stance::{Stance, Step};
+pub use self::statistics::{LinkGroup, LinkStatistics};
+
+const RESET: &str = "reset through the admin port";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no peer is called `{0}`")]
@@ -96,6 +101,7 @@ pub(crate) struct Links {
     listed: Vec<(LinkId, Attempt)>,
     outputs: VecDeque<Output>,
     events: VecDeque<LinkEvent>,
+    statistics: LinkStatistics,
 }
 
 impl Links {
@@ -112,6 +118,7 @@ impl Links {
             listed: Vec::new(),
             outputs: VecDeque::new(),
             events: VecDeque::new(),
+            statistics: LinkStatistics::default(),
         }
     }
 
@@ -121,6 +128,20 @@ impl Links {
 
     fn get_mut(&mut self, id: LinkId) -> Option<&mut Link> {
         self.by_id.get_mut(id.0 as usize)?.as_mut()
+    }
+
+    /// The statistics that a link belongs to.
+    fn group_of(&mut self, id: LinkId) -> Option<&mut LinkGroup> {
+        let link = self.by_id.get(id.0 as usize)?.as_ref()?;
+        Some(self.statistics.of(link))
+    }
+
+    pub(crate) fn statistics(&self) -> &LinkStatistics {
+        &self.statistics
+    }
+
+    pub(crate) fn reset_histograms(&mut self) {
+        self.statistics.reset_histograms();
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &Link)> {
@@ -187,6 +208,14 @@ impl Links {
             return Err(error_text::PEER_NOT_CONNECTED);
         };
         link.send(in_flight, message.kind, message.payload);
+        let waiting = link.in_flight.len() as u64;
+        if let Some(group) = self.group_of(target) {
+            group.queue.record(waiting);
+        }
+        if target == LinkId::STORE {
+            let traffic = &mut self.statistics.store_traffic;
+            traffic.note_request(in_flight.write, message.payload.len());
+        }
         self.next_message += 1;
         self.note_load(now, target);
         self.list(target);
@@ -413,6 +442,14 @@ impl Links {
         };
         link.note_health(&message, &answer);
         link.counters.missed_writes += u64::from(message.write && is_missed_write(&answer));
+        if let Some(group) = self.group_of(id) {
+            let latency = now.since_start.saturating_sub(message.sent);
+            group.latency.record_time(latency);
+        }
+        if id == LinkId::STORE {
+            let traffic = &mut self.statistics.store_traffic;
+            traffic.note_response(message.write, answer.len());
+        }
         self.events
             .push_back(LinkEvent::Answered(id, message, answer));
     }
@@ -497,6 +534,8 @@ impl Links {
             .get(id)
             .is_some_and(|link| link.attempt == attempt && !link.is_down())
         {
+            let is_idle = |link: &Link| link.takes_requests() && link.in_flight.is_empty();
+            self.count_end(now, id, !self.get(id).is_some_and(is_idle));
             self.fail(now, id);
         } else if self.is_next_connection(id, attempt) {
             self.end_renewal(id);
@@ -523,7 +562,7 @@ impl Links {
             return Err(UnknownPeer(name.chars().take(80).collect()));
         }
         for id in chosen {
-            self.disconnect(now, id, "reset through the admin port");
+            self.disconnect(now, id, RESET);
         }
         Ok(())
     }
@@ -539,7 +578,21 @@ impl Links {
         self.note_trouble(id, why);
         self.outputs
             .push_back(Output::Disconnect { link: id, attempt });
+        self.count_end(now, id, why != RESET);
         self.fail(now, id);
+    }
+
+    /// Counts a connection that is about to end.
+    fn count_end(&mut self, now: Now, id: LinkId, is_error: bool) {
+        let took_requests = self.get(id).is_some_and(Link::takes_requests);
+        let Some(group) = self.group_of(id) else {
+            return;
+        };
+        group.errors += u64::from(is_error);
+        if took_requests {
+            group.ejects += 1;
+            group.ejected_at = now.unix_millis;
+        }
     }
 
     fn fail(&mut self, now: Now, id: LinkId) {

@@ -94,8 +94,8 @@ impl Links {
                 .push_back(Output::Disconnect { link: id, attempt });
             self.fail(now, id);
         }
-        if let Some(place) = self.by_id.get_mut(id.0 as usize) {
-            *place = None;
+        if let Some(link) = self.by_id.get_mut(id.0 as usize).and_then(Option::take) {
+            self.statistics.of(&link).removed += link.counters;
         }
     }
 }

@@ -408,6 +408,16 @@ impl Sessions {
         self.wake(id);
     }
 
+    /// Counts a connection that has broken: neither side had closed it.
+    pub(crate) fn count_loss(&self, id: SessionId, counters: &mut Counters) {
+        let open = self.by_id.get(id).filter(|it| !it.closing && !it.has_ended);
+        match open.map(|session| &session.role) {
+            Some(Role::Client(_)) => counters.client_err += 1,
+            Some(Role::Peer(_)) => counters.dnode_client_err += 1,
+            Some(Role::Store) | None => {}
+        }
+    }
+
     /// Stops reading from a session and drops its incomplete request.
     pub(crate) fn stop_reading(&mut self, id: SessionId) {
         if let Some(session) = self.by_id.get_mut(id) {

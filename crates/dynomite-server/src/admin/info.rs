@@ -1,49 +1,13 @@
 //! `/info` and `/peers`.
 
-use dynomite_engine::{LinkId, LinkReport, Now, Report};
+use dynomite_engine::{Exchanges, LinkCounters, LinkGroup, LinkId, LinkReport, Now, Report};
 use dynomite_protocol::access::AccessFacts;
 use dynomite_protocol::received::Received;
 use serde_json::{Map, Value, json};
 
+use crate::admin::descriptions::{UNUSED_AT_STORE, UNUSED_AT_TOP, UNUSED_IN_POOL};
 use crate::admin::routes::pretty;
 use crate::admin::topology::unreached;
-
-/// The text that `-D` prints.
-pub(crate) const DESCRIPTIONS: &str = "\
-client_connections            clients connected now
-client_eof                    clients that closed their connection
-client_err                    clients that lost their connection or sent invalid RESP
-client_read_requests          reads that clients sent
-client_write_requests         writes that clients sent
-client_dropped_requests       requests refused because too many were in flight
-client_in_flight              requests of clients without an answer now
-client_non_quorum_r_responses reads that found no quorum
-client_non_quorum_w_responses writes that found no quorum
-dnode_client_connections      peers connected to this node now
-dnode_client_eof              peers that closed their connection
-dnode_client_err              peers that lost their connection or sent invalid messages
-peer_connections              peers this node is connected to now
-peer_requests                 messages sent to peers
-peer_responses                answers that came from peers
-peer_timedout_requests        messages to peers that were not answered in time
-peer_mismatch_requests        answers of peers in the wrong order
-remote_peer_dropped_requests  writes for other datacenters that found no peer
-remote_peer_failover_requests writes for other datacenters sent to another rack than the usual one
-forward_error                 messages to peers that were not connected
-fragments                     parts into which requests with many keys were cut
-read_failover_requests        reads sent to another rack than the local rack
-missed_writes                 per link: writes that the node is not known to have executed
-held_writes                   writes held back by WRITES_ONLY now
-held_writes_expired           held writes that were refused in the end
-received                      by coordinator: the last number of its writes, and those that are missing here
-quorum_racks                  the racks that count for a quorum; all when the list is empty
-order                         one order of writes: this replica's role, leader and position
-access                        the access file in force, why a newer one is refused, and the peers without TLS
-unreached                     nodes of other datacenters that get nothing, and why
-forwarding                    by datacenter: writes of this incarnation that it has missed, or may have missed
-missing_writes                numbered writes that did not reach this node
-late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
-";
 
 /// Resident memory in kilobytes, 0 where the system does not say.
 pub(super) fn resident_kilobytes() -> u64 {
@@ -64,35 +28,27 @@ fn host_name() -> String {
 #[derive(Default)]
 struct Sum {
     connected: u64,
-    disconnects: u64,
-    requests: u64,
-    request_bytes: u64,
-    responses: u64,
-    response_bytes: u64,
-    timeouts: u64,
-    mismatches: u64,
     in_flight: usize,
     unsent: usize,
+    counters: LinkCounters,
 }
 
-fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>) -> Sum {
-    links.fold(Sum::default(), |mut sum, link| {
+/// The sum of some links, and of the removed links of these groups.
+fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>, groups: &[&LinkGroup]) -> Sum {
+    let mut sum = Sum::default();
+    for group in groups {
+        sum.counters += group.removed;
+    }
+    for link in links {
         sum.connected += u64::from(link.connected);
-        sum.disconnects += link.counters.disconnects;
-        sum.requests += link.counters.requests;
-        sum.request_bytes += link.counters.request_bytes;
-        sum.responses += link.counters.responses;
-        sum.response_bytes += link.counters.response_bytes;
-        sum.timeouts += link.counters.timeouts;
-        sum.mismatches += link.counters.mismatches;
         sum.in_flight += link.in_flight;
         sum.unsent += link.unsent_bytes;
-        sum
-    })
+        sum.counters += link.counters;
+    }
+    sum
 }
 
-/// The JSON of `/info`: every field of Netflix's engine (0 where it has no meaning here), then our
-/// own fields.
+/// The JSON of `/info`: the fields of Netflix's engine, then our own. `-D` names those that stay 0.
 pub(super) fn render(
     report: &Report<'_>,
     received: Option<&Received>,
@@ -119,7 +75,21 @@ pub(super) fn render(
         put(&format!("{name}_95th"), json!(histogram.quantile(950)));
         put(&format!("{name}_mean"), json!(histogram.mean()));
     }
-    for name in NOT_MEASURED {
+    let links = report.link_statistics;
+    for (latency, queue, group) in [
+        ("server_latency", "server", &links.store),
+        ("cross_zone_latency", "peer", &links.local),
+        ("cross_region_rtt", "remote_peer", &links.remote),
+    ] {
+        put(&format!("average_{latency}"), json!(group.latency.mean()));
+        put(&format!("99_{latency}"), json!(group.latency.quantile(990)));
+        put(
+            &format!("{queue}_out_queue_99"),
+            json!(group.queue.quantile(990)),
+        );
+    }
+    put("alloc_msgs", json!(report.in_flight));
+    for name in UNUSED_AT_TOP {
         put(name, json!(0));
     }
     put("dyn_memory", json!(resident_kilobytes()));
@@ -175,7 +145,7 @@ fn health_fields(
     put("order", json!(report.order));
     put("access", json!(access));
     put("client_in_flight", json!(report.client_in_flight));
-    let peers = sum(report.links.iter().filter(|link| link.peer.is_some()));
+    let peers = sum(report.links.iter().filter(|link| link.peer.is_some()), &[]);
     put("peers_connected", json!(peers.connected));
     put("unreached", unreached(report, now));
     put(
@@ -189,42 +159,23 @@ fn health_fields(
     top
 }
 
-const NOT_MEASURED: &[&str] = &[
-    "average_cross_region_rtt",
-    "99_cross_region_rtt",
-    "average_cross_zone_latency",
-    "99_cross_zone_latency",
-    "average_server_latency",
-    "99_server_latency",
-    "average_cross_region_queue_wait",
-    "99_cross_region_queue_wait",
-    "average_cross_zone_queue_wait",
-    "99_cross_zone_queue_wait",
-    "average_server_queue_wait",
-    "99_server_queue_wait",
-    "client_out_queue_99",
-    "server_in_queue_99",
-    "server_out_queue_99",
-    "dnode_client_out_queue_99",
-    "peer_in_queue_99",
-    "peer_out_queue_99",
-    "remote_peer_out_queue_99",
-    "remote_peer_in_queue_99",
-    "alloc_msgs",
-    "free_msgs",
-    "alloc_mbufs",
-    "free_mbufs",
-];
-
 fn pool_value(report: &Report<'_>) -> Value {
     let is_local = |link: &&LinkReport| {
         let peer = link.peer.as_ref();
         peer.is_some_and(|peer| peer.datacenter == report.settings.datacenter)
     };
     let is_remote = |link: &&LinkReport| link.peer.is_some() && !is_local(link);
-    let local = sum(report.links.iter().filter(is_local));
-    let remote = sum(report.links.iter().filter(is_remote));
-    let peers = sum(report.links.iter().filter(|link| link.peer.is_some()));
+    let (near, far) = (
+        &report.link_statistics.local,
+        &report.link_statistics.remote,
+    );
+    let local = sum(report.links.iter().filter(is_local), &[near]);
+    let remote = sum(report.links.iter().filter(is_remote), &[far]);
+    let peers = sum(
+        report.links.iter().filter(|link| link.peer.is_some()),
+        &[near, far],
+    );
+    let of_peers = report.in_flight.saturating_sub(report.client_in_flight);
     let counters = report.counters;
     let counted: &[(&str, u64)] = &[
         ("client_eof", counters.client_eof),
@@ -241,55 +192,48 @@ fn pool_value(report: &Report<'_>) -> Value {
             "client_non_quorum_r_responses",
             counters.client_non_quorum_r_responses,
         ),
-        ("server_ejects", 0),
+        ("server_ejects", report.link_statistics.store.ejects),
         ("dnode_client_eof", counters.dnode_client_eof),
         ("dnode_client_err", counters.dnode_client_err),
         ("dnode_client_connections", report.peer_sessions as u64),
-        ("dnode_client_in_queue", 0),
-        ("dnode_client_in_queue_bytes", 0),
-        ("dnode_client_out_queue", 0),
-        ("dnode_client_out_queue_bytes", 0),
+        ("dnode_client_out_queue", of_peers as u64),
         ("peer_dropped_requests", counters.forward_error),
-        ("peer_timedout_requests", local.timeouts),
+        ("peer_timedout_requests", local.counters.timeouts),
         (
             "remote_peer_dropped_requests",
             counters.remote_peer_dropped_requests,
         ),
-        ("remote_peer_timedout_requests", remote.timeouts),
+        ("remote_peer_timedout_requests", remote.counters.timeouts),
         (
             "remote_peer_failover_requests",
             counters.remote_peer_failover_requests,
         ),
-        ("peer_eof", peers.disconnects),
-        ("peer_err", 0),
-        ("peer_timedout", local.timeouts),
-        ("remote_peer_timedout", remote.timeouts),
+        ("peer_eof", peers.counters.disconnects),
+        ("peer_err", near.errors + far.errors),
+        ("peer_timedout", local.counters.timeouts),
+        ("remote_peer_timedout", remote.counters.timeouts),
         ("peer_connections", peers.connected),
         ("peer_forward_error", counters.forward_error),
-        ("peer_requests", peers.requests),
-        ("peer_request_bytes", peers.request_bytes),
-        ("peer_responses", peers.responses),
-        ("peer_response_bytes", peers.response_bytes),
-        ("peer_ejected_at", 0),
-        ("peer_ejects", 0),
-        ("peer_in_queue", 0),
-        ("remote_peer_in_queue", 0),
+        ("peer_requests", peers.counters.requests),
+        ("peer_request_bytes", peers.counters.request_bytes),
+        ("peer_responses", peers.counters.responses),
+        ("peer_response_bytes", peers.counters.response_bytes),
+        ("peer_ejected_at", near.ejected_at.max(far.ejected_at)),
+        ("peer_ejects", near.ejects + far.ejects),
         ("peer_in_queue_bytes", local.unsent as u64),
         ("remote_peer_in_queue_bytes", remote.unsent as u64),
         ("peer_out_queue", local.in_flight as u64),
         ("remote_peer_out_queue", remote.in_flight as u64),
-        ("peer_out_queue_bytes", 0),
-        ("remote_peer_out_queue_bytes", 0),
-        ("peer_mismatch_requests", peers.mismatches),
+        ("peer_mismatch_requests", peers.counters.mismatches),
         ("forward_error", counters.forward_error),
         ("fragments", counters.fragments),
-        ("stats_count", 0),
         ("read_failover_requests", counters.read_failover_requests),
         ("late_writes", counters.late_writes),
     ];
     let mut pool: Map<String, Value> = counted
         .iter()
         .map(|(name, value)| ((*name).to_owned(), json!(value)))
+        .chain(zeros(UNUSED_IN_POOL))
         .collect();
     if let Some(store) = store(report) {
         pool.insert(store.endpoint.to_string(), store_value(report, store));
@@ -301,29 +245,39 @@ fn store<'a>(report: &'a Report<'_>) -> Option<&'a LinkReport> {
     report.links.iter().find(|link| link.id == LinkId::STORE)
 }
 
+fn zeros(names: &[&str]) -> impl Iterator<Item = (String, Value)> {
+    names.iter().map(|name| ((*name).to_owned(), json!(0)))
+}
+
 fn store_value(report: &Report<'_>, store: &LinkReport) -> Value {
-    json!({
+    let statistics = report.link_statistics;
+    let mut value = json!({
         "server_eof": store.counters.disconnects,
-        "server_err": 0,
+        "server_err": statistics.store.errors,
         "server_timedout": report.counters.server_timedout_requests,
-        "server_ejected_at": 0,
+        "server_ejected_at": statistics.store.ejected_at,
         "server_dropped_requests": report.counters.server_dropped_requests,
         "server_timedout_requests": report.counters.server_timedout_requests,
-        "read_requests": report.counters.store_reads,
-        "read_request_bytes": 0,
-        "write_requests": report.counters.store_writes,
-        "write_request_bytes": store.counters.request_bytes,
-        "read_responses": store.counters.responses,
-        "read_response_bytes": store.counters.response_bytes,
-        "write_responses": 0,
-        "write_response_bytes": 0,
-        "in_queue": 0,
         "in_queue_bytes": store.unsent_bytes,
         "out_queue": store.in_flight,
-        "out_queue_bytes": 0,
         "connected": store.connected,
         "missed_writes": store.counters.missed_writes,
-    })
+    });
+    let both = [statistics.store_traffic, report.leader_traffic];
+    for (kind, parts) in [
+        ("read", both.map(|it| it.reads)),
+        ("write", both.map(|it| it.writes)),
+    ] {
+        let total = |of: fn(&Exchanges) -> u64| json!(parts.iter().map(of).sum::<u64>());
+        value[format!("{kind}_requests")] = total(|it| it.requests);
+        value[format!("{kind}_request_bytes")] = total(|it| it.request_bytes);
+        value[format!("{kind}_responses")] = total(|it| it.responses);
+        value[format!("{kind}_response_bytes")] = total(|it| it.response_bytes);
+    }
+    for (name, zero) in zeros(UNUSED_AT_STORE) {
+        value[name] = zero;
+    }
+    value
 }
 
 fn peers_value(report: &Report<'_>) -> Value {

@@ -1,12 +1,13 @@
 //! The admin port: the paths of Netflix's engine, and a few of our own.
 
+mod descriptions;
 mod http;
 mod info;
 mod metrics;
 mod routes;
 mod topology;
 
+pub(crate) use descriptions::descriptions;
 pub(crate) use http::serve;
-pub(crate) use info::DESCRIPTIONS;
 pub(crate) use routes::{AdminAnswer, AdminRequest, Reply, answer, cut_json, refused};
 pub(crate) use topology::advertised_address;

@@ -85,6 +85,9 @@ POST /resume
 /set_timeout_factor/<1-10>
 /peer/reset/<host or all>
 /historeset
+/setloglevel/<0-11>
+/loglevelup
+/logleveldown
 ";
 
 fn ok() -> AdminAnswer {
@@ -190,9 +193,17 @@ fn get(engine: &mut Engine, now: Now, access: &AccessReport, words: &[&str]) -> 
             engine.reset_histograms();
             ok()
         }
+        ["setloglevel", level] => change_log(|old| level.parse().unwrap_or(old)),
+        ["loglevelup"] => change_log(|old| old.saturating_add(1)),
+        ["logleveldown"] => change_log(|old| old.saturating_sub(1)),
         ["read_repairs", _] => AdminAnswer::text("Read Repairs: DISABLED\r\n"),
         _ => ok(),
     }
+}
+
+fn change_log(change: impl FnOnce(u8) -> u8) -> AdminAnswer {
+    crate::logging::change_verbosity(change);
+    ok()
 }
 
 fn set_consistency(engine: &mut Engine, which: &str, level: &str) -> AdminAnswer {

@@ -31,6 +31,20 @@ fn every_store_leads_follows_and_is_repaired() {
 }
 
 #[test]
+fn a_leader_counts_the_writes_of_its_store() {
+    let Some(ring) = Ring::start(Shape::ONE_NODE) else {
+        return;
+    };
+    let leader = ring.leader();
+    write(&ring, leader, &[&["SET", "a", "1"], &["SET", "b", "2"]]);
+    let info = ring.node(leader).info();
+    let mut pool = info["dyn_o_mite"].as_object().unwrap().values();
+    let store = pool.find(|it| it.is_object()).unwrap();
+    assert_eq!(store["write_requests"], 2, "{store}");
+    assert_eq!(store["write_responses"], 2, "{store}");
+}
+
+#[test]
 fn a_repair_keeps_a_flush_that_came_together_with_a_damaged_key() {
     const SCRIPT: &str = "redis.call('FLUSHDB') redis.call('SET', KEYS[1], 'majority')";
     let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {

@@ -85,10 +85,6 @@ impl Classical {
         order: &Ordered,
         message: Message<'_>,
     ) -> Vote {
-        match message.access {
-            Access::Read => cx.counters.store_reads += 1,
-            Access::Write => cx.counters.store_writes += 1,
-        }
         self.has_distributed |= message.access == Access::Write;
         self.transmit(cx, order, LinkId::STORE, message)
     }

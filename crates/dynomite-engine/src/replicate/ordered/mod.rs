@@ -389,6 +389,10 @@ impl Ordered {
         self.replica.take_volume_event(event);
     }
 
+    pub(crate) fn store_traffic(&self) -> crate::interface::StoreTraffic {
+        self.replica.store().traffic()
+    }
+
     /// An event on one of the order's links to the store. Returns whether it is still wanted.
     pub(crate) fn handle_store_link(
         &mut self,

@@ -10,7 +10,7 @@ use dynomite_protocol::store::StoreKind;
 
 use super::replies::Expected;
 use crate::buffer::inbox;
-use crate::interface::{Attempt, LinkId, Output};
+use crate::interface::{Attempt, LinkId, Output, StoreTraffic};
 use crate::store::fence::Fence;
 use crate::store::pipe::StorePipe;
 use crate::store::side_connection::{SideEvent, SideLink};
@@ -42,6 +42,7 @@ pub(in crate::store) struct StoreLinks {
     refused_markers: usize,
     events: VecDeque<StoreEvent>,
     outputs: Vec<Output>,
+    traffic: StoreTraffic,
 }
 
 impl StoreLinks {
@@ -77,20 +78,33 @@ impl StoreLinks {
         self.feed_at.as_ref()
     }
 
+    pub(super) fn traffic(&self) -> StoreTraffic {
+        self.traffic
+    }
+
+    fn count_request(&mut self, request: &Bytes, expected: &Expected) {
+        if let Some(is_write) = expected.is_write() {
+            self.traffic.note_request(is_write, request.len());
+        }
+    }
+
     /// Sends a client's request.
     pub(super) fn send(&mut self, request: &Bytes, expected: Expected) {
+        self.count_request(request, &expected);
         self.pipe.push(request, &mut self.commands.out);
         self.expected.push_back(expected);
     }
 
     /// Sends a command without a fence, and without the changes that a kind of store needs for clients.
     pub(super) fn send_as_it_is(&mut self, command: &Bytes, expected: Expected) {
+        self.count_request(command, &expected);
         self.pipe.push_unfenced(command, &mut self.commands.out);
         self.expected.push_back(expected);
     }
 
     /// Sends `count` commands between `MULTI` and `EXEC`. They have one reply.
     pub(super) fn send_transaction(&mut self, commands: &Bytes, count: u64, expected: Expected) {
+        self.count_request(commands, &expected);
         self.pipe
             .push_transaction(commands, count, &mut self.commands.out);
         self.expected.push_back(expected);
@@ -211,6 +225,9 @@ impl StoreLinks {
         {
             if let Some(answer) = self.pipe.take(answer, &mut self.commands.out) {
                 let expected = self.expected.pop_front();
+                if let Some(is_write) = expected.as_ref().and_then(Expected::is_write) {
+                    self.traffic.note_response(is_write, answer.len());
+                }
                 return Ok(Some((
                     expected.ok_or("an answer without a request")?,
                     answer,

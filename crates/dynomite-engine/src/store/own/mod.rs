@@ -33,7 +33,7 @@ use self::moves::Moves;
 use self::pace::StorePace;
 use self::replies::Expected;
 use self::request_window::RequestWindow;
-use crate::interface::{Attempt, LinkId, Now, Output, SessionId};
+use crate::interface::{Attempt, LinkId, Now, Output, SessionId, StoreTraffic};
 use crate::store::StoreProfile;
 use crate::store::fence::Fence;
 use crate::store::side_connection::SideEvent;
@@ -130,6 +130,10 @@ impl OwnStore {
     /// How many connections were out of step.
     pub(crate) fn faults(&self) -> u64 {
         self.links.faults()
+    }
+
+    pub(crate) fn traffic(&self) -> StoreTraffic {
+        self.links.traffic()
     }
 
     pub(crate) fn rewinds(&self) -> u64 {

@@ -33,6 +33,20 @@ pub(super) enum Expected {
     Backend,
 }
 
+impl Expected {
+    /// Whether a client's request writes; `None` for a command of the engine itself.
+    pub(super) fn is_write(&self) -> Option<bool> {
+        match self {
+            Self::Answer(requester)
+            | Self::AnswerWithEffects(requester)
+            | Self::Deletion(requester, _)
+            | Self::Piece(requester) => Some(requester.writes()),
+            Self::Transaction(..) => Some(true),
+            _ => None,
+        }
+    }
+}
+
 pub(in crate::store) fn refusal(answer: &[u8]) -> String {
     format!(
         "the store refuses: {}",
