@@ -162,15 +162,13 @@ pub enum SettingError {
         /// The ring's kind of store.
         kind: StoreKind,
     },
-    /// Its value is of the wrong kind.
-    #[error("{file} setting {key:?} cannot be {value:?}: give {want}")]
+    /// Its value is of the wrong kind. No error repeats a value, which may hold a password.
+    #[error("{file} setting {key:?} cannot have this value: give {want}")]
     Value {
         /// The part of the spec it stands in.
         file: &'static str,
         /// The setting.
         key: String,
-        /// The given value, or its beginning.
-        value: String,
         /// A description of a valid value.
         want: String,
     },
@@ -190,7 +188,7 @@ pub fn store_lines(
     if let Some(instead) = store_owner(&lower, persistence) {
         return Err(SettingError::Owned {
             file: STORE,
-            key: name.to_owned(),
+            key: shown_name(name),
             instead,
         });
     }
@@ -198,11 +196,11 @@ pub fn store_lines(
     if name.is_empty() || name.len() > 64 || !name.bytes().all(letters) {
         return Err(SettingError::Unknown {
             file: STORE,
-            key: name.chars().take(80).collect(),
+            key: shown_name(name),
         });
     }
     if value.len() > VALUE_LIMIT || value.contains('\0') {
-        return Err(wrong(STORE, name, value, "text below 1 KiB without NUL"));
+        return Err(wrong(STORE, name, "text below 1 KiB without NUL"));
     }
     if lower == SAVE {
         return save_lines(value);
@@ -212,7 +210,7 @@ pub fn store_lines(
     }
     let arguments = words(value);
     if arguments.is_empty() {
-        return Err(wrong(STORE, name, value, "at least one argument"));
+        return Err(wrong(STORE, name, "at least one argument"));
     }
     if lower == BUFFER_LIMIT {
         // Stores before Redis 7 read only one class per line.
@@ -238,7 +236,7 @@ fn save_lines(rules: &str) -> Result<Vec<Vec<String>>, SettingError> {
     let digits = |text: &String| text.parse::<u32>().is_ok_and(|number| number > 0);
     if !numbers.len().is_multiple_of(2) || !numbers.iter().all(digits) {
         let want = "pairs of seconds and changes, as in \"3600 1 300 100\"";
-        return Err(wrong(STORE, SAVE, rules, want));
+        return Err(wrong(STORE, SAVE, want));
     }
     if numbers.is_empty() {
         return Ok(vec![vec![String::new()]]);
@@ -276,7 +274,7 @@ pub fn engine_value<'a>(key: &str, text: &'a str) -> Result<EngineValue<'a>, Set
     let Some((_, kind)) = ENGINE_FREE.iter().find(|(known, _)| *known == key) else {
         return Err(SettingError::Unknown {
             file: ENGINE,
-            key: key.to_owned(),
+            key: shown_name(key),
         });
     };
     let (value, want) = match kind {
@@ -296,7 +294,20 @@ pub fn engine_value<'a>(key: &str, text: &'a str) -> Result<EngineValue<'a>, Set
             "text of one line, not empty",
         ),
     };
-    value.ok_or_else(|| wrong(ENGINE, key, text, want))
+    value.ok_or_else(|| wrong(ENGINE, key, want))
+}
+
+/// A setting's name for a message. People paste whole lines, such as `requirepass PASSWORD`, so the
+/// name ends with its first word.
+pub fn shown_name(name: &str) -> String {
+    let of_name = |c: &char| c.is_alphanumeric() || "-_.".contains(*c);
+    let word: String = name
+        .trim_start()
+        .chars()
+        .take_while(of_name)
+        .take(80)
+        .collect();
+    if word == name { word } else { word + "..." }
 }
 
 /// Neither a sign nor a unit: Netflix's engine reads digits only.
@@ -305,11 +316,10 @@ fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|_| digits)
 }
 
-fn wrong(file: &'static str, key: &str, value: &str, want: &str) -> SettingError {
+fn wrong(file: &'static str, key: &str, want: &str) -> SettingError {
     SettingError::Value {
         file,
         key: key.to_owned(),
-        value: value.chars().take(80).collect(),
         want: want.to_owned(),
     }
 }

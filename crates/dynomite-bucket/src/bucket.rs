@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_api::contract::{BackupPlace, ObjectFacts, Provider, StoreCredentials};
+use dynomite_api::contract::{BackupPlace, ObjectFacts, Provider, ServiceUrl, StoreCredentials};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use object_store::aws::AmazonS3Builder;
@@ -25,11 +25,12 @@ use crate::credentials::{
     ENTRIES_AZURE, ENTRIES_S3, IDENTITY_AZURE, IDENTITY_S3, METADATA_AZURE, METADATA_S3,
     PodIdentity, REGION_S3, chosen, with_google_key,
 };
-use crate::diagnosis::{explain, secrets};
+use crate::diagnosis::explain;
 use crate::error::{BucketError, FailureReason};
 use crate::incomplete_uploads::UploadListing;
 use crate::retry_policy::RetryPolicy;
 use crate::s3::{S3Connector, S3State};
+use crate::secrets::Secrets;
 use crate::transport::Connector;
 
 /// The entry of a Secret with certificates in PEM that are trusted besides the public ones.
@@ -47,7 +48,7 @@ pub struct Bucket {
     pub(crate) sorted: bool,
     /// The bucket's name in messages.
     name: String,
-    secrets: Arc<[String]>,
+    secrets: Secrets,
 }
 
 // Never derived: the storage's client holds the credentials.
@@ -100,14 +101,15 @@ impl Bucket {
         };
         // A provider that is installed already stays.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = client(&place.provider)?;
+        let provider = place.provider.with_urls(ServiceUrl::for_requests);
+        let client = client(&provider)?;
         let connector = Connector::new(place, entries, identity, patience.silence)?;
         let name = match &place.proxy {
             Some(proxy) => format!("{} (through proxy {proxy})", name_of(&place.provider)),
             None => name_of(&place.provider),
         };
-        let secrets = secrets(entries);
-        let opened = match &place.provider {
+        let secrets = Secrets::new(entries, &provider);
+        let opened = match &provider {
             Provider::S3 {
                 bucket,
                 region,
@@ -117,7 +119,7 @@ impl Bucket {
             } => s3(&S3 {
                 bucket,
                 region: region.as_ref().or(identity.get(REGION_S3)),
-                endpoint: endpoint.as_deref(),
+                endpoint: endpoint.as_ref().map(ServiceUrl::reveal),
                 path_style: *path_style,
                 entries,
                 identity: &identity.unless_role(role.as_ref()),
@@ -126,7 +128,7 @@ impl Bucket {
                 patience,
             }),
             Provider::Google { bucket, endpoint } => {
-                let endpoint = endpoint.as_deref();
+                let endpoint = endpoint.as_ref().map(ServiceUrl::reveal);
                 google(bucket, endpoint, entries, client, connector, patience).map(hidden)
             }
             Provider::Azure {
@@ -141,7 +143,7 @@ impl Bucket {
                     .with_http_connector(connector)
                     .with_retry(patience.retry());
                 if let Some(endpoint) = endpoint {
-                    builder = builder.with_endpoint(endpoint.clone());
+                    builder = builder.with_endpoint(endpoint.reveal().to_owned());
                 }
                 if let Some(endpoint) = identity.get(METADATA_AZURE) {
                     builder = builder.with_msi_endpoint(endpoint);
@@ -396,17 +398,12 @@ fn name_of(provider: &Provider) -> String {
 }
 
 fn client(provider: &Provider) -> Result<ClientOptions, BucketError> {
-    let endpoint = match provider {
-        Provider::S3 { endpoint, .. }
-        | Provider::Google { endpoint, .. }
-        | Provider::Azure { endpoint, .. } => endpoint.as_deref(),
-        Provider::Local { .. } => None,
-    };
-    let endpoint = endpoint.map(|text| {
-        let url = Url::parse(text).ok();
+    let endpoint = provider.endpoint().map(|given| {
+        let url = Url::parse(given.reveal()).ok();
         let usable = url.filter(|url| url.has_host() && matches!(url.scheme(), "http" | "https"));
         usable.ok_or_else(|| {
-            let what = format!("endpoint `{text}` is no URL such as https://storage.example.com");
+            // The text is not repeated: nobody can tell where a password ends in a broken URL.
+            let what = "the store's endpoint is no URL such as https://storage.example.com";
             BucketError::new(FailureReason::Invalid, what)
         })
     });
@@ -565,7 +562,7 @@ mod tests {
                 provider: Provider::S3 {
                     bucket: bucket.to_owned(),
                     region: None,
-                    endpoint: endpoint.map(str::to_owned),
+                    endpoint: endpoint.map(ServiceUrl::from),
                     path_style: false,
                     identity: None,
                 },

@@ -75,8 +75,15 @@ pub(crate) const IDENTITY_AZURE: [(&str, AzureConfigKey); 4] = [
 
 /// The pod's cloud identity: file names and addresses that the cloud's webhook puts into the
 /// environment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct PodIdentity(BTreeMap<String, String>);
+
+// Never derived: an address may hold a secret.
+impl std::fmt::Debug for PodIdentity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("PodIdentity").field(&self.0.keys()).finish()
+    }
+}
 
 impl PodIdentity {
     pub fn of_environment() -> Self {
@@ -119,7 +126,7 @@ impl PodIdentity {
         ]);
         if let Some(endpoint) = &role.sts_endpoint {
             let name = "AWS_ENDPOINT_URL_STS".to_owned();
-            identity.0.insert(name, endpoint.clone());
+            identity.0.insert(name, endpoint.reveal().to_owned());
         }
         identity
     }

@@ -1,14 +1,13 @@
 //! Turns an error of `object_store` into a reason, a remedy and a message without secrets.
 
-use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::io::ErrorKind;
-use std::sync::Arc;
 
-use dynomite_api::contract::{MAX_LISTED, StoreCredentials};
+use dynomite_api::contract::MAX_LISTED;
 
-use crate::bucket::{Bucket, ENTRY_CA};
+use crate::bucket::Bucket;
 use crate::error::{BucketError, FailureReason};
+use crate::secrets::Secrets;
 
 /// Characters of a storage's message that are kept.
 const MAX_WORDS: usize = 300;
@@ -26,9 +25,6 @@ fn asked_for_credentials(error: &object_store::Error, text: &str) -> bool {
     (of_s3 && text.contains(HIDDEN_ADDRESS)) || text.contains("Error performing token request")
 }
 
-/// The prefix of a JSON web token: `{"` in base64.
-const TOKEN_BEGINS: &str = "eyJ";
-
 /// Error codes of S3, Google and Azure for a known caller that lacks a right.
 const DENIED: [&str; 2] = ["AccessDenied", "AuthorizationPermissionMismatch"];
 
@@ -41,7 +37,7 @@ const LOCKED: [&str; 4] = [
 ];
 
 /// Explains an error of the storage, with `secrets` removed from its text.
-pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &[String]) -> BucketError {
+pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &Secrets) -> BucketError {
     let text = chain(error);
     let mut explained = diagnosis(error)
         .cloned()
@@ -244,32 +240,14 @@ fn between<'a>(text: &'a str, begin: &str, end: &str) -> Option<&'a str> {
 }
 
 /// The text without secrets, on one line, cut to [`MAX_WORDS`].
-fn scrub(words: &str, secrets: &[String]) -> String {
-    let mut words = words.to_owned();
-    for secret in secrets {
-        words = words.replace(secret.as_str(), "***");
-    }
-    let words = without_tokens(&words);
+fn scrub(words: &str, secrets: &Secrets) -> String {
+    let words = secrets.remove_from(words);
     let words: Vec<&str> = words.split_whitespace().collect();
     let words = words.join(" ");
     match words.char_indices().nth(MAX_WORDS) {
         Some((end, _)) => format!("{}...", &words[..end]),
         None => words,
     }
-}
-
-/// Removes identity tokens from a text. Tokens rotate, so they are recognised by their shape. A
-/// proxy may echo the requested URL with the token in it.
-fn without_tokens(words: &str) -> String {
-    let of_token = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let (mut clean, mut rest) = (String::new(), words);
-    while let Some((before, token)) = rest.split_once(TOKEN_BEGINS) {
-        clean.push_str(before);
-        clean.push_str("***");
-        rest = token.trim_start_matches(of_token);
-    }
-    clean.push_str(rest);
-    clean
 }
 
 impl Bucket {
@@ -303,17 +281,6 @@ impl Bucket {
             ),
         }
     }
-}
-
-/// The values of a Secret that no message may quote. Redacting a value of under six bytes
-/// would garble every message.
-pub(crate) fn secrets(entries: &BTreeMap<String, String>) -> Arc<[String]> {
-    let public = [ENTRY_CA, StoreCredentials::PROXY_USERNAME];
-    let hidden = entries
-        .iter()
-        .filter(|(key, _)| !public.contains(&key.as_str()));
-    let values = hidden.map(|(_, value)| value.trim().to_owned());
-    values.filter(|value| value.len() >= 6).collect()
 }
 
 #[cfg(test)]
@@ -374,7 +341,7 @@ mod tests {
             ),
         ];
         for (text, want) in table {
-            let error = explain(&generic(text), "cannot list", &[]);
+            let error = explain(&generic(text), "cannot list", &Secrets::default());
             assert_eq!(error.reason, want, "{text}");
             assert!(error.what.starts_with("cannot list: "), "{error}");
         }
@@ -403,7 +370,7 @@ mod tests {
             (expired, FailureReason::Forbidden),
             (other, FailureReason::Unavailable),
         ] {
-            let explained = explain(&error, "cannot read", &[]);
+            let explained = explain(&error, "cannot read", &Secrets::default());
             assert_eq!(explained.reason, want, "{explained}");
             assert!(!explained.what.contains("identities"), "{explained}");
         }
@@ -412,13 +379,19 @@ mod tests {
     #[test]
     fn secrets_and_endless_answers_are_not_passed_on() {
         let text = format!("the key canary-17\nis wrong {}", "x".repeat(9000));
-        let error = explain(&generic(&text), "cannot list", &["canary-17".to_owned()]);
+        let entries = [("AWS_ACCESS_KEY_ID".to_owned(), "canary-17".to_owned())];
+        let provider = dynomite_api::contract::Provider::Google {
+            bucket: "b".to_owned(),
+            endpoint: None,
+        };
+        let secrets = Secrets::new(&entries.into(), &provider);
+        let error = explain(&generic(&text), "cannot list", &secrets);
         let text = format!("{error} {error:?}");
         assert!(!text.contains("canary"), "{text}");
         assert!(text.len() < 2000 && text.contains("***"), "{text}");
         let text =
             "400 for /?WebIdentityToken=eyJhbGciOiJSUzI1NiJ9.eyJzdWIi.c2ln-_x&Version=1 (eyJ0)";
-        let error = explain(&generic(text), "cannot list", &[]);
+        let error = explain(&generic(text), "cannot list", &Secrets::default());
         let want = "cannot list: Generic S3 error: 400 for /?WebIdentityToken=***&Version=1 (***)";
         assert_eq!(error.what, want);
     }

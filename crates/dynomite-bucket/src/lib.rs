@@ -23,6 +23,7 @@ mod error;
 mod incomplete_uploads;
 mod retry_policy;
 mod s3;
+mod secrets;
 mod throttle;
 mod transport;
 mod trust_roots;

@@ -133,13 +133,19 @@ fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Prox
     Ok(proxy.basic_auth(&user.replace('%', "%25"), &password.replace('%', "%25")))
 }
 
-#[derive(Debug)]
 struct Transport {
     remote: HttpClient,
     local: HttpClient,
     settings: Connector,
     /// Whether the metadata service has answered before: only then is a retry worth its time.
     metadata_exists: AtomicBool,
+}
+
+// Never derived: the clients hold the proxy's password.
+impl std::fmt::Debug for Transport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Transport").finish_non_exhaustive()
+    }
 }
 
 #[async_trait]

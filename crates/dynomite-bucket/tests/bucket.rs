@@ -470,7 +470,7 @@ async fn a_place_is_opened_by_the_role_that_it_names() {
         if let Provider::S3 { identity, .. } = &mut place.provider {
             *identity = role.then(|| WebIdentity {
                 role_arn: "arn:aws:iam::1:role/store".to_owned(),
-                sts_endpoint: Some("https://127.0.0.1:9".to_owned()),
+                sts_endpoint: Some("https://127.0.0.1:9".into()),
                 token_file: file.to_owned(),
             });
         }
@@ -490,14 +490,14 @@ async fn invalid_places_are_refused_before_anything_is_sent() {
     let mut place = server.place();
     for wrong in ["storage.example.com", "ftp://x", "http://"] {
         if let Provider::S3 { endpoint, .. } = &mut place.provider {
-            *endpoint = Some(wrong.to_owned());
+            *endpoint = Some(wrong.into());
         }
         let error = Bucket::open(&place, Some(&credentials())).expect_err("no endpoint");
         assert_eq!(error.reason, FailureReason::Invalid, "{wrong}");
     }
     // TLS works without system certificates.
     if let Provider::S3 { endpoint, .. } = &mut place.provider {
-        *endpoint = Some(format!("https://{}", server.address));
+        *endpoint = Some(format!("https://{}", server.address).into());
     }
     let bucket = Bucket::open_with(&place, Some(&credentials()), IMPATIENT).expect("opens");
     let error = bucket

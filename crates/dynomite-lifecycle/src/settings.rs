@@ -206,17 +206,19 @@ impl Lifecycle {
         fault: SettingFault,
         why: &str,
     ) {
+        // A value may be a password under a mistyped name, and Redis 6 quotes it.
+        let why = &why.replace(&format!("argument '{value}'"), "argument");
         let message = match fault {
             SettingFault::AtStart => format!("the store takes {name} only when it starts: {why}"),
             SettingFault::Unknown | SettingFault::Value => format!(
-                "the store rejects {name} {value:?} and would not start with it, so it is left out: {why}"
+                "the store rejects {name} and would not start with it, so it is left out: {why}"
             ),
         };
         self.note(fault.is_bad(), reason::SETTING_REFUSED, message);
         let refused = RejectedSetting {
             value: value.to_owned(),
             fault,
-            why: why.to_owned(),
+            why: why.clone(),
         };
         self.settings.refused.insert(name.to_owned(), refused);
         if fault.is_bad() {
@@ -286,8 +288,8 @@ impl Lifecycle {
             // Writing to a string cannot fail.
             let _ = write!(
                 message,
-                "store.settings {name} {:?} is left out, because {fault} ({}); ",
-                refused.value, refused.why
+                "store.settings {name} is left out, because {fault} ({}); ",
+                refused.why
             );
         }
         (!message.is_empty()).then(|| {

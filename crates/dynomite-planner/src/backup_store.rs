@@ -1,6 +1,6 @@
 //! The store that a backup or a restore uses: which it is, where it lies, and whether it has credentials.
 
-use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, WebIdentity};
+use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, ServiceUrl, WebIdentity};
 use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
 use k8s_openapi::api::core::v1::Volume;
 
@@ -125,7 +125,7 @@ pub(crate) fn place_with(
     let found = found.ok_or_else(|| NoPlace::NoSuchStore(store.to_owned()))?;
     Ok(BackupPlace {
         store: store.to_owned(),
-        provider: provider(found),
+        provider: provider(found).with_urls(ServiceUrl::for_requests),
         prefix: found.prefix.trim_matches('/').to_owned(),
         credentials,
         proxy: found.proxy.as_ref().map(|proxy| proxy.url.clone()),
@@ -164,17 +164,18 @@ impl NoPlace {
     }
 }
 
-fn provider(store: &BackupStore) -> Provider {
+/// The provider with its URLs as the spec has them.
+pub(crate) fn provider(store: &BackupStore) -> Provider {
     if let Some(s3) = &store.s3 {
         let identity = s3.identity.as_ref().map(|identity| WebIdentity {
             role_arn: identity.role_arn.clone(),
-            sts_endpoint: identity.sts_endpoint.clone(),
+            sts_endpoint: identity.sts_endpoint.clone().map(ServiceUrl::from),
             token_file: format!("{DIR_IDENTITY}/{}", store.name),
         });
         return Provider::S3 {
             bucket: s3.bucket.clone(),
             region: s3.region.clone(),
-            endpoint: s3.endpoint.clone(),
+            endpoint: s3.endpoint.clone().map(ServiceUrl::from),
             path_style: s3.path_style,
             identity,
         };
@@ -182,14 +183,14 @@ fn provider(store: &BackupStore) -> Provider {
     if let Some(google) = &store.google {
         return Provider::Google {
             bucket: google.bucket.clone(),
-            endpoint: google.endpoint.clone(),
+            endpoint: google.endpoint.clone().map(ServiceUrl::from),
         };
     }
     if let Some(azure) = &store.azure {
         return Provider::Azure {
             account: azure.account.clone(),
             container: azure.container.clone(),
-            endpoint: azure.endpoint.clone(),
+            endpoint: azure.endpoint.clone().map(ServiceUrl::from),
         };
     }
     let within = store.local.as_ref().map_or("", |local| local.path.as_str());
@@ -214,8 +215,24 @@ pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
 }
 
 /// The place in which a backup began. It is recorded until the backup has ended and is cleaned up.
-pub(crate) fn begun_in(status: &DynomiteBackupStatus) -> Option<BackupPlace> {
-    serde_json::from_str(&status.place).ok()
+pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<BackupPlace> {
+    Some(completed(
+        cluster,
+        &serde_json::from_str(&status.place).ok()?,
+    ))
+}
+
+/// A place from a status, for the nodes. A status has no secret, so the queries of its URLs come
+/// from the spec, unless the store has moved.
+pub(crate) fn completed(cluster: &Cluster, recorded: &BackupPlace) -> BackupPlace {
+    let recorded = recorded.public();
+    match place_with(cluster, &recorded.store, String::new()) {
+        Ok(now) if now.public().provider == recorded.provider => BackupPlace {
+            provider: now.provider,
+            ..recorded
+        },
+        _ => recorded,
+    }
 }
 
 /// The place of a backup. Until the cleanup has ended it is the place where the backup began.
@@ -226,7 +243,7 @@ pub(crate) fn place_of(
     status: &DynomiteBackupStatus,
 ) -> Result<BackupPlace, NoPlace> {
     let now = place(cluster, observed, &status.store)?;
-    Ok(match begun_in(status) {
+    Ok(match begun_in(cluster, status) {
         Some(begun) => BackupPlace {
             credentials: now.credentials,
             proxy: now.proxy,
@@ -239,7 +256,7 @@ pub(crate) fn place_of(
 /// The error for a backup that began in another place than its store has now. It would be split over
 /// both.
 pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<String> {
-    let begun = begun_in(status)?;
+    let begun = begun_in(cluster, status)?;
     let now = place_with(cluster, &status.store, String::new()).ok()?;
     // Another proxy is another way to the same place.
     ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {

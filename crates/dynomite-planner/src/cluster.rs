@@ -545,6 +545,7 @@ mod tests {
             "host:1:r:d:-1",
             ":1:r:d:1",
             "h:1:r:d",
+            "u:hush-hush-password@h:1:r:d:1",
         ] {
             assert_eq!(parse_seed(bad), None, "{bad}");
         }

@@ -30,7 +30,7 @@
 //! | a change of size | `rescale/` |
 //! | the whole ring stops and starts | `hibernation` |
 //! | a node is lost | `replacement/` |
-//! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `history`, `bucket_tasks`, `rest_calls`, `orphans` |
+//! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `history`, `bucket_tasks`, `rest_calls`, `orphans`, `url_secrets` |
 //! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
@@ -82,6 +82,7 @@ mod store_kind;
 mod tests;
 mod tokens;
 pub mod trial;
+mod url_secrets;
 mod wait;
 mod warm_up;
 mod write_order;

@@ -386,8 +386,9 @@ pub(crate) fn seeds(
                 None => push(
                     left_out,
                     format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
+                    // The seed is not repeated: its host may have a login.
                     format!(
-                        "{seed:?} is not host:port:rack:{}:token with a port and a token in range",
+                        "is not host:port:rack:{}:token with a plain host, and a port and a token in range",
                         remote.name
                     ),
                 ),
@@ -409,7 +410,7 @@ pub(crate) fn parse_seed(seed: &str) -> Option<Peer> {
         .iter()
         .any(|part| part.is_empty());
     let address: Option<std::net::IpAddr> = host.parse().ok();
-    (complete && port > 0).then(|| Peer {
+    (complete && port > 0 && !host.contains('@')).then(|| Peer {
         host: host.to_owned(),
         address: address.map(|a| a.to_string()),
         port,

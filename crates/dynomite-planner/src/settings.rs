@@ -7,7 +7,7 @@ use dynomite_api::contract::{
     Persistence, SettingsByName, StoreKind, StoreSettings, check_directive,
 };
 use dynomite_api::crd::{DynomiteClusterSpec, StorageMedium};
-use dynomite_api::settings::{check_listed, engine_value, store_lines};
+use dynomite_api::settings::{check_listed, engine_value, shown_name, store_lines};
 use dynomite_protocol::store::Ability;
 use serde_json::Value;
 
@@ -84,7 +84,7 @@ pub(crate) fn faults(
 fn not_text(name: &str, value: &Value, [on, off]: [&str; 2]) -> String {
     match value.as_bool() {
         Some(set) => {
-            let word = if set { on } else { off };
+            let (name, word) = (shown_name(name), if set { on } else { off });
             format!("YAML has read its value as a boolean; write it in quotes, as in {name}: \"{word}\"")
         }
         None => "its value is a list or a map; write one line in quotes, with blanks between the arguments".to_owned(),
@@ -134,7 +134,22 @@ fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String>
         Shape::Number => (value.parse::<u32>().is_ok(), "a whole number"),
         Shape::Switch => (["yes", "no"].contains(&value), "yes or no"),
     };
-    (!right).then(|| format!("its value must be {wanted}, not {value:?}"))
+    (!right).then(|| format!("its value must be {wanted}"))
+}
+
+/// A node's message without the values of refused settings, which earlier sidecars quote as in
+/// `store.settings NAME "VALUE" is left out`. The value may have left the spec already.
+pub(crate) fn without_values(message: &str) -> String {
+    const LEFT_OUT: &str = "\" is left out";
+    let clean = |part: &str| {
+        let (before, _) = part.strip_suffix(LEFT_OUT)?.split_once(" \"")?;
+        Some(format!("{before} is left out"))
+    };
+    let parts = message.split_inclusive(LEFT_OUT).map(|part| {
+        let (start, setting) = part.split_at(part.find("store.settings ").unwrap_or(0));
+        clean(setting).map_or_else(|| part.to_owned(), |clean| format!("{start}{clean}"))
+    });
+    parts.collect()
 }
 
 pub(crate) fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {

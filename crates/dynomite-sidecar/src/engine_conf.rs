@@ -63,7 +63,6 @@ fn name(key: &str, text: &str) -> Result<Value, SettingError> {
         return Err(SettingError::Value {
             file: "dynomite",
             key: key.to_owned(),
-            value: text.chars().take(80).collect(),
             want: "a name without blanks, colons and bars".to_owned(),
         });
     }

@@ -202,7 +202,7 @@ fn encryption_key(arguments: &Arguments, id: &str) -> anyhow::Result<EncryptionK
 /// The storage provider, and the key prefix of the backup.
 fn place(arguments: &Arguments) -> anyhow::Result<(Provider, String)> {
     let location = arguments.location.as_str();
-    let endpoint = arguments.endpoint.clone();
+    let endpoint = arguments.endpoint.clone().map(Into::into);
     let Some((scheme, rest)) = location.split_once("://") else {
         return Ok((directory(location), String::new()));
     };

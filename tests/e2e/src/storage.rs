@@ -38,7 +38,7 @@ pub fn place(endpoint: &str) -> (BackupPlace, StoreCredentials) {
         provider: Provider::S3 {
             bucket: BUCKET.to_owned(),
             region: None,
-            endpoint: Some(endpoint.to_owned()),
+            endpoint: Some(endpoint.into()),
             path_style: true,
             identity: None,
         },

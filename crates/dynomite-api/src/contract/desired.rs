@@ -368,7 +368,7 @@ impl Persistence {
 }
 
 /// How the store runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreSettings {
     /// Which store.
@@ -381,6 +381,18 @@ pub struct StoreSettings {
     /// next start.
     #[serde(default)]
     pub settings: SettingsByName,
+}
+
+// Not derived: a value may be a password under a mistyped name, such as `requirepas`.
+impl std::fmt::Debug for StoreSettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoreSettings")
+            .field("kind", &self.kind)
+            .field("persistence", &self.persistence)
+            .field("max_memory_bytes", &self.max_memory_bytes)
+            .field("settings", &self.settings.keys())
+            .finish()
+    }
 }
 
 /// How often and how patiently a node is checked.

@@ -15,6 +15,7 @@ mod paths;
 mod report;
 mod rest_call;
 mod restore;
+mod service_url;
 mod snapshot;
 mod write_order;
 
@@ -58,5 +59,6 @@ pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{
     RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, TokenRange,
 };
+pub use service_url::{ServiceUrl, without_url_secrets};
 pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};
 pub use write_order::{DesiredLog, DesiredWriteOrder};

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::RestorePart;
+use super::{RestorePart, ServiceUrl};
 
-/// The location of backups, without any secret.
+/// The location of backups. Its URLs may hold a secret, so a status gets only its
+/// [`public`](Self::public) form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPlace {
@@ -32,6 +33,15 @@ pub struct BackupPlace {
 impl BackupPlace {
     /// In [`NodeReport::features`](super::NodeReport::features): the sidecar uses the proxy.
     pub const FEATURE_PROXY: &str = "BucketProxy";
+
+    /// The place without the secrets in its URLs.
+    #[must_use]
+    pub fn public(&self) -> Self {
+        Self {
+            provider: self.provider.with_urls(ServiceUrl::public),
+            ..self.clone()
+        }
+    }
 }
 
 /// A provider of object storage.
@@ -47,7 +57,7 @@ pub enum Provider {
         region: Option<String>,
         /// The URL of a service other than Amazon's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        endpoint: Option<String>,
+        endpoint: Option<ServiceUrl>,
         /// Whether the bucket stands in the path of a URL instead of its host.
         #[serde(default)]
         path_style: bool,
@@ -61,7 +71,7 @@ pub enum Provider {
         bucket: String,
         /// The URL of a service other than Google's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        endpoint: Option<String>,
+        endpoint: Option<ServiceUrl>,
     },
     /// Azure Blob Storage.
     Azure {
@@ -71,7 +81,7 @@ pub enum Provider {
         container: String,
         /// The URL of a service other than Azure's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        endpoint: Option<String>,
+        endpoint: Option<ServiceUrl>,
     },
     /// A directory of a volume that every node mounts.
     Local {
@@ -84,6 +94,36 @@ pub enum Provider {
     },
 }
 
+impl Provider {
+    /// The provider with each of its URLs changed.
+    #[must_use]
+    pub fn with_urls(&self, change: impl Fn(&ServiceUrl) -> ServiceUrl) -> Self {
+        let mut changed = self.clone();
+        let (endpoint, identity) = match &mut changed {
+            Self::S3 {
+                endpoint, identity, ..
+            } => (endpoint, identity.as_mut()),
+            Self::Google { endpoint, .. } | Self::Azure { endpoint, .. } => (endpoint, None),
+            Self::Local { .. } => return changed,
+        };
+        let sts = identity.and_then(|it| it.sts_endpoint.as_mut());
+        for url in endpoint.iter_mut().chain(sts) {
+            *url = change(url);
+        }
+        changed
+    }
+
+    /// The URL of the storage, if it is not the cloud's own.
+    pub fn endpoint(&self) -> Option<&ServiceUrl> {
+        match self {
+            Self::S3 { endpoint, .. }
+            | Self::Google { endpoint, .. }
+            | Self::Azure { endpoint, .. } => endpoint.as_ref(),
+            Self::Local { .. } => None,
+        }
+    }
+}
+
 /// A role that a pod takes with a token of its `ServiceAccount`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -92,7 +132,7 @@ pub struct WebIdentity {
     pub role_arn: String,
     /// The URL of the token service; Amazon's for the region when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sts_endpoint: Option<String>,
+    pub sts_endpoint: Option<ServiceUrl>,
     /// Where the pods see the token, which is replaced before it expires.
     pub token_file: String,
 }

@@ -2,7 +2,7 @@
 
 use dynomite_protocol::store::listed_settings::Shape;
 
-use super::{STORE, SettingError, Treatment, treatment, wrong};
+use super::{STORE, SettingError, Treatment, shown_name, treatment, wrong};
 use crate::contract::StoreKind;
 
 /// Checks that a kind of store takes a setting. A kind without a list takes every setting that is
@@ -12,12 +12,12 @@ use crate::contract::StoreKind;
 /// When the setting is another kind's or is not listed, or its value is invalid.
 pub fn check_listed(kind: StoreKind, name: &str, value: &str) -> Result<(), SettingError> {
     if let Some(shape) = shape(kind, name).filter(|shape| !shape.allows(value)) {
-        return Err(wrong(STORE, name, value, &shape.to_string()));
+        return Err(wrong(STORE, name, &shape.to_string()));
     }
     if takes(kind, name) {
         return Ok(());
     }
-    let key = name.chars().take(80).collect();
+    let key = shown_name(name);
     match StoreKind::ALL.into_iter().find(|other| takes(*other, name)) {
         Some(owner) => Err(SettingError::OtherKind { key, kind, owner }),
         None if kind.listed_settings().is_some() => Err(SettingError::Unlisted { key, kind }),

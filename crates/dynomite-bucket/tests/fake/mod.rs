@@ -128,7 +128,7 @@ impl S3 {
             provider: Provider::S3 {
                 bucket: BUCKET.to_owned(),
                 region: None,
-                endpoint: Some(format!("http://{}", self.address)),
+                endpoint: Some(format!("http://{}", self.address).into()),
                 path_style: true,
                 identity: None,
             },

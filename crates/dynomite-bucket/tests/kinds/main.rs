@@ -38,7 +38,7 @@ struct Store {
 
 impl Store {
     fn at(cloud: Cloud, endpoint: &str) -> Self {
-        let (bucket, endpoint) = (BUCKET.to_owned(), Some(endpoint.to_owned()));
+        let (bucket, endpoint) = (BUCKET.to_owned(), Some(endpoint.into()));
         let provider = match cloud {
             Cloud::Amazon => Provider::S3 {
                 bucket,

@@ -186,6 +186,45 @@ async fn a_broken_way_to_the_bucket_is_named() {
     );
 }
 
+#[tokio::test]
+async fn a_login_in_the_endpoint_has_no_effect() {
+    let server = start(Habit::Plain).await;
+    let endpoint = format!("http://u:hush-hush-password@{}", server.address);
+    assert_eq!(Store::at(Cloud::Amazon, &endpoint).write().await, Ok(()));
+}
+
+#[tokio::test]
+async fn no_error_has_a_secret_of_the_endpoint() {
+    let echo = listen(|mut stream| async move {
+        let mut request = vec![0; 4096];
+        let read = stream.read(&mut request).await?;
+        let head =
+            format!("HTTP/1.1 403 No\r\nConnection: close\r\nContent-Length: {read}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await?;
+        stream.write_all(&request[..read]).await
+    });
+    let (echo, (_socket, unreachable)) = (echo.await, closed());
+    for cloud in CLOUDS {
+        for address in [echo, unreachable] {
+            for form in [
+                "http://u:hush-hush-password@HOST",
+                "http://u:hush-hush/password@HOST",
+                "http://HOST/?sv=1&sig=hush-hush%2Bsignature",
+                "ftp://HOST/?key=hush-hush-password",
+            ] {
+                let store = Store::at(cloud, &form.replace("HOST", &address.to_string()));
+                let (place, secret) = (&store.place, Some(&store.secret));
+                let error = match Bucket::open_as(place, secret, crate::QUICK, &store.identity) {
+                    Ok(bucket) => bucket.get("x", 9).await.expect_err(form),
+                    Err(error) => error,
+                };
+                let text = format!("{} {error:?} {place:?}", error.for_status());
+                assert!(!text.contains("hush"), "{text}");
+            }
+        }
+    }
+}
+
 /// A store without keys, with the metadata service at this address.
 fn by_metadata(cloud: Cloud, server: &S3, address: SocketAddr) -> Store {
     let mut store = Store::of(cloud, server);

@@ -14,7 +14,7 @@ use super::{BUCKET, ask, bad_network, identity, keeps_what_it_is_given, place, s
 fn google(bucket: &str, endpoint: &str) -> Provider {
     Provider::Google {
         bucket: bucket.to_owned(),
-        endpoint: Some(endpoint.to_owned()),
+        endpoint: Some(endpoint.into()),
     }
 }
 

@@ -217,7 +217,7 @@ impl Place {
         if let Provider::S3 { identity, .. } = &mut provider {
             *identity = Some(WebIdentity {
                 role_arn: role.to_owned(),
-                sts_endpoint: Some(self.sts.clone()),
+                sts_endpoint: Some(self.sts.clone().into()),
                 token_file: self.file.clone(),
             });
         }

@@ -53,7 +53,7 @@ fn s3(endpoint: &str) -> Provider {
     Provider::S3 {
         bucket: BUCKET.to_owned(),
         region: None,
-        endpoint: Some(endpoint.to_owned()),
+        endpoint: Some(endpoint.into()),
         path_style: true,
         identity: None,
     }
@@ -285,7 +285,7 @@ async fn azurite() {
     let provider = Provider::Azure {
         account: AZURITE_ACCOUNT.to_owned(),
         container: BUCKET.to_owned(),
-        endpoint: Some(endpoint.clone()),
+        endpoint: Some(endpoint.clone().into()),
     };
     let open = |key: &str| {
         let keys = secret(&[("AZURE_STORAGE_KEY", key)]);

@@ -1,6 +1,7 @@
 //! Creates a backup for the cluster's annotation, and checks the name that a person gives a backup.
 
 use dynomite_api::annotations::ANNOTATION_BACKUP;
+use dynomite_api::contract::without_url_secrets;
 use dynomite_api::crd::DynomiteBackup;
 
 use super::{BackupView, is_taken, new_backup};
@@ -18,7 +19,8 @@ pub(crate) const NAME_RULE: &str = "lower-case letters, digits, '-' and '.', wit
 pub(super) fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) {
     let event = if !is_name(name) {
         let message = format!(
-            "annotation {ANNOTATION_BACKUP} is {name:?}: give the new backup a name of {NAME_RULE}"
+            "annotation {ANNOTATION_BACKUP} is {:?}: give the new backup a name of {NAME_RULE}",
+            without_url_secrets(name)
         );
         Action::warning(reason::BACKUP_REFUSED, message)
     } else if let Some(there) = view.observed.backups.get(name) {

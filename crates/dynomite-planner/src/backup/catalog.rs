@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use dynomite_api::annotations::{
     ANNOTATION_CATALOG, ANNOTATION_DIRECTORY, ANNOTATION_ENDED, LABEL_FOUND,
 };
-use dynomite_api::contract::{BackupPlace, BucketAnswer};
+use dynomite_api::contract::{BackupPlace, BucketAnswer, without_url_secrets};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Found, find};
 use dynomite_snapshot::manifest::Manifest;
@@ -162,7 +162,10 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
         ),
         Err(Some(why)) => Action::warning(
             reason::CATALOG_REFUSED,
-            format!("annotation {ANNOTATION_CATALOG} is {value:?}: {why}"),
+            format!(
+                "annotation {ANNOTATION_CATALOG} is {:?}: {why}",
+                without_url_secrets(value)
+            ),
         ),
         Err(None) => return step.poll(view.now),
     };

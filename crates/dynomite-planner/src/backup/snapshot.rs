@@ -341,7 +341,7 @@ fn order_of(
     // The id comes from the status, so that an unreadable Secret stops no snapshot.
     let credentials = status.credentials.clone();
     let now = place_with(cluster, &status.store, credentials.clone()).ok();
-    let place = match begun_in(status) {
+    let place = match begun_in(cluster, status) {
         Some(place) => BackupPlace {
             credentials,
             proxy: now.map_or(place.proxy, |now| now.proxy),

@@ -47,7 +47,7 @@ pub(super) fn begin(
     status.location = url(&place, &status.directory);
     let place = BackupPlace {
         credentials: String::new(),
-        ..place
+        ..place.public()
     };
     // Structs and strings always serialise.
     status.place = serde_json::to_string(&place).unwrap_or_default();

@@ -191,6 +191,8 @@ pub(crate) const RESTORING: &str = "Restoring";
 pub(crate) const REVISION_PENDING: &str = "RevisionPending";
 /// The token record of a rescaled ring is lost or outdated, and the nodes have not supplied the ring map.
 pub(crate) const RING_MAP_UNKNOWN: &str = "RingMapUnknown";
+/// The endpoint of a store for backups has a login or a query. Secrets belong in `credentialsSecret`.
+pub(crate) const SECRET_IN_URL: &str = "SecretInUrl";
 /// A new ring waits for its nodes before it begins to serve.
 pub(crate) const SERVE_GATE: &str = "ServeGate";
 /// A store setting is accepted, but does not have the effect that it names.

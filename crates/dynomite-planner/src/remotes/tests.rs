@@ -19,6 +19,26 @@ fn read(entries: &[Value]) -> Result<Vec<Peer>, String> {
     read_description(json!(entries).to_string().as_bytes(), "dc2")
 }
 
+#[test]
+fn only_hosts_racks_and_numbers_of_an_answer_are_passed_on() {
+    let plain = entry("far-a", "7", "10.1.0.2");
+    for field in plain
+        .as_object()
+        .expect("an object")
+        .keys()
+        .map(String::as_str)
+        .chain(["password"])
+    {
+        for text in ["hush-hush", "u:hush-hush@h", "hush-hush and more"] {
+            let mut changed = plain.clone();
+            changed[field] = json!(text);
+            let shown = format!("{:?}", read(&[changed]));
+            let is_name = text == "hush-hush" && matches!(field, "hostname" | "rack");
+            assert_eq!(shown.contains("hush"), is_name, "{field}: {shown}");
+        }
+    }
+}
+
 /// A settled ring that follows `dc2`, which has not been asked yet.
 fn following() -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);

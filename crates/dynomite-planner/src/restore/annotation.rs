@@ -4,6 +4,7 @@
 //! annotation is removed, and an annotation that is present has never been carried out.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;
+use dynomite_api::contract::without_url_secrets;
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec, RestoreFrom, RestorePhase};
 use dynomite_snapshot::layout::BackupId;
 use jiff::Timestamp;
@@ -40,7 +41,7 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
             format!("DynomiteRestore {name} is there, as the annotation asks"),
         ),
         Err(why) => {
-            let quoted: String = value.chars().take(QUOTE_MAX).collect();
+            let quoted: String = without_url_secrets(value).chars().take(QUOTE_MAX).collect();
             let message = format!("annotation {ANNOTATION_RESTORE} is {quoted:?}: {why}");
             Action::warning(reason::RESTORE_REFUSED, message)
         }

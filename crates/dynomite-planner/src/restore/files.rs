@@ -45,6 +45,14 @@ impl<'a> FileSource<'a> {
             .collect();
         (!keys.is_empty()).then_some(Self::Plain(keys))
     }
+
+    /// No key that the nodes can read has two slashes in a row.
+    fn has_url(&self) -> bool {
+        match self {
+            Self::Plain(keys) => keys.iter().any(|key| key.contains("://")),
+            Self::Manager(manager) => manager.base.contains("://"),
+        }
+    }
 }
 
 /// Finds the files, and the parts that each token loads.
@@ -55,6 +63,13 @@ pub(super) fn source(
     named: &FileSource<'_>,
     step: &mut Step,
 ) -> Result<Source, NoSource> {
+    if named.has_url() {
+        // The text is not repeated: a URL may hold a password or a signature.
+        let why = "spec.from has a URL in place of a key: give the key within the bucket, such as \
+                   moved/dump.rdb. The bucket belongs in spec.backup.stores of the cluster, and its \
+                   keys in that store's credentialsSecret";
+        return Err(NoSource::never(reason::INVALID, why.to_owned()));
+    }
     let files: Vec<RestoreFileStatus> = match run(view, &place, task(view, named)?, step)? {
         TaskOutput::Files(heads) => heads.iter().cloned().map(file_status).collect(),
         other => return Err(NoSource::unexpected(other)),

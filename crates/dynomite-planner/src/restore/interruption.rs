@@ -36,7 +36,7 @@ pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
 }
 
 /// The new status of a restore that began in an earlier cluster of this name, or that an older
-/// operator has ended without the condition Finished.
+/// operator has ended without the condition Finished or with a secret in its status.
 pub(crate) fn close(
     cluster: &Cluster,
     restore: &DynomiteRestore,
@@ -44,11 +44,13 @@ pub(crate) fn close(
 ) -> Option<DynomiteRestoreStatus> {
     let before = restore.status.as_ref()?;
     if phase(restore).is_final() {
-        let finished = missing_finished(&before.conditions)?;
         let mut status = before.clone();
-        status.conditions.retain(|c| c.type_ != finished.type_);
-        status.conditions.push(finished);
-        return Some(status);
+        if let Some(finished) = missing_finished(&before.conditions) {
+            status.conditions.retain(|c| c.type_ != finished.type_);
+            status.conditions.push(finished);
+        }
+        crate::url_secrets::clean_restore(&mut status);
+        return (status != *before).then_some(status);
     }
     if before.cluster_uid.is_empty() || before.cluster_uid == cluster.id.uid {
         return None;

@@ -68,7 +68,7 @@ impl Source {
     /// Serialises the load of a token. With it, later passes need no bucket.
     pub(crate) fn pin(&self, load: &TokenLoad) -> String {
         let pinned = Pinned {
-            place: self.place.clone(),
+            place: self.place.public(),
             parts: load.parts.clone(),
             keep: load.keep.clone(),
         };

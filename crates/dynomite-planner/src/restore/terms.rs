@@ -15,6 +15,7 @@ use super::source::Pinned;
 use super::staging::skips_staging;
 use super::token_state::{Stateful, TokenState};
 use super::{RestoreView, active, chosen, phase, uid};
+use crate::backup_store::completed;
 use crate::ring::{Node, Ring};
 
 /// The settings that a restore puts into a node's desired document.
@@ -156,7 +157,7 @@ fn order(
         restore: uid(restore).to_owned(),
         attempt: token.attempt,
         goal,
-        place: place.unwrap_or(pinned.place),
+        place: place.unwrap_or_else(|_| completed(view.cluster, &pinned.place)),
         parts: pinned.parts,
         keep: pinned.keep,
         bytes_per_second: crate::backup::snapshot::order_limit(view.cluster),

@@ -135,7 +135,8 @@ impl StatusInput<'_> {
         let reported = node.report.iter().flat_map(|report| &report.findings);
         for finding in reported.filter(|finding| !passes(finding, self.now)) {
             let since = Some(Time(finding.since));
-            add(shown_reason(finding), finding.message.clone(), since);
+            let message = crate::settings::without_values(&finding.message);
+            add(shown_reason(finding), message, since);
         }
         found.into_values().take(FINDINGS_LIMIT).collect()
     }

@@ -14,6 +14,7 @@ use crate::plan::Action;
 use crate::reason;
 use crate::restore;
 use crate::step::{Pass, Step};
+use crate::url_secrets;
 use crate::wait::Wait;
 
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
@@ -35,7 +36,7 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     backup::retain(&view, &all, &mut step);
     backup::verify(&view, &all, &mut step);
     for backup in all.iter().copied().filter(stay) {
-        add_finished(backup, &mut step);
+        update_status(backup, &mut step);
         annotate(backup, &mut step);
         set_finalizer(backup, &mut step);
     }
@@ -43,17 +44,20 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Adds the condition Finished to a backup that an older operator has ended.
-fn add_finished(backup: &DynomiteBackup, step: &mut Step) {
+/// Updates a status that an older operator wrote: it may lack the condition Finished, or have a secret.
+fn update_status(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
-    if let Some(status) = &backup.status
-        && let Some(finished) = missing_finished(&status.conditions)
-        && !step.writes_backup(name)
-    {
-        let mut status = status.clone();
+    let Some(before) = backup.status.as_ref().filter(|_| !step.writes_backup(name)) else {
+        return;
+    };
+    let mut status = before.clone();
+    if let Some(finished) = missing_finished(&status.conditions) {
         status.conditions.retain(|c| c.type_ != finished.type_);
         status.conditions.push(finished);
-        step.write_backup(backup, status, "it lacks the condition Finished");
+    }
+    url_secrets::clean_backup(&mut status);
+    if status != *before {
+        step.write_backup(backup, status, "an older operator wrote its status");
     }
 }
 
@@ -114,6 +118,7 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
         backup::clean(view, &mut status, step);
     }
     backup::settle(&mut status);
+    url_secrets::clean_backup(&mut status);
     write(backup, status, step);
 }
 

@@ -1,14 +1,14 @@
 //! Builds each node's desired document, and sends it to nodes that hold another document.
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
-use dynomite_api::settings::EffectiveSettings;
+use dynomite_api::settings::{EffectiveSettings, shown_name};
 
 use crate::access::links;
 use crate::backup::snapshot;
 use crate::repair::renewal;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
-use crate::settings::{InvalidSetting, override_notice};
+use crate::settings::{InvalidSetting, override_notice, without_values};
 use crate::status::write_conflicts;
 use crate::step::{Pass, Step};
 use crate::wait::Wait;
@@ -169,11 +169,12 @@ fn only_order_differs(
 fn refused_settings(pass: &Pass<'_>) -> Vec<String> {
     let known = pass.cluster.faults.iter().map(|fault| {
         let InvalidSetting { of, name, why } = fault;
+        let name = shown_name(name);
         format!("{of} {name} is left out (correct it in the resource, or take it out): {why}")
     });
     let reported = pass.ring.nodes.iter().filter_map(Node::refused_setting);
     let mut messages: Vec<String> = Vec::new();
-    for message in known.chain(reported.map(str::to_owned)) {
+    for message in known.chain(reported.map(without_values)) {
         if !messages.contains(&message) {
             messages.push(message);
         }

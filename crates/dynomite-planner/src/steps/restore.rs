@@ -19,7 +19,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for settled in pass.observed.restores.values() {
         if let Some(status) = restore::close(pass.cluster, settled, pass.now) {
-            let why = "its status does not say that it has ended";
+            let why = "it has ended, and its status is outdated";
             write(&mut step, settled, status, why);
             continue;
         }
@@ -71,7 +71,8 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         is_lost: &is_lost,
     };
     let before = active.status.clone().unwrap_or_default();
-    let status = restore::advance(&view, active, &mut step);
+    let mut status = restore::advance(&view, active, &mut step);
+    crate::url_secrets::clean_restore(&mut status);
     step.wait(Wait::Restoring {
         restore: name,
         message: status.message.clone(),

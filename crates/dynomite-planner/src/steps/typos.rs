@@ -7,6 +7,7 @@ use dynomite_api::annotations::{
     ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN,
     ANNOTATION_REPLACE, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES,
 };
+use dynomite_api::contract::without_url_secrets;
 
 use crate::cluster::{Cluster, Violation};
 use crate::kubectl;
@@ -62,6 +63,7 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         )
         .chain(metadata::notice(cluster))
         .chain(floating_tag(cluster))
+        .chain(crate::url_secrets::notices(cluster))
         .collect()
 }
 
@@ -148,7 +150,7 @@ fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
 }
 
 fn shown(value: &str) -> String {
-    value.chars().take(SHOWN).collect()
+    without_url_secrets(value).chars().take(SHOWN).collect()
 }
 
 /// Amounts with a wrong unit that admission accepts in a new ring, because the ring runs with them.

@@ -8,7 +8,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use dynomite_api::annotations::LABEL_NAME;
+use dynomite_api::contract::without_url_secrets;
 use dynomite_api::crd::QUOTE_OF_KEYS;
+use dynomite_api::settings::shown_name;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{StreamExt as _, stream};
@@ -187,6 +189,11 @@ fn redact(parent: &str, value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(|item| redact(parent, item)),
         Value::Object(fields) => {
             fields.remove("managedFields");
+            if parent == "settings" {
+                // People paste a whole line with its password as the name.
+                let given = std::mem::take(fields).into_iter();
+                fields.extend(given.map(|(name, field)| (shown_name(&name), field)));
+            }
             for (name, field) in fields {
                 if may_be_secret(parent, name) {
                     *field = json!(REMOVED);
@@ -195,11 +202,13 @@ fn redact(parent: &str, value: &mut Value) {
                 }
             }
         }
-        // A URL with a user and a password.
-        Value::String(text) if text.contains("://") && text.contains('@') => {
+        // A URL or a seed with a user and a password.
+        Value::String(text)
+            if (text.contains("://") || parent == "seeds") && text.contains('@') =>
+        {
             REMOVED.clone_into(text);
         }
-        Value::String(text) => *text = without_keys(text),
+        Value::String(text) => *text = without_url_secrets(&without_keys(text)),
         _ => {}
     }
 }

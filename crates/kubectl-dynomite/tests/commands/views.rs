@@ -221,7 +221,9 @@ fn the_report_drops_what_other_tools_have_put_into_objects() {
     let server = Server::healthy();
     server.put(
         RING,
-        &json!({"spec": {"store": {"settings": {"requirepas": "canary"}}},
+        &json!({"spec": {"store": {"settings": {"requirepas": "canary", "masterauth canary": ""}},
+                "remoteDatacenters": [{"name": "dc2", "seeds": ["u:canary@h:8101:r:dc2:1"]}],
+                "backup": {"stores": [{"name": "s", "s3": {"bucket": "b", "endpoint": "https://h/?sig=canary"}}]}},
             "status": {"plan": [{"step": "roll", "reason": "SettingRefused", "message": "canary"},
                 {"step": "rescale", "reason": "MoveFailed", "message": "The engine reports: key user:7"}]}}),
     );

@@ -22,6 +22,7 @@ mod rest_call;
 mod retention;
 mod schedule;
 pub(crate) mod storage;
+mod url_secrets;
 mod verify;
 
 fn with_backups(racks: usize, nodes: u32) -> FakeCluster {

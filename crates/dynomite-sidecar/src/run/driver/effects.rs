@@ -94,7 +94,12 @@ impl Driver {
     }
 
     fn pass_on(&self, id: CommandId, command: Command) -> Option<Event> {
-        tracing::debug!(?id, ?command, "command from the lifecycle");
+        if let Command::StoreSetting { name, .. } = &command {
+            // The value may be a password under a mistyped name.
+            tracing::debug!(?id, name, "store setting from the lifecycle");
+        } else {
+            tracing::debug!(?id, ?command, "command from the lifecycle");
+        }
         // A copy empties the store, and the engine must not read from an empty store. A retry of
         // the withdrawal must not undo a later exposure.
         if let (Some(why), Command::CopyDonor | Command::Expose) = (&self.not_withdrawn, &command) {

@@ -160,7 +160,7 @@ impl Measure {
             provider: Provider::S3 {
                 bucket: wanted.bucket.clone(),
                 region: None,
-                endpoint: Some(wanted.endpoint.clone()),
+                endpoint: Some(wanted.endpoint.clone().into()),
                 path_style: true,
                 identity: None,
             },
