@@ -30,6 +30,8 @@ pub(crate) const IN_USE: Duration = Duration::from_mins(1);
 const AT_REST: Duration = Duration::from_hours(1);
 /// The shortest pause while the plan waits for one of them. It grows with the wait.
 const AWAITED: Duration = Duration::from_secs(1);
+/// How long the reads of a credential may fail before the status says so.
+const UNREADABLE: Duration = Duration::from_secs(30);
 
 /// The objects of one ring as they were last read or written.
 #[derive(Debug, Default)]
@@ -39,12 +41,40 @@ pub struct AccessCache {
     read: Option<(Instant, i64, String)>,
     /// Since when the plan has waited for one of them.
     awaited_since: Option<Instant>,
+    /// Since when the reads of an object have failed.
+    failing_since: BTreeMap<SourceName, Instant>,
 }
 
 impl AccessCache {
     pub fn note(&mut self, plan: &Plan, now: Instant) {
         let since = self.awaited_since.unwrap_or(now);
         self.awaited_since = plan.waits_for_sources().then_some(since);
+    }
+
+    /// Takes the result of a read. The last content stays in use while the API server is away. But
+    /// a credential may have been taken away meanwhile, so it becomes unknown after [`UNREADABLE`].
+    fn take(
+        &mut self,
+        name: &SourceName,
+        read: Result<Option<SourceObject>, String>,
+        is_credential: bool,
+        now: Instant,
+    ) {
+        let seen = match read {
+            Ok(object) => {
+                self.failing_since.remove(name);
+                Seen::Known(object)
+            }
+            Err(why) => {
+                let since = *self.failing_since.entry(name.clone()).or_insert(now);
+                let is_outdated = is_credential && now.duration_since(since) >= UNREADABLE;
+                if !is_outdated && self.objects.get(name).is_some_and(exists) {
+                    return;
+                }
+                Seen::Unknown(why)
+            }
+        };
+        self.objects.insert(name.clone(), seen);
     }
 
     fn is_due(&self, cluster: &Cluster, now: Instant) -> bool {
@@ -62,6 +92,10 @@ impl AccessCache {
                     || now.duration_since(*at) >= pause
             })
     }
+}
+
+fn exists(seen: &Seen<Option<SourceObject>>) -> bool {
+    matches!(seen, Seen::Known(Some(_)))
 }
 
 fn api(ctx: &Context, namespace: &str, kind: SourceKind) -> (Api<DynamicObject>, ApiResource) {
@@ -86,12 +120,12 @@ pub async fn look(
 ) -> AccessSources {
     let mut names = cluster.access_sources();
     // A Certificate that the spec no longer names is still to be deleted.
-    let exists = |seen: &Seen<Option<SourceObject>>| matches!(seen, Seen::Known(Some(_)));
     let left = |(name, seen): (&SourceName, _)| {
         (name.kind == SourceKind::Certificate && exists(seen)).then(|| name.clone())
     };
     names.extend(cache.objects.iter().filter_map(left));
     cache.objects.retain(|name, _| names.contains(name));
+    cache.failing_since.retain(|name, _| names.contains(name));
     if cache.is_due(cluster, now) {
         cache.read = Some((now, cluster.generation, cluster.annotations_digest.clone()));
     } else {
@@ -99,13 +133,9 @@ pub async fn look(
     }
     let namespace = &cluster.id.namespace;
     let reads = names.iter().map(|name| read(ctx, namespace, name));
+    let credentials = cluster.credential_sources();
     for (name, read) in names.iter().zip(join_all(reads).await) {
-        match read {
-            Ok(object) => drop(cache.objects.insert(name.clone(), Seen::Known(object))),
-            // The last content stays in use while the API server is away.
-            Err(_) if cache.objects.get(name).is_some_and(exists) => {}
-            Err(why) => drop(cache.objects.insert(name.clone(), Seen::Unknown(why))),
-        }
+        cache.take(name, read, credentials.contains(name), now);
     }
     let random = || cluster.has_access().then(random_text).flatten();
     let mut sources = AccessSources {
@@ -283,6 +313,23 @@ mod tests {
         remove_the_rest(&mut wanted, &held);
         let patch = json!({"selector": {"a": "1", "b": null}, "ingress": [1], "egress": null});
         assert_eq!(wanted, patch);
+    }
+
+    #[test]
+    fn a_credential_that_stays_unreadable_becomes_unknown() {
+        let (name, begin) = (SourceName::secret("users"), Instant::now());
+        for is_credential in [true, false] {
+            let mut cache = AccessCache::default();
+            let mut is_known_after = |minutes: u32, can_read: bool| {
+                let read = can_read.then(|| Some(SourceObject::default()));
+                let read = read.ok_or_else(|| "forbidden".to_owned());
+                cache.take(&name, read, is_credential, begin + IN_USE * minutes);
+                exists(&cache.objects[&name])
+            };
+            assert!(is_known_after(0, true) && is_known_after(1, false));
+            assert!(is_known_after(2, true) && is_known_after(3, false));
+            assert_eq!(is_known_after(4, false), !is_credential);
+        }
     }
 
     #[test]

@@ -157,6 +157,16 @@ pub fn invalid_status(
             now,
         );
     }
+    if status.access.is_some() {
+        let unread = "no change of access is applied until the spec is corrected, so every user keeps its earlier rights";
+        let verdict = ConditionValue::new(None, reason::INVALID_SPEC, unread);
+        verdict.set(
+            ConditionType::Closed,
+            &mut status.conditions,
+            generation,
+            now,
+        );
+    }
     status.plan = vec![PlanStatus {
         step: StepName::Provision.name().to_owned(),
         reason: reason::INVALID_SPEC.to_owned(),

@@ -1,13 +1,16 @@
 //! The condition `Closed`, and the fields of the status that say what a ring demands.
 
+use std::collections::BTreeSet;
+
 use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode};
 use dynomite_protocol::store::Ability;
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::record::AccessRecord;
-use super::ring_access;
-use super::ring_access::{Following, RingAccess, some_of};
-use super::sources::SourceName;
+use super::record::{AccessProgress, AccessRecord};
+use super::ring_access::{RingAccess, some_of};
+use super::sources::{AccessSources, SourceName};
+use super::{goal, ring_access, users};
 use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::reason;
@@ -61,14 +64,14 @@ pub(crate) fn condition(
     cluster: &Cluster,
     observed: &Observed,
     ring: &Ring<'_>,
+    now: Timestamp,
 ) -> (Option<bool>, &'static str, String) {
     let record = ring.access.record();
     if record.is_none()
         && !matches!(ring.access, RingAccess::Open)
         && !ring_access::was_open(cluster, observed)
     {
-        let message =
-            "the nodes keep what they have, and new nodes wait; the condition Ready says why";
+        let message = "the nodes keep what they have, so every user keeps its earlier rights, and new nodes wait; the condition Ready says why";
         return (None, reason::ACCESS_UNKNOWN, message.to_owned());
     }
     let (credential, login) = if cluster.store.kind.has(Ability::Passwords) {
@@ -95,23 +98,21 @@ pub(crate) fn condition(
     ];
     let missing = demands.iter().filter(|(is_made, _)| !is_made);
     let mut open: Vec<String> = missing.map(|(_, text)| (*text).to_owned()).collect();
-    let reason = if open.len() == demands.len() {
+    let mut reason = if open.len() == demands.len() {
         reason::OPEN
     } else {
         reason::PARTLY_OPEN
     };
+    let mut kept_users = BTreeSet::new();
     if reason != reason::OPEN {
-        let lags = |node: &&crate::ring::Node<'_>| {
-            node.report.is_ok()
-                && !matches!(
-                    ring.access.following(node),
-                    Following::Yes | Following::Away
-                )
-        };
-        let late: Vec<String> = ring.all().filter(lags).map(|it| it.name.clone()).collect();
+        let late = ring.all().filter(|node| ring.access.may_be_outdated(node));
+        let late: Vec<String> = late.map(|node| node.name.clone()).collect();
         if !late.is_empty() {
             let late = some_of(&late);
             open.push(format!("these nodes do not follow yet: {late}"));
+            kept_users = record
+                .and_then(|it| it.unconfirmed.clone())
+                .unwrap_or_default();
         }
     }
     let clear = ring_access::clear_links(ring);
@@ -120,8 +121,55 @@ pub(crate) fn condition(
         open.push(format!("these links have no TLS: {clear}"));
     }
     if open.is_empty() {
+        reason = reason::RIGHTS_OUTDATED;
+    }
+    // The record catches up with the spec before a stopped ring has pods again.
+    let is_stopped = cluster.spec.hibernated && ring.all().all(|node| node.pod.is_none());
+    if !is_stopped && let Some((record, sources)) = record.zip(observed.access.as_ref()) {
+        let (causes, users) = unapplied(cluster, sources, record, now);
+        open.extend(causes);
+        kept_users.extend(users);
+    }
+    if !kept_users.is_empty() {
+        open.push(users::still_log_in(&kept_users));
+    }
+    if open.is_empty() {
         let message = format!("clients need a {credential} and TLS, and peers need mutual TLS");
         return (Some(true), reason::ALL_CLOSED, message);
     }
     (Some(false), reason, open.join("; "))
+}
+
+/// Why the record lacks changes of the spec or its Secrets, and the users that keep earlier rights.
+/// This does not rely on the step `access`, which does not run while the ring is paused or blocked.
+fn unapplied(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    record: &AccessRecord,
+    now: Timestamp,
+) -> (Vec<String>, BTreeSet<String>) {
+    // The certificate that the nodes show gives nobody a right, so it counts as unchanged.
+    let unread = cluster.certificate_source().into_iter().collect();
+    let read = goal::read(cluster, sources, &unread, &record.goal, now);
+    let (mut causes, mut users) = (Vec::new(), read.kept_users);
+    if !read.kept_fields.is_empty() {
+        let fields = read.kept_fields.join(", ");
+        causes.push(format!(
+            "these fields keep their earlier credentials until you correct their Secrets: {fields}"
+        ));
+    } else if !users.is_empty() {
+        causes.push("spec.access.users has a mistake, which status.plan names".to_owned());
+    }
+    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let next = record.advanced(read.goal, overlap, AccessProgress::default(), now);
+    if next.for_nodes() != record.for_nodes() {
+        let why = if cluster.paused() {
+            "set spec.paused to false"
+        } else {
+            "if this lasts, the condition Ready says why"
+        };
+        causes.push(format!("a change of access is not applied yet: {why}"));
+        users.extend(record.users_changed_by(&next));
+    }
+    (causes, users)
 }

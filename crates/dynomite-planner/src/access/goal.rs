@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{Hidden, NetflixEncryption};
 use dynomite_api::crd::{ClientTlsMode, DEFAULT_OVERLAP_SECONDS, PeerTlsMode};
-use dynomite_protocol::acl::{DEFAULT_USER, parse_users, password_hash};
+use dynomite_protocol::acl::password_hash;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::sources::{AccessSources, SourceName, SourceObject};
+use super::sources::{AccessSources, SourceName, SourceObject, entry, fits};
+use super::users::{self, Users};
 use crate::cluster::Cluster;
 use crate::reason;
 use crate::step::{Pass, Step};
@@ -16,16 +17,13 @@ use crate::wait::Notice;
 
 /// The longest password or token, bytes.
 const MAX_PASSWORD: usize = 512;
-/// The most text of one field, bytes. All fields together must fit a Secret and a desired document.
-const MAX_FIELD: usize = 64 * 1024;
 
 /// The ring's demands once every overlap has ended. The default demands nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Goal {
     pub(super) password: Option<Hidden>,
-    /// The further users, by name.
-    pub(super) users: BTreeMap<String, UserLine>,
+    pub(super) users: Users,
     pub(super) metrics_token: Option<Hidden>,
     pub(super) description_token: Option<Hidden>,
     pub(super) certificate: Option<ServerCertificate>,
@@ -34,6 +32,8 @@ pub(super) struct Goal {
     pub(super) client_certificate_required: bool,
     pub(super) peer_tls_required: bool,
     pub(super) peer_authorities: String,
+    /// The parts of `peer_authorities`, by their Secret. A record of format 1 has none.
+    peer_secrets: BTreeMap<String, String>,
     pub(super) netflix: Option<NetflixEncryption>,
 }
 
@@ -44,12 +44,16 @@ impl Goal {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct UserLine {
-    /// Its line of an `aclfile`, with hashes for passwords.
-    pub(super) line: Hidden,
-    /// The hashes of the user's passwords.
-    pub(super) hashes: Vec<Hidden>,
+/// The goal of the spec, as far as it can be read.
+#[derive(Default)]
+pub(super) struct Reading {
+    pub(super) goal: Goal,
+    /// Each names its field and its remedy, and never quotes the content.
+    problems: Vec<String>,
+    /// The fields that keep their earlier values because of a problem.
+    pub(super) kept_fields: Vec<String>,
+    /// The users that keep earlier rights because of a problem.
+    pub(super) kept_users: BTreeSet<String>,
 }
 
 /// The certificate that clients see.
@@ -69,19 +73,18 @@ pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
     given.or(earlier).unwrap_or(DEFAULT_OVERLAP_SECONDS)
 }
 
-/// The goal of the spec, and the problems of fields that stay as in `earlier`. Fields with
-/// `coming` Secrets stay too. A problem names its field and its remedy, and never quotes the content.
+/// Fields with a problem or with `coming` Secrets stay as in `earlier`.
 pub(super) fn read(
     cluster: &Cluster,
     sources: &AccessSources,
     coming: &BTreeSet<SourceName>,
     earlier: &Goal,
     now: Timestamp,
-) -> (Goal, Vec<String>) {
+) -> Reading {
     let mut reader = Reader {
         sources,
         coming,
-        problems: Vec::new(),
+        found: Reading::default(),
     };
     let mut goal = Goal::default();
     if let Some(access) = &cluster.spec.access {
@@ -91,9 +94,9 @@ pub(super) fn read(
             });
             read.or_else(|| earlier.password.clone())
         });
-        goal.users = reader
-            .users(cluster)
-            .unwrap_or_else(|| earlier.users.clone());
+        let joined = users::read(cluster, sources, &earlier.users);
+        reader.found.problems.extend(joined.problems);
+        (goal.users, reader.found.kept_users) = (joined.users, joined.kept);
         let mut token = |field: &str, name: Option<&String>, earlier: &Option<Hidden>| {
             let read = reader.field(field, &SourceName::secret(name?), |secret| {
                 let token = one_line(secret, "token")?;
@@ -132,10 +135,17 @@ pub(super) fn read(
             if asked.required && !goal.client_certificate_required && cluster.spec.access.is_none()
             {
                 goal.keep_logins_of(earlier);
+                let active = goal.users.iter().filter(|(_, user)| user.is_on());
+                reader.found.kept_users = active.map(|(name, _)| name.clone()).collect();
             }
         }
-        let peers = reader.peer_authorities(&tls.peer_ca_secrets);
-        goal.peer_authorities = peers.unwrap_or_else(|| earlier.peer_authorities.clone());
+        let peers = reader.peer_authorities(&tls.peer_ca_secrets, &earlier.peer_secrets);
+        (goal.peer_authorities, goal.peer_secrets) = peers.unwrap_or_else(|| {
+            (
+                earlier.peer_authorities.clone(),
+                earlier.peer_secrets.clone(),
+            )
+        });
         goal.peer_tls_required = tls.peers == PeerTlsMode::Required;
         goal.netflix = tls.netflix.as_ref().and_then(|netflix| {
             let name = SourceName::secret(&netflix.key_secret);
@@ -145,13 +155,16 @@ pub(super) fn read(
             read.or_else(|| earlier.netflix.clone())
         });
     }
-    (goal, reader.problems)
+    Reading {
+        goal,
+        ..reader.found
+    }
 }
 
 struct Reader<'a> {
     sources: &'a AccessSources,
     coming: &'a BTreeSet<SourceName>,
-    problems: Vec<String>,
+    found: Reading,
 }
 
 impl Reader<'_> {
@@ -165,53 +178,42 @@ impl Reader<'_> {
         if self.coming.contains(name) {
             return None;
         }
-        let outcome = self.sources.get(name).and_then(|object| {
-            let object = object.ok_or_else(|| format!("{name} does not exist: create it"))?;
-            read(object).map_err(|why| format!("{name}: {why}"))
-        });
-        let note = |why| self.problems.push(format!("{field}: {why}"));
+        let object = self.sources.existing(name);
+        let outcome = object.and_then(|it| read(it).map_err(|why| format!("{name}: {why}")));
+        let note = |why| {
+            self.found.problems.push(format!("{field}: {why}"));
+            self.found.kept_fields.push(field.to_owned());
+        };
         outcome.map_err(note).ok()
     }
 
-    fn users(&mut self, cluster: &Cluster) -> Option<BTreeMap<String, UserLine>> {
-        let mut users = BTreeMap::new();
-        let mut is_whole = true;
-        for (index, (name, key)) in cluster.user_sources().enumerate() {
-            let field = format!("spec.access.users[{index}]");
-            let added = self.field(&field, &name, |file| add_users(&mut users, file, key));
-            is_whole &= added.is_some();
-        }
-        is_whole.then_some(users)
-    }
-
-    fn peer_authorities(&mut self, secrets: &[String]) -> Option<String> {
-        let mut all = String::new();
+    /// All CAs, and the CAs of each Secret. An unusable Secret keeps its `earlier` CAs. `None` if
+    /// those are unknown, because the Secret may be meant to replace another.
+    fn peer_authorities(
+        &mut self,
+        secrets: &[String],
+        earlier: &BTreeMap<String, String>,
+    ) -> Option<(String, BTreeMap<String, String>)> {
+        let (mut all, mut by_secret) = (String::new(), BTreeMap::new());
         let mut is_whole = true;
         for (index, name) in secrets.iter().enumerate() {
             let field = format!("spec.tls.peerCaSecrets[{index}]");
-            let added = self.field(&field, &SourceName::secret(name), |secret| {
-                all += &authorities(secret)?;
-                fits(all.len(), "the CAs of all other datacenters")
+            let read = self.field(&field, &SourceName::secret(name), |secret| {
+                let own = authorities(secret)?;
+                fits(all.len() + own.len(), "the CAs of all other datacenters")?;
+                Ok(own)
             });
-            is_whole &= added.is_some();
+            match read.or_else(|| earlier.get(name).cloned()) {
+                Some(own) => {
+                    all += &own;
+                    by_secret.insert(name.clone(), own);
+                }
+                None => is_whole = false,
+            }
         }
-        is_whole.then_some(all)
+        // Earlier CAs may no longer fit beside the others.
+        (is_whole && fits(all.len(), "").is_ok()).then_some((all, by_secret))
     }
-}
-
-fn fits(bytes: usize, what: &str) -> Result<(), String> {
-    if bytes > MAX_FIELD {
-        return Err(format!("{what} may have at most {} KiB", MAX_FIELD / 1024));
-    }
-    Ok(())
-}
-
-fn entry<'a>(object: &'a SourceObject, key: &str) -> Result<&'a str, String> {
-    let Some(text) = object.entries.get(key) else {
-        return Err(format!("it has no entry {key} with text: add one"));
-    };
-    fits(text.reveal().len(), &format!("the entry {key}"))?;
-    Ok(text.reveal())
 }
 
 /// A password or a token. `echo` and editors add a line end that nobody means.
@@ -223,33 +225,6 @@ fn one_line(secret: &SourceObject, key: &str) -> Result<Hidden, String> {
         ));
     }
     Ok(text.into())
-}
-
-fn add_users(
-    users: &mut BTreeMap<String, UserLine>,
-    file: &SourceObject,
-    key: &str,
-) -> Result<(), String> {
-    for user in parse_users(entry(file, key)?).map_err(|error| format!("{key}, {error}"))? {
-        if user.name == DEFAULT_USER {
-            return Err(format!(
-                "{key} has the user default, which is made from spec.access.passwordSecret: give that user another name"
-            ));
-        }
-        let hashes: BTreeSet<&String> = user.passwords.iter().collect();
-        let line = UserLine {
-            line: user.to_string().into(),
-            hashes: hashes.into_iter().map(Hidden::from).collect(),
-        };
-        if users.insert(user.name.clone(), line).is_some() {
-            return Err(format!(
-                "the user {} is in an earlier file too: keep one of them",
-                user.name
-            ));
-        }
-    }
-    let bytes = users.values().map(|user| user.line.reveal().len()).sum();
-    fits(bytes, "all users together")
 }
 
 fn certificate(secret: &SourceObject, now: Timestamp) -> Result<ServerCertificate, String> {
@@ -300,7 +275,7 @@ pub(super) fn read_goal(
     coming: &BTreeSet<SourceName>,
     step: &mut Step,
 ) -> (Goal, bool) {
-    let (goal, problems) = read(pass.cluster, sources, coming, earlier, pass.now);
+    let Reading { goal, problems, .. } = read(pass.cluster, sources, coming, earlier, pass.now);
     let is_whole = problems.is_empty() && coming.is_empty();
     for problem in problems {
         step.wait(Notice::asks_person(reason::ACCESS_INVALID, problem));

@@ -9,6 +9,7 @@
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
 //! `network_policy` is a step of its own, and `sources` has the actions of both steps.
+//! `users` joins the files of users for the goal.
 //! `certificate` has the names that clients check. `links` gives access to other datacenters.
 
 mod app_secret;
@@ -23,8 +24,11 @@ mod ring_access;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod users;
 
 use std::collections::BTreeSet;
+
+use dynomite_protocol::acl::list_users;
 
 use self::app_secret::publish;
 use crate::cluster::Cluster;
@@ -35,7 +39,7 @@ use crate::wait::Notice;
 use certificate::check_host_name;
 use goal::{Goal, read_goal};
 use record::{AccessProgress, AccessRecord, Binding};
-use ring_access::{RECORD_ENTRY, nodes_follow, some_of};
+use ring_access::{RECORD_ENTRY, nodes_follow};
 use sources::write;
 
 pub use generated_secrets::password_of;
@@ -144,6 +148,10 @@ fn advance(
     let progress = AccessProgress {
         is_published: publish(cluster, sources, &record.published, step),
         nodes_follow: nodes_follow(pass, record, step),
+        is_confirmed: !pass
+            .ring
+            .all()
+            .any(|node| pass.ring.access.may_be_outdated(node)),
         links_have_tls: clear_links.is_empty(),
     };
     let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
@@ -159,10 +167,15 @@ fn advance(
         step.wake(end);
     }
     if let Some(end) = record.overlap_ends().max() {
-        let message = format!(
+        let mut message = format!(
             "until {end:.0} the ring also accepts what applications had before: they must read Secret {} again by then",
             cluster.app_secret()
         );
+        let users = list_users(record.users_in_overlap());
+        if !users.is_empty() {
+            message =
+                format!("{message}; these users still log in with an earlier password: {users}");
+        }
         step.wait(Notice::informs(reason::ACCESS_OVERLAP, message));
     }
     check_host_name(cluster, sources, step);
@@ -188,7 +201,7 @@ fn tell_changes(cluster: &Cluster, was: &AccessRecord, is: &AccessRecord, step: 
     if !users.is_empty() {
         let message = format!(
             "the passwords of these users have changed: {}",
-            some_of(&users)
+            list_users(&users)
         );
         step.act(Action::normal(reason::PASSWORD_CHANGED, message), why);
     }

@@ -9,21 +9,26 @@
 //!
 //! The record is a Secret. So the steps survive a restart of the operator, and new pods get the last
 //! good values while a Secret of the spec is broken.
+//!
+//! Format 2 adds the file of each user, the Secret of each CA of peers, and `unconfirmed`. A record of
+//! format 1 opens with these unknown, and the next pass that can read the files fills them in.
 
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
-use dynomite_protocol::acl::{DEFAULT_USER, password_hash};
+use dynomite_protocol::acl::{DEFAULT_USER, password_hash, shown_user};
+use dynomite_protocol::limits::MAX_USERS;
 use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::goal::{Goal, ServerCertificate};
 use super::ring_access;
+use super::users::UserLine;
 use crate::digest;
 
 /// The number of this format of the record.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// How many overlaps may run at once. The oldest ends early if there are more.
 const MAX_OVERLAPS: usize = 256;
 
@@ -42,6 +47,9 @@ pub(crate) struct AccessRecord {
     /// The certificate that the nodes show.
     pub(super) serving: Option<ServerCertificate>,
     pub(super) peer_tls_required: bool,
+    /// The users whose rights have changed since all nodes last confirmed the record; `None` if nothing
+    /// has changed. Only this tells whether a silent node is outdated.
+    pub(super) unconfirmed: Option<BTreeSet<String>>,
 }
 
 /// The values that an application needs besides the address.
@@ -75,11 +83,14 @@ enum Earlier {
 }
 
 /// The state of the ring when the record advances.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct AccessProgress {
     /// Every node that may serve follows the record as it is.
     pub(super) nodes_follow: bool,
-    /// No such node has a link without TLS.
+    /// So does every other pod that may run, such as a pod that is silent and not ready.
+    pub(super) is_confirmed: bool,
+    /// No serving node has a link without TLS.
     pub(super) links_have_tls: bool,
     /// The Secret for applications says what the record has published.
     pub(super) is_published: bool,
@@ -97,6 +108,7 @@ impl AccessRecord {
             overlaps: Vec::new(),
             serving: None,
             peer_tls_required: false,
+            unconfirmed: None,
         }
     }
 
@@ -119,7 +131,13 @@ impl AccessRecord {
             Some(format) if format > FORMAT.into() => {
                 Err(format!("it has format {format}, of a later operator"))
             }
-            _ => serde_json::from_value(value).map_err(|_| "it is damaged".to_owned()),
+            _ => {
+                let record = serde_json::from_value(value).map_err(|_| "it is damaged")?;
+                Ok(Self {
+                    format: FORMAT,
+                    ..record
+                })
+            }
         }
     }
 
@@ -142,6 +160,12 @@ impl AccessRecord {
         self.overlaps
             .iter()
             .filter_map(|overlap| self.end_of(overlap))
+    }
+
+    /// The further users with an earlier password that is still accepted.
+    pub(super) fn users_in_overlap(&self) -> impl Iterator<Item = &String> {
+        let names = self.goal.users.keys();
+        names.filter(|name| self.earlier_hashes(name).next().is_some())
     }
 
     fn end_of(&self, overlap: &Overlap) -> Option<Timestamp> {
@@ -200,10 +224,29 @@ impl AccessRecord {
         }
         next.peer_tls_required =
             ring_access::is_required(&next, nodes_follow, progress.links_have_tls);
+        let access = next.for_nodes();
+        next.unconfirmed
+            .take_if(|_| progress.is_confirmed || access.id.is_empty());
+        if access != self.for_nodes() && !access.id.is_empty() {
+            let changed = self.users_changed_by(&next);
+            let names = next.unconfirmed.get_or_insert_default();
+            let room = MAX_USERS.saturating_sub(names.len());
+            names.extend(changed.iter().take(room).map(|name| shown_user(name)));
+        }
         next
     }
 
-    /// A further user keeps a changed password for the overlap. A removed user goes at once.
+    /// The users that can log in by this record, and have other rights or passwords in `next`.
+    pub(super) fn users_changed_by(&self, next: &Self) -> Vec<String> {
+        let later: BTreeMap<&str, String> = next.lines().collect();
+        let changed = self.lines().filter(|(name, line)| {
+            self.goal.users.get(*name).is_none_or(UserLine::is_on) && later.get(name) != Some(line)
+        });
+        changed.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// A further user keeps a changed password for the overlap. A user that is removed, is off or has no
+    /// password loses its earlier passwords at once, and never gets them back.
     fn take_goal(&mut self, mut goal: Goal, now: Timestamp) {
         // Certificates that replace all passwords are demanded only once TLS is.
         let has_no_logins = goal.password.is_none() && goal.users.is_empty();
@@ -212,19 +255,19 @@ impl AccessRecord {
         }
         let earlier = std::mem::replace(&mut self.goal, goal);
         for (user, was) in earlier.users {
-            for hash in was.hashes {
+            for hash in was.accepted_hashes() {
                 let is = self.goal.users.get(&user);
-                if is.is_some_and(|is| !is.hashes.contains(&hash)) {
-                    let user = user.clone();
+                if is.is_some_and(|is| !is.hashes.contains(hash)) {
+                    let (user, hash) = (user.clone(), hash.clone());
                     self.begin_overlap(Earlier::Password { user, hash }, Some(now));
                 }
             }
         }
         let users = &self.goal.users;
         self.overlaps.retain(|overlap| match &overlap.of {
-            Earlier::Password { user, .. } if user != DEFAULT_USER => {
-                users.get(user).is_some_and(|is| !is.hashes.is_empty())
-            }
+            Earlier::Password { user, .. } if user != DEFAULT_USER => users
+                .get(user)
+                .is_some_and(|is| !is.accepted_hashes().is_empty()),
             _ => true,
         });
     }
@@ -280,8 +323,8 @@ impl AccessRecord {
         })
     }
 
-    /// The users as an `aclfile`.
-    fn users(&self) -> String {
+    /// Each user's name and its line of an `aclfile`.
+    fn lines(&self) -> impl Iterator<Item = (&str, String)> {
         let rules = |hashes: &mut dyn Iterator<Item = Hidden>| {
             let mut rules: Vec<String> = hashes.map(|it| format!(" #{}", it.reveal())).collect();
             rules.sort_unstable();
@@ -291,16 +334,15 @@ impl AccessRecord {
         let current = [&self.goal.password, &self.published.password];
         let current = current.into_iter().flatten().map(hash);
         let of_default = rules(&mut current.chain(self.earlier_hashes(DEFAULT_USER)));
-        let mut file = String::new();
-        // Writing to a string cannot fail.
-        if !of_default.is_empty() {
-            let _ = writeln!(file, "user {DEFAULT_USER} on{of_default} ~* &* +@all");
-        }
-        for (name, user) in &self.goal.users {
-            let earlier = rules(&mut self.earlier_hashes(name));
-            let _ = writeln!(file, "{}{earlier}", user.line.reveal());
-        }
-        file
+        let default = (!of_default.is_empty()).then(|| {
+            let line = format!("user {DEFAULT_USER} on{of_default} ~* &* +@all\n");
+            (DEFAULT_USER, line)
+        });
+        let further = self.goal.users.iter().map(move |(name, user)| {
+            let earlier = rules(&mut self.earlier_hashes(name).take(user.free_words()));
+            (name.as_str(), format!("{}{earlier}\n", user.line.reveal()))
+        });
+        default.into_iter().chain(further)
     }
 
     pub(super) fn requires_password(&self) -> bool {
@@ -322,7 +364,7 @@ impl AccessRecord {
     /// The nodes accept the goal, the published values, and the values in an overlap.
     pub(super) fn for_nodes(&self) -> NodeAccess {
         let goal = &self.goal;
-        let users = self.users();
+        let users: String = self.lines().map(|(_, line)| line).collect();
         let required = self.requires_client_tls();
         let mut access = NodeAccess {
             id: String::new(),

@@ -103,6 +103,15 @@ impl RingAccess {
         matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
     }
 
+    /// Whether a node may still enforce an earlier access. A silent pod may have open connections.
+    pub(super) fn may_be_outdated(&self, node: &Node<'_>) -> bool {
+        if node.report.is_err() {
+            let has_changed = self.record().is_some_and(|it| it.unconfirmed.is_some());
+            return has_changed && node.address().is_some();
+        }
+        !matches!(self.following(node), Following::Yes | Following::Away)
+    }
+
     pub(super) fn following(&self, node: &Node<'_>) -> Following {
         let late_if = |is_late| {
             if is_late {

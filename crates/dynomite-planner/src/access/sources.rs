@@ -18,6 +18,9 @@ use crate::plan::{Action, AsSeen, ObjectKind};
 use crate::step::Step;
 use crate::{digest, objects};
 
+/// The most text of one field, bytes. All fields together must fit a Secret and a desired document.
+const MAX_FIELD: usize = 64 * 1024;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceKind {
     Secret,
@@ -94,6 +97,27 @@ impl AccessSources {
             None => Err(format!("{name} has not been read yet")),
         }
     }
+
+    /// An object that the spec names. The error says what is wrong.
+    pub(super) fn existing(&self, name: &SourceName) -> Result<&SourceObject, String> {
+        let object = self.get(name)?;
+        object.ok_or_else(|| format!("{name} does not exist: create it"))
+    }
+}
+
+pub(super) fn fits(bytes: usize, what: &str) -> Result<(), String> {
+    if bytes > MAX_FIELD {
+        return Err(format!("{what} may have at most {} KiB", MAX_FIELD / 1024));
+    }
+    Ok(())
+}
+
+pub(super) fn entry<'a>(object: &'a SourceObject, key: &str) -> Result<&'a str, String> {
+    let Some(text) = object.entries.get(key) else {
+        return Err(format!("it has no entry {key} with text: add one"));
+    };
+    fits(text.reveal().len(), &format!("the entry {key}"))?;
+    Ok(text.reveal())
 }
 
 impl Cluster {
@@ -174,13 +198,19 @@ impl Cluster {
         ]);
         let issuer = self.client_tls().and_then(|tls| tls.issuer_ref.as_ref());
         names.extend(issuer.map(|_| self.request_source()));
-        names.extend(self.password_source());
-        names.extend(self.certificate_source());
-        names.extend(self.user_sources().map(|(name, _)| name));
         if self.has_gateway() {
             names.extend([self.link_secret(), self.link_record()].map(SourceName::secret));
             names.extend(self.link_sources().map(|(_, name)| name));
         }
+        names.extend(self.credential_sources());
+        names
+    }
+
+    /// The objects with passwords, users, tokens and certificates. The record has their last good content.
+    pub fn credential_sources(&self) -> BTreeSet<SourceName> {
+        let mut names: BTreeSet<_> = self.user_sources().map(|(name, _)| name).collect();
+        names.extend(self.password_source());
+        names.extend(self.certificate_source());
         if let Some(access) = &self.spec.access {
             let tokens = [
                 &access.metrics_token_secret,

@@ -1,6 +1,7 @@
 //! Rings that close, rotate and open, seen by applications that follow the Secret.
 
 mod lost_facts;
+mod lost_rights;
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ fn logs_in(node: &NodeAccess, name: &str, password: Option<&str>) -> bool {
         (None, _) => name == "default",
         (Some(_), None) => node.allow_anonymous,
         (Some(user), Some(password)) => {
-            user.passwords.contains(&password_hash(password.as_bytes()))
+            user.is_on() && user.passwords.contains(&password_hash(password.as_bytes()))
         }
     }
 }
@@ -564,24 +565,26 @@ fn a_lost_or_damaged_record_opens_nothing() {
 }
 
 #[test]
-fn a_record_of_format_1_opens() {
-    let record = AccessRecord::parse(include_str!("record-1.json")).expect("it opens");
-    let node = record.for_nodes();
-    assert!(logs_in(&node, "default", Some("first")) && logs_in(&node, "default", Some("second")));
-    assert!(logs_in(&node, "shop", Some("third")) && !logs_in(&node, "default", None));
-    assert!(node.peer_tls_required && node.clients.unwrap().required);
-    let later = include_str!("record-1.json").replace(r#""format": 1"#, r#""format": 2"#);
+fn records_of_all_formats_open() {
+    let samples = [include_str!("record-1.json"), include_str!("record-2.json")];
+    let records = samples.map(|text| AccessRecord::parse(text).expect("it opens"));
+    for record in &records {
+        let node = record.for_nodes();
+        assert!(
+            logs_in(&node, "default", Some("first")) && logs_in(&node, "default", Some("second"))
+        );
+        assert!(logs_in(&node, "shop", Some("third")) && !logs_in(&node, "default", None));
+        assert!(node.peer_tls_required && node.clients.unwrap().required);
+        assert!(record.text().reveal().starts_with(r#"{"format":2,"#));
+    }
+    let as_json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+    assert_eq!(as_json(records[1].text().reveal()), as_json(samples[1]));
+    let later = samples[1].replace(r#""format": 2"#, r#""format": 3"#);
     assert!(
         AccessRecord::parse(&later)
             .unwrap_err()
             .contains("later operator")
     );
-    let world = FakeCluster::closed_ring(&closed());
-    let written = &world
-        .source(&SourceName::secret("ring-access-record"))
-        .unwrap()
-        .entries[RECORD_ENTRY];
-    assert!(written.reveal().starts_with(r#"{"format":1,"#));
 }
 
 #[test]

@@ -48,6 +48,8 @@ pub(crate) const OBSTACLE: &str = "Obstacle";
 pub(crate) const ALL_CLOSED: &str = "AllClosed";
 /// `Closed`: the ring demands passwords or TLS, but not everywhere.
 pub(crate) const PARTLY_OPEN: &str = "PartlyOpen";
+/// `Closed`: a change of passwords, users or CAs is held up. The message names the users that keep their earlier rights.
+pub(crate) const RIGHTS_OUTDATED: &str = "RightsOutdated";
 /// `Closed`: the ring demands neither passwords nor TLS.
 pub(crate) const OPEN: &str = "Open";
 /// `TokensAssigned`: the tokens are recorded.

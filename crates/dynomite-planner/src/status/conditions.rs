@@ -71,7 +71,7 @@ impl StatusInput<'_> {
         let closed = observed
             .access
             .is_some()
-            .then(|| access::condition::condition(cluster, observed, ring));
+            .then(|| access::condition::condition(cluster, observed, ring, self.now));
         let backups = crate::backup::health(cluster, observed, self.now);
         let all = [
             (ConditionType::Ready, Some(self.ready())),

@@ -5,6 +5,7 @@
 //! ```
 
 mod categories;
+mod names;
 mod selector;
 
 use std::fmt::{self, Write as _};
@@ -12,6 +13,7 @@ use std::fmt::{self, Write as _};
 use sha2::{Digest, Sha256};
 
 pub use categories::{AclCommand, CATEGORIES, find_category};
+pub use names::{list_users, shown_user};
 pub use selector::{KeyPattern, KeyUse, Selector};
 
 use crate::limits::{MAX_ACL_FILE, MAX_USER_WORDS, MAX_USERS};

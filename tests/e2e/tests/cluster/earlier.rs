@@ -135,6 +135,50 @@ impl World<'_> {
     }
 }
 
+/// A ring with a file of users, if the earlier release knows users.
+fn ring_with_users<'a>(
+    cluster: &'a TestCluster,
+    namespace: &'a Namespace,
+) -> Result<Option<TestRing<'a>>> {
+    let root = variable("DYNOMITE_E2E_EARLIER_ROOT")?;
+    let definition = Path::new(&root).join("crds/dynomiteclusters.dynomite.io.yaml");
+    if !std::fs::read_to_string(definition)?.contains("overlapSeconds") {
+        return Ok(None);
+    }
+    let users = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "users"},
+        "stringData": {"users.acl": "user shop on >a-password +ping"}});
+    cluster.apply(&namespace.name, &users.to_string())?;
+    let ring = json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster", "metadata": {"name": "closed"},
+        "spec": {
+            "nodesPerRack": 1, "racks": [{"name": "a"}],
+            "store": {"image": variable("DYNOMITE_E2E_STORE_IMAGE")?},
+            "storage": {"size": "64Mi", "retention": "Delete"},
+            "access": {"users": [{"secret": "users"}]},
+        },
+    });
+    let ring = TestRing::manifest(cluster, namespace, &ring.to_string())?;
+    ring.wait_ready()?;
+    Ok(Some(ring))
+}
+
+/// The earlier operator has not noted the file of its user in the access record.
+fn access_record_learns_the_file(ring: &TestRing<'_>) -> Result<()> {
+    wait_for("the access record to name the file", DONE_WITHIN, || {
+        let record = ring.secret("closed-access-record")?;
+        let record: Value = serde_json::from_str(&record["record.json"])?;
+        let file = &record["goal"]["users"]["shop"]["file"];
+        Ok(
+            if record["format"] == 2 && file == "Secret/users/users.acl" {
+                Ok(())
+            } else {
+                Err(format!("format {}, file {file}", record["format"]))
+            },
+        )
+    })?;
+    ring.wait_settled(1, DONE_WITHIN)
+}
+
 #[test]
 fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     let cluster = TestCluster::from_env()?;
@@ -158,6 +202,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         recording::save(&cluster, &world.ring, &storage, Path::new(&folder))?;
     }
     let targets = world.ring.rack_targets()?.join(",");
+    let closed = ring_with_users(&cluster, &namespace)?;
 
     println!("the new operator, and pods of the earlier release");
     let pods = world.ring.pod_uids()?;
@@ -171,6 +216,10 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         world.ring.pod_uids()? == pods,
         "pods were restarted unasked"
     );
+    if let Some(closed) = closed {
+        access_record_learns_the_file(&closed)?;
+        namespace.kubectl(&["delete", "dyn", "closed"])?;
+    }
     for pod in ["ring-dc1-a-0", "ring-dc1-b-0"] {
         harm::kill_and_see_others(&pods[pod], harm::STORE, DONE_WITHIN)?;
         world.ring.wait_settled(PODS, DONE_WITHIN)?;

@@ -345,9 +345,45 @@ impl Scene<'_> {
             self.ring.patch(&json!({"spec": {"tls": {"certificateSecret": "mixed"}, "access": {"passwordSecret": "missing"}}}))?;
             let said = ["spec.tls.certificateSecret: Secret mixed: tls.key is not the key", "spec.access.passwordSecret: Secret missing does not exist"];
             self.ring.wait_status(&said, CHANGED_WITHIN)?;
+            self.remove_a_user_beside_a_typo()?;
             self.ring.patch(&json!({"spec": {"tls": {"certificateSecret": null}, "access": {"passwordSecret": null}}}))?;
             self.wait_followed("AllClosed")
         })
+    }
+
+    fn remove_a_user_beside_a_typo(&self) -> Result<()> {
+        let name_files = |names: &[&str]| {
+            let files: Vec<Value> = names.iter().map(|it| json!({"secret": it})).collect();
+            self.ring
+                .patch(&json!({"spec": {"access": {"users": files}}}))
+        };
+        let wait_login = |answer: &str| {
+            wait_for(
+                &format!("{answer} for the user till"),
+                CHANGED_WITHIN,
+                || {
+                    let said = self.as_shop("first", &format!("AUTH till {CHOSEN}-till"))?;
+                    let is_so = said.starts_with(&format!("+OK\r\n{answer}"));
+                    Ok(if is_so { Ok(()) } else { Err(said) })
+                },
+            )
+        };
+        let till = format!("user till on >{CHOSEN}-till +ping");
+        self.put_secret("more-users", &json!({"users.acl": till}))?;
+        name_files(&["users", "more-users"])?;
+        wait_login("+OK")?;
+        let typo = format!("user shop on >{CHOSEN}-first +@raed");
+        self.put_secret("users", &json!({"users.acl": typo}))?;
+        self.put_secret("more-users", &json!({"users.acl": "# nobody"}))?;
+        Self::annotate(&self.ring)?;
+        wait_login("-WRONGPASS")?;
+        let said = [
+            "RightsOutdated",
+            "still log in with their earlier rights: shop",
+        ];
+        self.ring.wait_status(&said, CHANGED_WITHIN)?;
+        self.put_users("first")?;
+        name_files(&["users"])
     }
 
     /// Waits for a new entry in the Secret for applications. It comes once all nodes have answered

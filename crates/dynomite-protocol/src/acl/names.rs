@@ -1,0 +1,43 @@
+//! The names of users in messages.
+
+/// The most text that a message spends on the names of users, bytes.
+const MAX_LIST: usize = 4096;
+/// The most characters that a message shows of one name.
+const MAX_NAME: usize = 64;
+
+/// A name for a message. In a line that lacks the name, the password takes its place.
+pub fn shown_user(name: &str) -> String {
+    if name.contains(['>', '<']) || name.starts_with(['#', '!']) {
+        return "(a name that looks like a password)".to_owned();
+    }
+    let printable = name.chars().filter(|it| !it.is_control());
+    printable.take(MAX_NAME).collect()
+}
+
+/// The names of users for a message. They should end it, because an Event cuts a long message.
+pub fn list_users<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names: Vec<String> = names.into_iter().map(|name| shown_user(name)).collect();
+    let mut bytes = 0;
+    let fitting = names.iter().take_while(|name| {
+        bytes += name.len() + 2;
+        bytes <= MAX_LIST
+    });
+    match names.split_off(fitting.count()).len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_bounded_and_shows_no_password() {
+        let names = ["app", ">secret", "app>secret", "#5ec2e7"].map(str::to_owned);
+        let hidden = ", (a name that looks like a password)".repeat(3);
+        assert_eq!(list_users(&names), format!("app{hidden}"));
+        let list = list_users(&vec!["u".repeat(1000); 1000]);
+        assert!(list.ends_with(" and 938 more") && list.len() < MAX_LIST + 16);
+    }
+}
