@@ -187,6 +187,25 @@ fn changed_rules_reach_connected_clients_at_once() {
 }
 
 #[test]
+fn a_removed_user_loses_every_kind_of_connection() {
+    for users in [CLOSED, &app("off ~* &* +@all")] {
+        let mut world = node_with(&app("~* &* +@all"));
+        let clients = [
+            "SUBSCRIBE c",
+            "PSUBSCRIBE *",
+            "BRPOPLPUSH q r 0",
+            "MULTI; SET a 1",
+            "HELLO 3; CLIENT TRACKING ON BCAST",
+        ]
+        .map(|requests| client_after(&mut world, &format!("AUTH app app; {requests}")));
+        world.pass(Duration::from_secs(2));
+        set_users(&mut world, users, false);
+        assert_eq!(clients.map(|it| world.is_closed(it)), [true; 5]);
+        assert!(!world.nodes[0].store.log.contains(&"SET a 1".to_owned()));
+    }
+}
+
+#[test]
 fn commands_behind_a_forbidden_multi_watch_or_select_do_not_run() {
     for (rule, table) in [
         (

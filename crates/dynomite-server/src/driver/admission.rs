@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use dynomite_engine::{Conn, SessionId, SessionKind};
 use dynomite_protocol::access::AccessFacts;
+use dynomite_protocol::acl::list_users;
 use slotmap::SecondaryMap;
 use tokio::task::AbortHandle;
 
@@ -48,6 +49,8 @@ pub(super) struct Doors {
     pub(super) rules: DoorRules,
     /// Why the newest access file is not in force.
     pub(super) refused: Option<String>,
+    /// The users that can log in by the file in force.
+    users: Vec<String>,
     pub(super) refusals: Refusals,
     pub(super) backlog: u32,
     /// The handshakes that the background thread runs.
@@ -63,6 +66,7 @@ impl Doors {
         Self {
             rules: DoorRules::default(),
             refused: None,
+            users: Vec::new(),
             refusals: Refusals::default(),
             backlog,
             handshakes: SecondaryMap::new(),
@@ -348,7 +352,13 @@ impl Driver {
         self.doors.refused = applied.err().map(|error| format!("{error:#}"));
         let id = &self.doors.rules.id;
         if let Some(why) = &self.doors.refused {
-            tracing::warn!(why, in_force = id, "the access file is refused");
+            let users_with_earlier_rights = list_users(&self.doors.users);
+            tracing::warn!(
+                why,
+                in_force = id,
+                users_with_earlier_rights,
+                "the access file is refused"
+            );
         } else {
             tracing::info!(id, "the access file is in force");
         }
@@ -368,6 +378,8 @@ impl Driver {
             remove_socket_file(old_socket);
         }
         self.doors.rules = access.doors;
+        let active = access.users.iter().filter(|user| user.is_on());
+        self.doors.users = active.map(|user| user.name.clone()).collect();
         for (section, expires) in self.doors.rules.expiries() {
             if has_expired(expires, self.clock.now()) {
                 tracing::warn!("{section}.certificate of the access file has expired");

@@ -140,6 +140,7 @@ fn a_refused_or_vanished_file_changes_nothing() {
     assert_eq!(member.facts().refused, None);
     assert_eq!(caller().ask(&["AUTH", "second"]), "+OK");
     assert!(!member.log().contains(SECRET));
+    member.wait_for_log("users_with_earlier_rights");
     for reason in ["wrong_password", "not_authenticated"] {
         let denied = format!("client_requests_denied_total{{reason=\"{reason}\"}}");
         assert_eq!(member.metric(&denied), Some(4));
