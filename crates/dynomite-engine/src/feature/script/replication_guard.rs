@@ -8,18 +8,20 @@ use memchr::memmem;
 /// The names that lead to `set_repl`: the store's table, the table of globals, and loaded code.
 pub(super) const NAMES: &str = "redis,server,_G,getfenv,load,loadstring";
 
-/// Takes the table `redis` and the globals, and returns the replacements for [`NAMES`].
-const REPLACE: &str = "(function(R,G) local compile=G.loadstring \
+/// Takes the table `redis` and the globals, and returns the replacements for [`NAMES`]. A replacement
+/// that a script sets to nil stays hidden. `concat` takes only text, where `..` would ask a metatable.
+const REPLACE: &str = "(function(R,G) local compile,concat=G.loadstring,G.table.concat \
+    local hidden={redis=1,server=1,_G=1,getfenv=1,load=1,loadstring=1} \
     local api=setmetatable({set_repl=function() end},{__index=R,__metatable=false}) \
     local g=setmetatable({redis=api,server=api,_G=1,getfenv=1,load=1,loadstring=1},\
-    {__index=G,__newindex=G,__metatable=false}) \
+    {__index=function(_,k) if not hidden[k] then return G[k] end end,__newindex=G,__metatable=false}) \
     local function all() return api,api,g,g.getfenv,g.load,g.loadstring end \
     g._G=g function g.getfenv() return g end \
     function g.loadstring(code,name) \
-    local f,why=compile('local NAMES=... return function(...) '..code..'\\nend',name or code) \
+    local f,why=compile(concat({'local NAMES=... return function(...) ',code,'\\nend'}),name or code) \
     if f then return f(all()) end return nil,why end \
     function g.load(read,name) local t={} for s in read do if s=='' then break end t[#t+1]=s end \
-    return g.loadstring(table.concat(t),name) end \
+    return g.loadstring(concat(t),name) end \
     return all() end)";
 
 /// A statement in one line that replaces [`NAMES`]. `globals` is an expression for the real `_G`.
