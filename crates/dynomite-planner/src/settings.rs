@@ -149,7 +149,20 @@ pub(crate) fn without_values(message: &str) -> String {
         let (start, setting) = part.split_at(part.find("store.settings ").unwrap_or(0));
         clean(setting).map_or_else(|| part.to_owned(), |clean| format!("{start}{clean}"))
     });
-    parts.collect()
+    without_quoted_lines(&parts.collect::<String>())
+}
+
+/// A store that does not start quotes the line of its configuration: `>>> 'NAME VALUE' Bad directive`.
+fn without_quoted_lines(message: &str) -> String {
+    let mut parts = message.split(">>> '");
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |clean, part| {
+        let name = part.split([' ', '\'']).next().unwrap_or_default();
+        // The line ends at a quote that follows the value's own closing quote, or else at the first.
+        let end = part.split_once("\"'").or_else(|| part.split_once('\''));
+        let rest = end.map_or("", |(_, rest)| rest);
+        format!("{clean}>>> '{name}'{rest}")
+    })
 }
 
 pub(crate) fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {

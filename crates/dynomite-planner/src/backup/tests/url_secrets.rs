@@ -173,7 +173,7 @@ fn a_refused_setting_or_seed_is_named_without_its_value() {
 fn the_value_that_a_released_sidecar_quotes_is_not_passed_on() {
     let mut world = with_backups(3, 1);
     let left_out = |name| {
-        format!("store.settings {name} is left out, because the store does not know it (ERR); ")
+        format!("store.settings {name} is left out, because of (>>> '{name}' Bad directive); ")
     };
     let quoted = left_out("requirepas \"hush-hush \\\"1\"") + &left_out("masterpass \"hush-hush\"");
     let finding = json!({"reason": FINDING_SETTING_REFUSED, "message": quoted, "since": world.now});
