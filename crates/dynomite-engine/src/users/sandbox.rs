@@ -71,6 +71,9 @@ const OBJECTION: &str = "local function allows(rules,key) \
     local function objection(...) local name,first=... local c=word(name) local why,keys,by_pattern \
     if has(',flushall,flushdb,swapdb,migrate,',c) then \
     return 'ACL failure in script: '..c..' is only for the scripts of a user with all rights' end \
+    local function other(v) return v~=0 and v~='0' end local leaves=c=='move' or c=='select' and other(first) \
+    if c=='copy' then local a={...} for i=4,#a-1 do leaves=leaves or word(a[i])=='db' and other(a[i+1]) end end \
+    if leaves then return 'ACL failure in script: a ring has one database, number 0; remove '..c..' from the script' end \
     for _,s in ipairs(selectors) do \
     if not s.commands or has(s.commands,c) or #text(first)<256 and has(s.commands,c..'|'..lower(text(first))) then \
     why=nil if s.keys then \
@@ -101,12 +104,12 @@ const TEXT: &str = "local function text(v) return type(v)=='string' and v or '' 
     local function word(v) return match(lower(text(v)),'^[^%z]*') end ";
 
 const OLD_STORE: &str = "NOPERM Dynomite: scripts cannot be held to the rules of a user before Redis \
-    7: use a newer store, or a user with `~* &* +@all`";
+    7: use a newer store, or a user with `~* &* +@all` and no `db=`";
 
 const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are larger than \
     max_request_bytes: raise it in dynomite.settings, or send less";
 
-const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
+const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` and no `db=` may call or change \
     functions, because they run with all rights: use EVAL, or such a user";
 
 /// The error for a command that calls or changes functions: no sandbox can hold them.

@@ -94,8 +94,16 @@ pub struct Selector {
     commands: Vec<(bool, Named)>,
     keys: Vec<KeyPattern>,
     channels: Vec<String>,
-    /// Whether the rules so far exclude database 0. [`Self::finish`] turns that into other rules.
-    lacks_database: bool,
+    /// What the rules so far allow. [`Self::finish`] turns that into other rules.
+    databases: Databases,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Databases {
+    #[default]
+    All,
+    WithZero,
+    WithoutZero,
 }
 
 fn all_keys() -> KeyPattern {
@@ -112,7 +120,7 @@ impl Selector {
             commands: Vec::new(),
             keys: vec![all_keys()],
             channels: vec!["*".to_owned()],
-            lacks_database: false,
+            databases: Databases::All,
         }
     }
 
@@ -213,11 +221,15 @@ impl Selector {
         let lower = rule.to_ascii_lowercase();
         match (lower.as_str(), rule.split_at_checked(1)) {
             ("allkeys" | "~*", _) => self.keys = vec![all_keys()],
-            ("alldbs", _) => self.lacks_database = false,
-            ("resetdbs", _) => self.lacks_database = true,
+            ("alldbs", _) => self.databases = Databases::All,
+            ("resetdbs", _) => self.databases = Databases::WithoutZero,
             (word, _) if word.starts_with("db=") => {
                 let numbers: Result<Vec<u32>, _> = word[3..].split(',').map(str::parse).collect();
-                self.lacks_database = !numbers.map_err(|_| AclMistake::BadDatabases)?.contains(&0);
+                self.databases = if numbers.map_err(|_| AclMistake::BadDatabases)?.contains(&0) {
+                    Databases::WithZero
+                } else {
+                    Databases::WithoutZero
+                };
             }
             ("resetkeys", _) => self.keys.clear(),
             ("allchannels" | "&*", _) => self.channels = vec!["*".to_owned()],
@@ -251,13 +263,19 @@ impl Selector {
     /// Follows the last rule. A ring has only database 0, so rights in other databases reach no data.
     /// The result uses only rules that earlier engines can read.
     pub(super) fn finish(&mut self) {
-        if std::mem::take(&mut self.lacks_database) {
-            self.keys.clear();
-            for category in ["keyspace", "read", "write"]
-                .into_iter()
-                .filter_map(find_category)
-            {
-                self.add_commands(false, Named::Category(category));
+        match std::mem::take(&mut self.databases) {
+            // Only a script with all rights can leave database 0, so this selector must lack one.
+            // The ring refuses `MOVE` anyway.
+            Databases::WithZero if self.has_all_commands() => {
+                self.add_commands(false, Named::Command("move"));
+            }
+            Databases::All | Databases::WithZero => {}
+            Databases::WithoutZero => {
+                self.keys.clear();
+                let categories = ["keyspace", "read", "write"].map(find_category);
+                for category in categories.into_iter().flatten() {
+                    self.add_commands(false, Named::Category(category));
+                }
             }
         }
     }

@@ -30,7 +30,7 @@ fn later_rules_change_earlier_rules() {
     for (rules, line) in [
         ("", "off resetchannels -@all"),
         ("~* &* alldbs +@all", "off ~* &* +@all"),
-        ("~* &* resetdbs db=3,0 +@all", "off ~* &* +@all"),
+        ("~* &* resetdbs db=3,0 +@all", "off ~* &* +@all -move"),
         (
             "~* &* db=0 db=1 +@all (~a &* resetdbs +get)",
             "off &* +@all -@keyspace -@read -@write (&* -@all +get -@keyspace -@read -@write)",

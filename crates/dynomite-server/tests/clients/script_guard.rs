@@ -79,115 +79,25 @@ fn a_script_sorts_only_by_keys_with_a_declared_tag() {
     });
 }
 
-/// Calls that would reach another database, with the key `{t}k`.
-const LEAVING: &[&str] = &[
-    "'SELECT',1",
-    "'sElEcT','1'",
-    "'sel'..'ect',1.0",
-    "'\\115elect',0x1",
-    "'select','01'",
-    "'MOVE','{t}k',1",
-    "'COPY','{t}k','{t}k','DB',1",
-    "'copy','{t}k','{t}k','DB',0,'REPLACE','db\\0x','1'",
-    "'SWAPDB',0,1",
-    "'MIGRATE','127.0.0.1',0,'{t}k',1,1",
-];
-
-/// Expressions for `redis.call` that could miss a guard.
-const WAYS_TO_CALL: &[&str] = &[
-    "server.call",
-    "redis.pcall",
-    "redis['call']",
-    "_G.redis.call",
-    "getfenv(0).redis.call",
-    "loadstring('return~redis')().call",
-    "loadstring(setmetatable({},{__concat=function(a,b)~return~b=='\\nend'~and~a~or~\
-     'return~function()~return~redis~end'~end}))().call",
-    "(function()~redis.call=nil~return~redis.call~end)()",
-    "(function()~_G.redis=nil~return~_G.redis.call~end)()",
-    "(function()~_G.getfenv=nil~return~getfenv(0).redis.call~end)()",
-    "setfenv(redis.call,{})",
-    "dynomite_api().call",
-];
-
-/// Sends code as a script, within a transaction, and as a function. Returns the answers.
-fn in_each_form(client: &mut Client, code: &str) -> Vec<String> {
-    let script = format!("EVAL {code} 1 {{t}}k");
-    let mut answers = vec![
-        client.ask(&script),
-        client.ask(&format!("MULTI; {script}; EXEC")),
-    ];
-    let library = format!("#!lua~name=l\nredis.register_function('f',function()~{code}~end)");
-    if client.ask(&format!("FUNCTION LOAD REPLACE {library}")) == "\"l\"" {
-        answers.push(client.ask("FCALL f 1 {t}k"));
-    }
-    answers
-}
-
-fn stays_in_database_0(client: &mut Client) {
-    for call in LEAVING {
-        for answer in in_each_form(client, &format!("return~redis.call({call})")) {
-            let refusals = ["one database", "one node of the ring", "ACL failure"];
-            assert!(
-                refusals.iter().any(|it| answer.contains(it)),
-                "{call}: {answer}"
-            );
-        }
-    }
-    for way in WAYS_TO_CALL {
-        in_each_form(
-            client,
-            &format!("return~{way}('COPY','{{t}}k','{{t}}k','DB',1)"),
-        );
-    }
-    for (call, answer) in [
-        ("'SELECT',0", "+OK"),
-        ("'COPY','{t}k','{t}l'", ":0"),
-        ("'COPY','{t}k','{t}l','DB','0'", ":0"),
-    ] {
-        client.expect(&format!("EVAL return~redis.call({call}) 1 {{t}}k"), answer);
-    }
-    for request in ["MOVE {t}k 1", "copy {t}k {t}k db\0x 1", "SWAPDB 0 1"] {
-        client.expect_error(request, "one database");
-        client.ask(&format!("MULTI; {request}; EXEC"));
-    }
-    client.ask("MULTI; SELECT 1; SET {t}k 1; EXEC");
-    client.expect("SELECT 0", "+OK");
-}
-
 #[test]
-fn no_user_leaves_database_0() {
-    for (program, nodes) in programs().iter().flat_map(|it| [(it, 1), (it, 2)]) {
-        let grid = Grid::start(program, (1, nodes));
-        grid.set_users("user all on >pw ~* &* +@all db=0\nuser some on >pw ~* +@all db=0,1");
-        let mut client = grid.client(0);
-        client.expect("MSET {t}k 1 {t}l 1", "+OK");
-        stays_in_database_0(&mut client);
-        client.expect("AUTH all pw", "+OK");
-        stays_in_database_0(&mut client);
-        if !client.ask("INFO server").contains("redis_version:6.") {
-            client.expect("AUTH some pw", "+OK");
-            stays_in_database_0(&mut client);
+fn a_script_stays_in_database_0() {
+    with_each_caller(|client, caller| {
+        for call in [
+            "SELECT 1",
+            "MOVE {t}:w1 1",
+            "COPY {t}:w1 {t}:w2 REPLACE db 1",
+        ] {
+            client.expect_error(&format!("{caller} {call}"), "a ring has one database");
         }
-        for node in grid.all() {
-            let mut store = grid.store(node);
-            store.ask(&["SELECT", "1"]);
-            assert_eq!(store.ask(&["KEYS", "{t}*"]).texts(), [""; 0]);
+        for (call, answer) in [
+            ("SELECT 0", "+OK"),
+            ("COPY {t}:w1 {t}:w2", ":0"),
+            ("COPY {t}:w1 {t}:w2 DB 0", ":0"),
+        ] {
+            client.expect(&format!("{caller} {call}"), answer);
         }
-    }
-}
-
-#[test]
-fn a_flush_in_a_script_leaves_the_other_databases() {
-    for program in programs() {
-        let grid = Grid::start(&program, (1, 1));
-        let (mut client, mut store) = (grid.client(0), grid.store(0));
-        client.expect("SET k 1", "+OK");
-        store.ask(&["SELECT", "1"]);
-        store.ask(&["SET", "record", "1"]);
-        client.expect("EVAL return~redis.call('FlushAll') 0; DBSIZE", "+OK; :0");
-        assert_eq!(store.ask(&["KEYS", "rec*"]).texts(), ["record"]);
-    }
+        client.expect("EVAL return~redis.call('SELECT',0) 0", "+OK");
+    });
 }
 
 /// Expressions for `redis.set_repl`.
@@ -198,6 +108,7 @@ const WAYS_TO_SET_REPL: &[&str] = &[
     "_G['re'..'dis'].set_repl",
     "rawget(_G._G,'redis').set_repl",
     "getfenv(0).redis.set_repl",
+    "(function()~_G.redis=nil~return~(_G.redis~or~redis).set_repl~end)()",
     "(getmetatable(redis)~or~{__index=redis}).__index.set_repl",
     "loadstring('return~re'..'dis')().set_repl",
     "load(('return~_G.redis'):gmatch('.'))().set_repl",

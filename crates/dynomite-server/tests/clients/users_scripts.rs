@@ -84,6 +84,50 @@ fn a_script_has_the_rights_of_its_user() {
     });
 }
 
+/// Calls that would reach another database.
+const LEAVING: &[&str] = &[
+    "'SELECT',1",
+    "'sElEcT','3'",
+    "'sel'..'ect',1.0",
+    "'select','01'",
+    "'MOVE',KEYS[1],1",
+    "'COPY',KEYS[1],KEYS[1],'DB',1",
+    "'copy',KEYS[1],KEYS[1],'DB',0,'REPLACE','db\\0x','1'",
+    "'SWAPDB',0,1",
+    "'FLUSHALL'",
+];
+
+#[test]
+fn only_a_script_with_all_rights_leaves_database_0() {
+    for program in programs() {
+        let grid = Grid::start(&program, (1, 1));
+        grid.set_users("user zero on >pw ~* &* +@all db=0\nuser some on >pw ~{t}* +@all db=0,1");
+        let mut client = grid.client(0);
+        client.expect(
+            "SET {t}app:k 1; EVAL return~redis.call('SELECT',3) 0",
+            "+OK; +OK",
+        );
+        let is_old = client.ask("INFO server").contains("redis_version:6.");
+        for user in ["zero", "some"] {
+            client.expect(&format!("AUTH {user} pw; SELECT 0"), "+OK; +OK");
+            let refusal = if is_old {
+                "use a newer store"
+            } else {
+                "ACL failure in script"
+            };
+            for (call, way) in LEAVING.iter().flat_map(|it| [(it, "call"), (it, "pcall")]) {
+                let answer = eval(&mut client, &format!("return redis.{way}({call})"), "");
+                assert!(answer.contains(refusal), "{call}: {answer}");
+            }
+            client.expect_error("FCALL f 0", "NOPERM");
+            if !is_old {
+                let staying = "redis.call('SELECT',0) return redis.call('COPY',KEYS[1],'{t}l','DB','0','REPLACE')";
+                assert_eq!(eval(&mut client, staying, ""), ":1");
+            }
+        }
+    }
+}
+
 /// Expressions that would give the store's own `redis.call`, or that weaken the checks first.
 const WAYS_AROUND: &[&str] = &[
     "_G.redis.call",

@@ -2,16 +2,19 @@
 //!
 //! A store executes whatever a script calls. A key of another node would be read as missing, or
 //! written where no client finds it. So the script gets a first statement that checks each call.
-//! The statement of `database_guard` comes before it, and that of `replication_guard` follows it.
+//! The statement of `replication_guard` follows it.
 
 use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
 
-use super::database_guard::{self, may_call_checked};
 use super::replication_guard::{NAMES, assignment, may_reach_set_repl};
 
+/// One line, so that Lua's own errors keep their line numbers. A store reports a failed `redis.call`
+/// at the guard's line.
+const SCRIPT: &str = "local redis,server do local R=_G.redis CHECKS end ";
+
 /// Replaces `redis`. `HASHED` is the part of key `k` that places it.
-const CHECKS: &str = "do local R,own=redis,{} local function hashed(k) HASHED end \
+const CHECKS: &str = "local own={} local function hashed(k) HASHED end \
     for _,k in ipairs(KEYS) do own[hashed(k)]=true end \
     local function objection(...) OBJECTION end \
     local function checked(call,fail) return function(...) \
@@ -21,33 +24,32 @@ const CHECKS: &str = "do local R,own=redis,{} local function hashed(k) HASHED en
     ', which may be on another node: pass it in KEYS, or give it the hash tag of a key in KEYS') \
     end end return call(...) end end \
     redis=setmetatable({call=checked(R.call,function(m) error(m,0) end),\
-    pcall=checked(R.pcall,function(m) return {err='ERR '..m} end)},{__index=R}) server=redis end ";
+    pcall=checked(R.pcall,function(m) return {err='ERR '..m} end)},{__index=R}) server=redis";
 
 /// Wraps each function that a library registers, because only a call has keys. While a library loads,
-/// the global `redis` has few fields, and Lua's own functions are missing. The last statement hides the
-/// guard's own way to the globals.
+/// the global `redis` has few fields, and Lua's own functions are missing.
 const LIBRARY: &str = "local function dynomite_api() return redis end \
     local function dynomite_globals() return _G end local NAMES do \
     local L=dynomite_api() local function wrap(f) return function(KEYS,ARGV) \
-    redis=dynomite_api() server=redis CHECKS return f(KEYS,ARGV) end end \
+    local R=dynomite_api() CHECKS return f(KEYS,ARGV) end end \
     redis={log=L.log,LOG_DEBUG=L.LOG_DEBUG,LOG_VERBOSE=L.LOG_VERBOSE,LOG_NOTICE=L.LOG_NOTICE,\
     LOG_WARNING=L.LOG_WARNING,REDIS_VERSION=L.REDIS_VERSION,REDIS_VERSION_NUM=L.REDIS_VERSION_NUM,\
     register_function=function(...) local a,b,c=... \
     if b and not c then return L.register_function(a,wrap(b)) end \
     if a and a.callback then a.callback=wrap(a.callback) end \
-    return L.register_function(...) end} server=redis end local dynomite_api,dynomite_globals; ";
+    return L.register_function(...) end} server=redis end ";
 
 /// These comments enclose the guard of a library. Later releases must still find the guards in old data.
 const BEGIN: &[u8] = b"--[[dynomite guard]]";
 
 const END: &[u8] = b"--[[end of dynomite guard]]";
 
-/// The error for a call that reaches keys without naming them.
+/// The error for a call that reaches keys without naming them, or leaves database 0.
 ///
 /// A pattern is `bound` if its literal start has the whole hash tag of a declared key. All its matches
 /// are then on this node. `SORT` has only the wildcard `*`, and the last `MATCH` of a `SCAN` counts.
 const OBJECTION: &str = "local c=tostring((...)):upper() \
-    if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO INFO ')\
+    if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY INFO ')\
     :find(' '..c..' ',1,true) then return end \
     local a={...} for i=1,#a do a[i]=tostring(a[i]) end \
     local function bound(p,wild) p=p:match('^[^'..wild..']*') local h=hashed(p) return h~=p and own[h] end \
@@ -56,6 +58,11 @@ const OBJECTION: &str = "local c=tostring((...)):upper() \
     return 'Dynomite: BY and GET of SORT name keys that may be on other nodes: \
     begin each pattern with the hash tag of a key in KEYS' end end \
     elseif c=='INFO' and not table.concat(a,' '):upper():find('KEYSPACE',1,true) then return \
+    elseif c=='SELECT' or c=='MOVE' or c=='COPY' then \
+    local leaves=c=='MOVE' or c=='SELECT' and a[2]~='0' \
+    for i=4,#a-1 do leaves=leaves or a[i]:upper()=='DB' and a[i+1]~='0' end \
+    return leaves and 'DB index is out of range: a ring has one database, number 0; \
+    remove '..c..' from the script' \
     else local p=c=='KEYS' and a[2] \
     if c=='SCAN' then for i=3,#a-1,2 do if a[i]:upper()=='MATCH' then p=a[i+1] end end end \
     if not (p and bound(p,'*?[\\\\')) then \
@@ -92,55 +99,20 @@ pub(crate) enum KeyScope {
     Declared(Option<HashTag>),
 }
 
-/// The guards that some code needs.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Guards {
-    scope: KeyScope,
-    checks_database: bool,
-    hides_set_repl: bool,
-}
-
-impl Guards {
-    pub(super) fn of(code: &[u8], scope: KeyScope) -> Self {
-        let hides_set_repl = may_reach_set_repl(code);
-        Self {
-            scope,
-            // Each way to `set_repl` also leads to `call`.
-            checks_database: hides_set_repl || may_call_checked(code),
-            hides_set_repl,
-        }
-    }
-
-    /// A user's sandbox hides `set_repl` already.
-    pub(super) fn around_sandbox(self) -> Self {
-        Self {
-            hides_set_repl: false,
-            ..self
-        }
-    }
-
-    /// The blocks that replace the locals `redis` and `server`; `None` if no call needs a check.
-    fn blocks(self) -> Option<String> {
-        let database = self.checks_database.then_some(database_guard::BLOCK);
-        match self.scope {
-            KeyScope::Declared(tag) => Some([database.unwrap_or_default(), &checks(tag)].concat()),
-            KeyScope::All => database.map(str::to_owned),
-        }
-    }
-}
-
 /// A library with the guards of [`guarded`] scripts in its functions.
 pub(super) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     let text = unguarded_library(text);
     let Some((first_line, code)) = split_library(&text) else {
         return text;
     };
-    let guards = Guards::of(code, scope);
-    let Some(mut statements) = guards.blocks() else {
-        return text;
+    let hides_set_repl = may_reach_set_repl(code);
+    let mut statements = match scope {
+        KeyScope::Declared(tag) => checks(tag),
+        KeyScope::All if hides_set_repl => "redis=R".to_owned(),
+        KeyScope::All => return text,
     };
-    if guards.hides_set_repl {
-        statements += &assignment("dynomite_globals()");
+    if hides_set_repl {
+        statements = format!("{statements} {}", assignment("dynomite_globals()"));
     }
     let guard = LIBRARY
         .replace("NAMES", NAMES)
@@ -160,12 +132,13 @@ pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
 }
 
 /// An `EVAL` with the guards that its script needs; `None` if it needs no guard.
-///
-/// The guards have no line end, so that Lua's own errors keep their line numbers. A store reports a
-/// failed `redis.call` at the guards' line.
-pub(super) fn guarded(request: &Request, guards: Guards) -> Option<Request> {
-    let mut guard = format!("local redis,server=redis {}", guards.blocks()?);
-    if guards.hides_set_repl {
+pub(super) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) -> Option<Request> {
+    let mut guard = match scope {
+        KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag)),
+        KeyScope::All if hides_set_repl => String::new(),
+        KeyScope::All => return None,
+    };
+    if hides_set_repl {
         guard = format!("{guard}local {}", assignment("_G"));
     }
     let script = request.arg(1);
@@ -188,7 +161,7 @@ mod tests {
     fn the_guard_is_one_line_and_fits_the_room_that_peers_leave() {
         let (open, close) = (b'{', b'}');
         let scope = KeyScope::Declared(Some(HashTag { open, close }));
-        let script = guarded(&Request::from_args(&["EVAL", ""]), Guards::of(b"_G", scope)).unwrap();
+        let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
         let library = guarded_library(b"#!lua\n_G", scope);
         // A cached script may have replaced its digest before, but a library has all the room.
         for (guard, room) in [

@@ -4,10 +4,9 @@
 //! |---|---|
 //! | `mod`, `cache` | scripts, also by their digest |
 //! | `functions`, `dump` | libraries of functions |
-//! | `database_guard`, `key_guard`, `replication_guard` | what scripts and functions may do |
+//! | `key_guard`, `replication_guard` | what scripts and functions may do |
 
 mod cache;
-mod database_guard;
 mod dump;
 mod functions;
 mod key_guard;
@@ -16,7 +15,8 @@ mod replication_guard;
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
 
-use self::key_guard::{Guards, KeyScope, guarded};
+use self::key_guard::{KeyScope, guarded};
+use self::replication_guard::may_reach_set_repl;
 use super::context::Context;
 use crate::command::{Command, Keys};
 use crate::error_text::wrong_arity;
@@ -95,13 +95,13 @@ impl Scripts {
             None
         };
         let request = spelled_out.as_ref().unwrap_or(request);
-        let guards = Guards::of(request.arg(1), key_scope(cx));
-        Ok(
-            match cx.users.sandboxed(cx.settings, cx.catalog, id, request)? {
-                Some(sandboxed) => guarded(&sandboxed, guards.around_sandbox()).or(Some(sandboxed)),
-                None => guarded(request, guards).or(spelled_out),
-            },
-        )
+        let sandboxed = cx.users.sandboxed(cx.settings, cx.catalog, id, request)?;
+        // A user's sandbox hides `set_repl` already.
+        let hides_set_repl = sandboxed.is_none() && may_reach_set_repl(request.arg(1));
+        let request = sandboxed.as_ref().unwrap_or(request);
+        Ok(guarded(request, key_scope(cx), hides_set_repl)
+            .or(sandboxed)
+            .or(spelled_out))
     }
 
     /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that
