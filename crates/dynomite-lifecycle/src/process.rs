@@ -130,12 +130,16 @@ impl Process {
     }
 
     fn ended(&mut self, now: Timestamp, how: String) -> ProcessChange {
+        let part = self.name.name();
         self.last_exit = if how.ends_with(MEMORY_SUSPECTED) {
-            let part = self.name.name();
             format!("{how}: raise spec.{part}.resources.limits.memory")
         } else {
             how
         };
+        if !matches!(self.state, ProcessState::Stopping { .. }) {
+            // The launcher passes on only a few words, because a log may quote users' data.
+            self.last_exit.extend(["; see the log of container ", part]);
+        }
         let restart_at = match &self.state {
             // An ordered stop is no failure.
             ProcessState::Stopping { .. } => now,

@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::hidden::{Hidden, revealed};
+
 /// The file's name. By default the engine looks for it beside `dynomite.yml`.
 pub const ACCESS_FILE: &str = "access.json";
 
@@ -14,6 +16,7 @@ pub struct AccessFile {
     pub id: String,
     /// The users, as in an `aclfile` of Redis. Without a line for `default`, that user needs no
     /// password and may do everything.
+    #[serde(serialize_with = "revealed")]
     pub users: Hidden,
     /// Whether a client that has not authenticated is the default user although that user has
     /// passwords. It lets applications learn a first password one by one.
@@ -34,6 +37,7 @@ pub struct ClientTls {
     /// The engine's certificate and its chain, PEM.
     pub certificate: String,
     /// The certificate's key, PEM.
+    #[serde(serialize_with = "revealed")]
     pub key: Hidden,
     #[serde(default)]
     pub required: bool,
@@ -52,6 +56,7 @@ pub struct PeerTls {
     /// The engine's certificate and its chain, PEM.
     pub certificate: String,
     /// The certificate's key, PEM.
+    #[serde(serialize_with = "revealed")]
     pub key: Hidden,
     /// The CAs of peers' certificates, PEM.
     pub trusted: String,
@@ -74,27 +79,4 @@ pub struct AccessFacts {
     /// The peers, as `host:port`, that this engine is connected to without TLS; sorted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub clear_peers: Vec<String>,
-}
-
-/// A password or a key: text that `Debug` does not print.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Hidden(String);
-
-impl Hidden {
-    pub fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl<T: Into<String>> From<T> for Hidden {
-    fn from(text: T) -> Self {
-        Self(text.into())
-    }
-}
-
-impl std::fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(hidden)")
-    }
 }

@@ -6,6 +6,7 @@
 //! | `token`, `hash/`, `topology` | from a key to its token and its owners |
 //! | `seeds`, `consistency`, `config/` | `dynomite.yml` and its values |
 //! | `access` | `access.json`: users and keys |
+//! | `hidden/` | users' data and secrets, and what a message may repeat of a store's text |
 //! | `acl/` | users and their rules, as in an `aclfile` of Redis |
 //! | `resp/` | requests and replies of Redis |
 //! | `memcached/` | requests and replies of memcached |
@@ -34,6 +35,7 @@ pub mod config;
 pub mod consistency;
 pub mod dnode;
 pub mod hash;
+pub mod hidden;
 pub mod home;
 pub mod limits;
 pub mod memcached;

@@ -23,6 +23,7 @@
 use bytes::{Bytes, BytesMut};
 use memchr::{memchr, memmem};
 
+use crate::hidden::Gist;
 use crate::limits::Limits;
 use crate::resp::{ProtocolError, Request, RequestParser};
 use crate::store::CAPABILITIES;
@@ -41,8 +42,8 @@ pub const EOF_MARK: usize = 40;
 pub enum ReplicationError {
     #[error("a line of the handshake is longer than {MAX_HANDSHAKE_LINE} bytes")]
     LineTooLong,
-    #[error("the donor answered {0:?}")]
-    Unexpected(String),
+    #[error("the donor answered: {0}")]
+    Unexpected(Gist),
     #[error("the donor answered +CONTINUE, but the replica did not ask to continue")]
     NothingToContinue,
     #[error("the replica's request: {0}")]
@@ -290,7 +291,7 @@ impl Replies {
 
     fn line(&mut self, raw: &[u8]) -> Result<What, ReplicationError> {
         let text = text_of(raw);
-        let unexpected = || ReplicationError::Unexpected(text.clone());
+        let unexpected = || ReplicationError::Unexpected(Gist::of_answer(raw));
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         match words.as_slice() {
             ["+FULLRESYNC", id, offset] => {
@@ -325,7 +326,7 @@ impl Replies {
 
     fn head(&mut self, raw: &[u8]) -> Result<What, ReplicationError> {
         let text = text_of(raw);
-        let unexpected = || ReplicationError::Unexpected(text.clone());
+        let unexpected = || ReplicationError::Unexpected(Gist::of_answer(raw));
         if let Some(mark) = text.strip_prefix("$EOF:") {
             let mark = mark.as_bytes().try_into().map_err(|_| unexpected())?;
             self.phase = Phase::Marked(mark);

@@ -9,6 +9,8 @@ use crate::ring_map::{Owners, RingMap};
 pub const RESCALE_HEADER: &str = "dynomite-rescale";
 /// The keys that a move keeps for itself begin like this. No group owns them.
 pub const MOVE_KEY_PREFIX: &[u8] = b"\0dynomite:move:";
+/// The command that names the keys which hold up a change of size. Reports leave them out.
+pub const OBSTACLES_COMMAND: &str = "dyno_rescale:obstacles";
 
 /// The same for all nodes of a ring. A node saves it before its engine gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +95,8 @@ pub struct MoveFailure {
     /// The epoch in which the move was ordered.
     pub epoch: u64,
     pub cause: FailureCause,
-    /// For a person, with the key or the rates.
+    /// For a person. It quotes no key, because it reaches the status and the token record.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "released::message"))]
     pub message: String,
 }
 
@@ -115,6 +118,44 @@ pub enum FailureCause {
 #[cfg_attr(feature = "serde", serde(default))]
 pub struct SeparableRequests {
     pub count: u64,
-    /// One of them: its command and two of its keys, without values.
+    /// The command of the first one, without its keys.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "released::example"))]
     pub example: String,
+}
+
+/// Earlier engines quote keys in their reports, and earlier operators saved those texts in the token
+/// record. The keys are dropped where such a text is read.
+#[cfg(feature = "serde")]
+mod released {
+    use serde::{Deserialize, Deserializer};
+
+    use crate::hidden::Gist;
+
+    const BEFORE_ANSWER: [&str; 2] = ["a store answered: ", "the handover has failed: "];
+    const WITHOUT_KEYS: [&str; 2] = ["with a pattern in ", "after a WATCH of other keys"];
+
+    pub(super) fn message<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        for words in BEFORE_ANSWER {
+            if let Some(answer) = text.strip_prefix(words) {
+                return Ok(format!("{words}{}", Gist::of_text(answer)));
+            }
+        }
+        Ok(match (text.split_once(" \""), text.rsplit_once('"')) {
+            (Some((before, _)), Some((_, after))) => format!("{before}{after}"),
+            _ => text,
+        })
+    }
+
+    pub(super) fn example<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let has_no_keys = |rest: &str| {
+            let option = rest.strip_prefix(WITHOUT_KEYS[0]);
+            matches!(option, Some("BY" | "GET")) || rest == WITHOUT_KEYS[1]
+        };
+        Ok(match text.split_once(' ') {
+            Some((command, rest)) if !has_no_keys(rest) => command.to_owned(),
+            _ => text,
+        })
+    }
 }

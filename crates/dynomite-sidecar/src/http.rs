@@ -20,6 +20,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 
+use dynomite_protocol::hidden::without_value;
+
 /// Timeout for the head of a request, and for an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -101,7 +103,8 @@ pub(crate) async fn body(request: Request<Incoming>, limit: usize) -> Handled<By
 
 /// Parses the JSON of a body: 400 if it is invalid.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], remedy: &str) -> Handled<T> {
-    serde_json::from_slice(body).map_err(|error| refusal(StatusCode::BAD_REQUEST, error, remedy))
+    serde_json::from_slice(body)
+        .map_err(|error| refusal(StatusCode::BAD_REQUEST, without_value(&error), remedy))
 }
 
 /// Listens on a port. An unspecified address means IPv4 and IPv6, or only IPv4 on a machine without

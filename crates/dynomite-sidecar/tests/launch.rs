@@ -162,14 +162,18 @@ fn a_program_that_fails_is_told_with_the_line_that_says_why() {
     sidecar.start();
     let exited = json!({
         "event": "exited",
-        "how": "exit status 1: # Internal error in RDB reading offset 0"
+        "how": "exit status 1: Internal error in RDB reading offset 0"
     });
     assert_eq!(sidecar.next(), exited);
     let dir = tempfile::tempdir().unwrap();
-    let _launcher = Launcher::new(dir.path(), 25, "echo first; echo last; exit 1");
+    let _launcher = Launcher::new(
+        dir.path(),
+        25,
+        "echo first; echo Out of memory at canary; exit 1",
+    );
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.start();
-    let exited = json!({"event": "exited", "how": "exit status 1: last"});
+    let exited = json!({"event": "exited", "how": "exit status 1: Out of memory at ..."});
     assert_eq!(sidecar.next(), exited);
 }
 

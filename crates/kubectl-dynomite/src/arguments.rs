@@ -198,6 +198,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
+    /// Name the keys that hold up a change of size
+    Obstacles {
+        #[command(flatten)]
+        target: Target,
+    },
     /// Restart all nodes, one at a time
     Restart {
         #[command(flatten)]
@@ -324,6 +329,7 @@ impl Command {
             | Self::Promote { target, .. }
             | Self::Maintenance { target, .. }
             | Self::Scale { target, .. }
+            | Self::Obstacles { target }
             | Self::Pause { target }
             | Self::Hibernate { target, .. }
             | Self::Resume { target, .. }

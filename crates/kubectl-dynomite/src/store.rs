@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use dynomite_api::contract::DIR_RUN;
+use dynomite_api::contract::{DIR_RUN, PORT_CLIENT};
 use dynomite_protocol::store::ClientProtocol;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -34,6 +34,17 @@ pub(crate) fn redis_cli(api: &Kubernetes, node: &str, flags: &[&str]) -> Command
     command.arg("exec").args(flags).arg(format!("pod/{node}"));
     command.args(["--container=store", "--", "redis-cli"]);
     command
+}
+
+/// The arguments with which redis-cli reaches the engine of its pod.
+pub(crate) fn engine_address(ring: &Ring) -> Vec<String> {
+    // An open ring has no local socket, and its port asks for nothing.
+    match ring.status().and_then(|it| it.access.as_ref()) {
+        Some(_) => vec!["-s".into(), format!("{DIR_RUN}/engine.sock")],
+        None => ["-h", "localhost", "-p", &PORT_CLIENT.to_string()]
+            .map(String::from)
+            .into(),
+    }
 }
 
 pub(crate) struct StoreSession {

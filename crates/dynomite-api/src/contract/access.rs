@@ -1,6 +1,7 @@
 //! Access to a node: the part of its desired document that holds passwords' hashes and keys.
 
-use dynomite_protocol::access::{ClientTls, Hidden};
+use dynomite_protocol::access::ClientTls;
+use dynomite_protocol::hidden::{Hidden, revealed, revealed_if_any};
 use serde::{Deserialize, Serialize};
 
 /// The users and keys of a node. The default is a node that is open to all.
@@ -10,6 +11,7 @@ pub struct NodeAccess {
     /// Names this content without revealing it; empty for an open node.
     pub id: String,
     /// The users, as in an `aclfile` of Redis, with hashes for passwords.
+    #[serde(serialize_with = "revealed")]
     pub users: Hidden,
     /// Whether a client that has not authenticated is the default user.
     pub allow_anonymous: bool,
@@ -25,9 +27,11 @@ pub struct NodeAccess {
     pub netflix: Option<NetflixEncryption>,
     /// The SHA-256 of the token for `/metrics`; absent if none is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "revealed_if_any")]
     pub metrics_token: Option<Hidden>,
     /// The SHA-256 of the token for the REST that describes the ring; absent if none is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "revealed_if_any")]
     pub description_token: Option<Hidden>,
 }
 
@@ -52,6 +56,7 @@ pub struct NetflixEncryption {
     /// Which links are encrypted.
     pub scope: NetflixScope,
     /// The RSA key that all nodes share, PEM.
+    #[serde(serialize_with = "revealed")]
     pub key: Hidden,
 }
 

@@ -208,8 +208,15 @@ pub enum KeyVote {
 
 /// A key: any bytes. In JSON each byte is the character of that number, so that
 /// what is text stays legible.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub Vec<u8>);
+
+// Not derived, because `Debug` output ends up in logs.
+impl std::fmt::Debug for Key {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        super::Hidden::new(&self.0).fmt(f)
+    }
+}
 
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

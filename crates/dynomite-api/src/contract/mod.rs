@@ -31,8 +31,9 @@ pub use desired::{
     HoldStore, NodeDesired, NodeIdentity, Peer, Persistence, ReadWriteConsistency, RemoteReplica,
     SettingsByName, StoreKind, StoreSettings,
 };
-pub use dynomite_protocol::access::{AccessFacts, ClientTls, Hidden};
+pub use dynomite_protocol::access::{AccessFacts, ClientTls};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
+pub use dynomite_protocol::hidden::Hidden;
 pub use dynomite_protocol::home::{
     DatacenterId, Epoch, HomeFacts, HomeRole, HomeWish, LocalWriteFacts, RemoteFacts, RemoteLag,
 };

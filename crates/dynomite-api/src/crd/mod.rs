@@ -64,7 +64,7 @@ pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
-pub use rescale::{MoveStatus, QUOTE_OF_KEYS, RangeStatus, RescaleSpec, RescaleStatus};
+pub use rescale::{MoveStatus, RangeStatus, RescaleSpec, RescaleStatus};
 pub use restore::{
     DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, ManagerBackup, RESTORE_FINALIZER,
     RestoreFileStatus, RestoreFrom, RestoreNodeStatus, RestorePhase, RestoreTokenStatus,

@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Token;
 
-/// In a message, the text after these words may name keys. A bug report leaves that text out.
-pub const QUOTE_OF_KEYS: &str = "The engine reports: ";
-
 /// How keys move when nodesPerRack changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]

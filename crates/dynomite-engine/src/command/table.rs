@@ -1,5 +1,7 @@
 //! The supported commands. The refused commands are in `refused.rs`.
 
+use dynomite_protocol::rescale::OBSTACLES_COMMAND;
+
 use super::Access::{Read, Write};
 use super::Class::{
     Blocking, Everywhere, Flush, Function, Keyed, Own, PubSub, Scan, Script, Store, Transaction,
@@ -220,4 +222,5 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("echo", 2, Read, Own), row("hello", -1, Read, Own), row("quit", -1, Read, Own),
     row("reset", 1, Read, Own), row("select", 2, Read, Own), row("role", 1, Read, Own),
     row("readonly", 1, Read, Own), row("readwrite", 1, Read, Own),
+    row(OBSTACLES_COMMAND, 1, Read, Own),
 ];

@@ -414,6 +414,7 @@ impl Engine {
             ring: &self.ring,
             links: &mut self.links,
             sessions: &mut self.sessions,
+            move_obstacle: self.rescale.obstacle(),
             users: &mut self.users,
             jobs: &mut self.jobs,
             replication: &mut self.replication,

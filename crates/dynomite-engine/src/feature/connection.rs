@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
@@ -53,6 +54,7 @@ impl Features {
             "client" => self.client_command(cx, id, command, request),
             "command" => describe_commands(cx.catalog.vocabulary(), command, request),
             "config" => config(command, request),
+            OBSTACLES_COMMAND => self.name_obstacles(cx),
             "dyno_config:conn_consistency" => connection_consistency(cx, id, request),
             _ => authenticate(cx, id, request).err().unwrap_or(write::OK),
         })

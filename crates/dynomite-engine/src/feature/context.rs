@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::resp::Request;
 
 use crate::command::Catalog;
@@ -25,6 +27,8 @@ pub(crate) struct Context<'a> {
     pub ring: &'a Ring,
     pub links: &'a mut Links,
     pub sessions: &'a mut Sessions,
+    /// The key or the store's answer at which the last failed move has stopped.
+    pub move_obstacle: Option<&'a Hidden<Bytes>>,
     pub users: &'a mut Users,
     pub jobs: &'a mut Jobs,
     pub replication: &'a mut Replication,

@@ -32,7 +32,6 @@ mod used_keys;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::rescale::SeparableRequests;
 use dynomite_protocol::resp::{reply, write};
 
 use self::blocking::Blocking;
@@ -62,7 +61,7 @@ pub(crate) struct Features {
     tracker: Tracker,
     client_lists: ClientLists,
     used_keys: UsedKeys,
-    separable: SeparableRequests,
+    separable: separable::Separable,
 }
 
 impl Features {
@@ -75,7 +74,7 @@ impl Features {
             tracker: Tracker::new(store.clone()),
             client_lists: ClientLists::default(),
             used_keys: UsedKeys::new(store.clone()),
-            separable: SeparableRequests::default(),
+            separable: separable::Separable::default(),
         }
     }
 

@@ -1,7 +1,9 @@
 //! Counts the requests that work only while a rack has one node, so that a person knows before it grows.
 
+use bytes::Bytes;
+use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::rescale::SeparableRequests;
-use dynomite_protocol::resp::Request;
+use dynomite_protocol::resp::{Request, write};
 
 use super::Features;
 use super::context::Context;
@@ -9,12 +11,40 @@ use crate::command;
 use crate::command::{Class, Command, Keys, sort_pattern};
 use crate::interface::SessionId;
 
-/// The example shows so many bytes of a key.
-const SHOWN: usize = 48;
+type KeyPair = [Hidden<Bytes>; 2];
+
+#[derive(Debug, Default)]
+pub(super) struct Separable {
+    requests: SeparableRequests,
+    /// Two keys of the example.
+    keys: Option<KeyPair>,
+}
+
+impl Separable {
+    fn note(&mut self, example: impl FnOnce() -> (String, Option<KeyPair>)) {
+        self.requests.count += 1;
+        if self.requests.example.is_empty() {
+            (self.requests.example, self.keys) = example();
+        }
+    }
+}
 
 impl Features {
     pub(crate) fn separable(&self) -> &SeparableRequests {
-        &self.separable
+        &self.separable.requests
+    }
+
+    /// Names the keys that the reports leave out, for a client that may read all keys.
+    pub(super) fn name_obstacles(&self, cx: &Context<'_>) -> Bytes {
+        let quoted = |it: &Hidden<Bytes>| format!("\"{}\"", it.reveal().escape_ascii());
+        let separable = self.separable.keys.iter().map(|keys| {
+            let ([first, second], command) =
+                (keys.each_ref().map(quoted), &self.separable().example);
+            format!("{command} has used the keys {first} and {second}, which would separate")
+        });
+        let stopped = cx.move_obstacle.map(quoted);
+        let stopped = stopped.map(|it| format!("the last failed move stopped at {it}"));
+        write::strings_reply(separable.chain(stopped))
     }
 
     pub(super) fn count_separable(
@@ -34,15 +64,13 @@ impl Features {
         }
         let name = || command.name.to_ascii_uppercase();
         if let Some(keys) = separable_pair(cx, keys_of(command, request)) {
-            note(&mut self.separable, || {
-                format!("{} {}", name(), shown(keys))
-            });
+            self.separable
+                .note(|| (name(), Some(keys.map(Hidden::start_of))));
         } else if command.name.starts_with("sort")
             && let Some(option) = sort_pattern(request)
         {
-            note(&mut self.separable, || {
-                format!("{} with a pattern in {option}", name())
-            });
+            self.separable
+                .note(|| (format!("{} with a pattern in {option}", name()), None));
         }
     }
 
@@ -51,23 +79,15 @@ impl Features {
         if cx.ring.is_spread() || !self.transactions.has_several_tokens(id) {
             return;
         }
-        note(&mut self.separable, || {
+        self.separable.note(|| {
             let requests = self.transactions.queued_requests(id);
             let keys = requests
                 .iter()
                 .filter_map(|it| Some(keys_of(cx.catalog.command_of(it).ok()?, it)));
-            separable_pair(cx, keys.flatten()).map_or_else(
-                || "MULTI after a WATCH of other keys".to_owned(),
-                |keys| format!("MULTI with {}", shown(keys)),
-            )
+            let keys = separable_pair(cx, keys.flatten());
+            let example = keys.map_or("MULTI after a WATCH of other keys", |_| "MULTI");
+            (example.to_owned(), keys.map(|it| it.map(Hidden::start_of)))
         });
-    }
-}
-
-fn note(requests: &mut SeparableRequests, example: impl FnOnce() -> String) {
-    requests.count += 1;
-    if requests.example.is_empty() {
-        requests.example = example();
     }
 }
 
@@ -87,9 +107,4 @@ fn separable_pair<'a>(
     let (first, placement) = (keys.next()?, cx.settings.placement);
     let token = placement.token(first);
     Some([first, keys.find(|it| placement.token(it) != token)?])
-}
-
-fn shown(keys: [&[u8]; 2]) -> String {
-    keys.map(|key| key[..key.len().min(SHOWN)].escape_ascii().to_string())
-        .join(" ")
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{MoveFailure, Progress};
 use dynomite_protocol::ring_map::RingMap;
@@ -37,6 +38,8 @@ pub(super) struct Duty {
     /// The last epoch in which it has begun a copy. A second copy would not know of deleted keys.
     copied: Option<u64>,
     failure: Option<MoveFailure>,
+    /// The key or the store's answer at which the last failed move has stopped.
+    obstacle: Option<Hidden<Bytes>>,
 }
 
 impl Duty {
@@ -48,6 +51,7 @@ impl Duty {
             sweep_at: Duration::ZERO,
             copied: None,
             failure: None,
+            obstacle: None,
         }
     }
 
@@ -121,7 +125,12 @@ impl Duty {
     }
 
     pub(super) fn fail(&mut self, cx: &mut Context<'_>, epoch: u64, failure: Failure) {
-        let Failure { cause, message } = failure;
+        let Failure {
+            cause,
+            message,
+            quote,
+        } = failure;
+        self.obstacle = quote;
         tracing::warn!(epoch, why = message, "a move has failed");
         self.failure = Some(MoveFailure {
             epoch,
@@ -161,6 +170,10 @@ impl Duty {
             Activity::Sweep(worker) => Some(worker.work().progress(now)),
             Activity::Move(source) => Some(source.progress(now)),
         }
+    }
+
+    pub(super) fn obstacle(&self) -> Option<&Hidden<Bytes>> {
+        self.obstacle.as_ref()
     }
 
     pub(super) fn failure(&self) -> Option<&MoveFailure> {

@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{RescaleFacts, RescaleTask, RescaleWish, SeparableRequests};
 use dynomite_protocol::ring_map::RingMap;
@@ -284,6 +285,11 @@ impl Rescale {
     /// The range whose requests must wait, and since when.
     pub(crate) fn held(&self) -> Option<&(Range, Duration)> {
         self.held.as_ref()
+    }
+
+    /// The key or the store's answer at which the last failed move has stopped.
+    pub(crate) fn obstacle(&self) -> Option<&Hidden<Bytes>> {
+        self.duty.obstacle()
     }
 
     pub(crate) fn facts(&self, term: Option<Term>, separable: SeparableRequests) -> RescaleFacts {

@@ -1,6 +1,7 @@
 //! The source's leader in one move, from the first copied key to the renamed ticket.
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{FailureCause, Progress};
 use dynomite_protocol::resp::reply;
@@ -109,8 +110,10 @@ impl Source {
         }
         check(answer)?;
         let dump = reply::string(answer).unwrap_or_default();
-        let guarded = (cx.guard_libraries)(&dump, cx.lower.settings.placement.hash_tag).ok_or_else(|| Failure { cause: FailureCause::UnmovableKey,
-message: "the function libraries exceed 8 MiB: delete some, and load them again afterwards".to_owned() })?;
+        let guarded = (cx.guard_libraries)(&dump, cx.lower.settings.placement.hash_tag);
+        let advice =
+            "the function libraries exceed 8 MiB: delete some, and load them again afterwards";
+        let guarded = guarded.ok_or_else(|| Failure::new(FailureCause::UnmovableKey, advice))?;
         if guarded != dump {
             let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &guarded, b"FLUSH"];
             self.courier
@@ -165,10 +168,7 @@ fn check(answer: &[u8]) -> Result<(), Failure> {
     let message = if answer.starts_with(b"-ERR no such key") {
         "a node has given up waiting for the handover, or the target evicts keys".to_owned()
     } else {
-        format!(
-            "the handover has failed: {}",
-            String::from_utf8_lossy(&answer[1..]).trim()
-        )
+        format!("the handover has failed: {}", Gist::of_answer(answer))
     };
-    Err(Failure { cause, message })
+    Err(Failure::new(cause, message).quoting(answer.trim_ascii_end()))
 }

@@ -1,6 +1,7 @@
 //! The seam between the work on a store's keys and the connections that carry it out.
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::rescale::{FailureCause, Progress};
 
 use crate::interface::Now;
@@ -18,7 +19,25 @@ pub(super) enum Errand {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub cause: FailureCause,
+    /// It reaches logs and the status.
     pub message: String,
+    /// The key or the store's answer, for those who may read the data.
+    pub quote: Option<Hidden<Bytes>>,
+}
+
+impl Failure {
+    pub(super) fn new(cause: FailureCause, message: impl Into<String>) -> Self {
+        Self {
+            cause,
+            message: message.into(),
+            quote: None,
+        }
+    }
+
+    pub(super) fn quoting(self, bytes: &[u8]) -> Self {
+        let quote = Some(Hidden::start_of(bytes));
+        Self { quote, ..self }
+    }
 }
 
 /// Errands of one kind are executed once, and answered in their order. A failure ends the work.
@@ -34,8 +53,5 @@ pub(super) trait Work {
 }
 
 pub(super) fn interrupted(message: &str) -> Failure {
-    Failure {
-        cause: FailureCause::Interrupted,
-        message: message.to_owned(),
-    }
+    Failure::new(FailureCause::Interrupted, message)
 }

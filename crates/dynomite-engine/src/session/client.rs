@@ -79,6 +79,10 @@ impl Client {
         self.number
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     pub(crate) fn name(&self) -> &[u8] {
         &self.name
     }

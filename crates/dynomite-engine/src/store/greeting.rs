@@ -1,6 +1,7 @@
 //! Whether a store is of the kind that `data_store` names.
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::StoreKind;
 
@@ -20,7 +21,7 @@ pub(crate) fn check_greeting(kind: StoreKind, answer: &[u8]) -> Result<(), Strin
         return Ok(());
     }
     if listed.is_none() {
-        let answer = answer.trim_ascii_end().escape_ascii();
+        let answer = Gist::of_answer(answer);
         return Err(format!("the store does not list its commands: {answer}"));
     }
     let found = found.unwrap_or_default();
@@ -56,7 +57,7 @@ mod tests {
             (StoreKind::Redis, old_kvrocks, "set data_store to 2"),
             (StoreKind::Kvrocks, redis, "set data_store to 0"),
             (StoreKind::Kvrocks, old_kvrocks, "use a later release"),
-            (StoreKind::Kvrocks, "-LOADING\r\n", "its commands: -LOADING"),
+            (StoreKind::Kvrocks, "-LOADING\r\n", "its commands: LOADING"),
         ] {
             let why = check_greeting(kind, answer.as_bytes()).unwrap_err();
             assert!(why.contains(words), "{why}");

@@ -104,16 +104,22 @@ fn a_request_that_is_held_for_its_whole_timeout_is_not_executed() {
 
 #[test]
 fn requests_that_need_one_node_are_counted_with_an_example() {
-    for (requests, count, example) in [
+    for (requests, count, example, keys) in [
         (
             "SET a v,MSET a v b v,RENAME a a,MULTI,GET a,SET a v,EXEC",
             0,
             "",
+            "*0",
         ),
-        ("RENAME a b,SUNION c d", 2, "RENAME a b"),
-        ("EVAL secret 2 a b\n secret", 1, "EVAL a b\\n"),
-        ("SORT a BY w*", 1, "SORT with a pattern in BY"),
-        ("MULTI,SET a secret,GET b,EXEC", 1, "MULTI with a b"),
+        ("RENAME a b,SUNION c d", 2, "RENAME", r#""a" and "b""#),
+        ("EVAL secret 2 a b\n secret", 1, "EVAL", r#""a" and "b\n""#),
+        ("SORT a BY w*", 1, "SORT with a pattern in BY", "*0"),
+        (
+            "MULTI,SET a secret,GET b,EXEC",
+            1,
+            "MULTI",
+            r#""a" and "b""#,
+        ),
     ] {
         let mut world = ring(1, 1);
         let client = world.connect(0);
@@ -131,5 +137,7 @@ fn requests_that_need_one_node_are_counted_with_an_example() {
             (count, example),
             "{requests}"
         );
+        let named = world.ask(client, "DYNO_RESCALE:OBSTACLES");
+        assert!(named.contains(keys) && !named.contains("secret"), "{named}");
     }
 }

@@ -276,6 +276,20 @@ fn commands_that_stores_lack_or_name_otherwise_have_rules_too() {
 }
 
 #[test]
+fn only_a_user_who_may_read_all_keys_learns_the_obstacles_of_a_rescale() {
+    for (rules, answer) in [
+        ("~a* +@all", "-NOPERM"),
+        ("%W~* +@all", "-NOPERM"),
+        ("~* +@all -@dangerous", "-NOPERM"),
+        ("%R~* +dyno_rescale:obstacles", "*0"),
+    ] {
+        let mut world = node_with(&app(rules));
+        let client = client_after(&mut world, "AUTH app app");
+        expect(&mut world, client, &[("DYNO_RESCALE:OBSTACLES", answer)]);
+    }
+}
+
+#[test]
 fn a_restricted_user_cannot_change_the_functions_that_others_call() {
     let mut world = node_with(&app("~a* +@all"));
     let client = client_after(&mut world, "AUTH app app");

@@ -1,6 +1,7 @@
 //! Whether a user may send a request.
 
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User};
+use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use dynomite_protocol::resp::Request;
 
 use super::Users;
@@ -132,6 +133,8 @@ pub(super) fn objection(user: &User, command: &Command, request: &Request) -> Op
                 format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
             (!user.selectors().any(allows)).then_some(text)
         }
+        OBSTACLES_COMMAND => (!user.selectors().any(reads_all_keys))
+            .then(|| "NOPERM This command needs the right to read all keys".to_owned()),
         _ => function_objection(command),
     }
 }

@@ -210,7 +210,7 @@ impl Lifecycle {
 fn crashing(process: &Process) -> Option<String> {
     (process.is_crashing() && !process.is_up()).then(|| {
         let (_, message) = process.why_down();
-        format!("{message}; it is started again every 10 s: look at its log and its settings")
+        format!("{message}; it is started again every 10 s: check its settings")
     })
 }
 

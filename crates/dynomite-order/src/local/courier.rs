@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::Term;
 
 use super::chain::Life;
@@ -88,7 +89,7 @@ impl Courier {
         let refusal = self.refusal.as_ref().map(|it| {
             format!(
                 "the home refuses the pending writes: {}",
-                super::text_of(it)
+                Gist::of_answer(it)
             )
         });
         let silence = "the home is in reach, but takes no pending writes: its engines and stores must be as new as those here";

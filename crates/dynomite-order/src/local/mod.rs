@@ -36,6 +36,7 @@ mod sharing;
 mod write;
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::home::LocalWriteFacts;
 use dynomite_protocol::order::LEDGER_KEY;
 
@@ -125,13 +126,6 @@ fn step_for(key: &Bytes, kind: WriteKind, command: &Bytes, expiry: Option<Expiry
         WriteKind::Expire => Some(Step::SetExpiry(key.clone(), expiry?)),
         _ => None,
     }
-}
-
-fn text_of(error: &[u8]) -> String {
-    String::from_utf8_lossy(error)
-        .trim_start_matches('-')
-        .trim()
-        .to_owned()
 }
 
 impl LocalWrites {
@@ -440,7 +434,7 @@ impl LocalWrites {
         let of_store = self
             .executor
             .obstacle()
-            .map(|it| format!("the store refuses local writes: {}", text_of(it)));
+            .map(|it| format!("the store refuses local writes: {}", Gist::of_answer(it)));
 
         let oldest = self.journal.oldest_pending();
         LocalWriteFacts {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::contract::{Hidden, NetflixEncryption};
 use dynomite_api::crd::{ClientTlsMode, DEFAULT_OVERLAP_SECONDS, PeerTlsMode};
 use dynomite_protocol::acl::password_hash;
+use dynomite_protocol::hidden::{revealed, revealed_if_any};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +23,12 @@ const MAX_PASSWORD: usize = 512;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Goal {
+    #[serde(serialize_with = "revealed_if_any")]
     pub(super) password: Option<Hidden>,
     pub(super) users: Users,
+    #[serde(serialize_with = "revealed_if_any")]
     pub(super) metrics_token: Option<Hidden>,
+    #[serde(serialize_with = "revealed_if_any")]
     pub(super) description_token: Option<Hidden>,
     pub(super) certificate: Option<ServerCertificate>,
     pub(super) client_tls_required: bool,
@@ -61,6 +65,7 @@ pub(super) struct Reading {
 #[serde(rename_all = "camelCase")]
 pub(super) struct ServerCertificate {
     pub(super) chain: String,
+    #[serde(serialize_with = "revealed")]
     pub(super) key: Hidden,
     /// The CAs that clients need for it, each PEM; none for a public CA.
     pub(super) authorities: Vec<String>,

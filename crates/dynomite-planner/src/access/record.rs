@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
 use dynomite_protocol::acl::{DEFAULT_USER, password_hash, shown_user};
+use dynomite_protocol::hidden::{revealed, revealed_if_any};
 use dynomite_protocol::limits::MAX_USERS;
 use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
@@ -37,6 +38,7 @@ const MAX_OVERLAPS: usize = 256;
 pub(crate) struct AccessRecord {
     format: u32,
     /// Keeps the id of the nodes' access from helping to guess a password.
+    #[serde(serialize_with = "revealed")]
     salt: Hidden,
     pub(super) goal: Goal,
     pub(super) overlap_seconds: u32,
@@ -55,6 +57,7 @@ pub(crate) struct AccessRecord {
 /// The values that an application needs besides the address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Binding {
+    #[serde(serialize_with = "revealed_if_any")]
     pub(super) password: Option<Hidden>,
     /// The CAs to trust, each PEM; `None` without TLS.
     pub(super) authorities: Option<Vec<String>>,
@@ -74,6 +77,7 @@ enum Earlier {
     NoPassword,
     Password {
         user: String,
+        #[serde(serialize_with = "revealed")]
         hash: Hidden,
     },
     NoTls,
@@ -384,7 +388,7 @@ impl AccessRecord {
             description_token: goal.description_token.clone(),
         };
         if access != NodeAccess::default() {
-            access.id = digest(&(&self.salt, &access));
+            access.id = digest(&(self.salt.reveal(), &access));
         }
         access
     }

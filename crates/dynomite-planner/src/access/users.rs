@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::Hidden;
 use dynomite_protocol::acl::{DEFAULT_USER, list_users, parse_users, shown_user};
+use dynomite_protocol::hidden::{all_revealed, revealed};
 use dynomite_protocol::limits::{MAX_USER_WORDS, MAX_USERS};
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +23,10 @@ pub(super) type Users = BTreeMap<String, UserLine>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct UserLine {
     /// Its line of an `aclfile`, with hashes for passwords.
+    #[serde(serialize_with = "revealed")]
     pub(super) line: Hidden,
     /// The hashes of the user's passwords.
+    #[serde(serialize_with = "all_revealed")]
     pub(super) hashes: Vec<Hidden>,
     /// The file that the line is from, as `Secret/NAME/ENTRY`. A record of format 1 does not say.
     file: Option<String>,

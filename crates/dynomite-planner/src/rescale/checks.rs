@@ -7,13 +7,14 @@
 //! The last two are estimates, so a person can skip them.
 
 use dynomite_api::contract::NodeDesired;
-use dynomite_api::crd::{QUOTE_OF_KEYS, WriteOrder};
+use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::ring_map::Owners;
 use dynomite_protocol::store::Ability;
 use jiff::SignedDuration;
 
 use super::capacity;
 use super::readiness::facts;
+use super::setback::hint_at_keys;
 use crate::cluster::Cluster;
 use crate::plan::Action;
 use crate::step::{Pass, Step};
@@ -113,9 +114,13 @@ fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
         "on several nodes, transactions, scripts and commands such as RENAME can fail with CROSSSLOT {rule}. \
          The engines have counted {count} such requests since they started, but cannot count keys that a script does not declare"
     );
-    let example = separable()
-        .find(|it| it.count > 0)
-        .map(|it| format!(" {QUOTE_OF_KEYS}{}", it.example));
+    let example = separable().find(|it| it.count > 0).map(|it| {
+        format!(
+            " One of the requests was {}, and {}.",
+            it.example,
+            hint_at_keys(pass)
+        )
+    });
     let remedy = format!(
         r#"To go on, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
         id.name,

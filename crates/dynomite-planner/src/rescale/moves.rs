@@ -6,7 +6,6 @@
 //! ```
 
 use dynomite_api::Token;
-use dynomite_api::crd::QUOTE_OF_KEYS;
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{FailureCause, Move, MoveFailure, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
@@ -214,7 +213,7 @@ fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action
             message: otherwise.to_owned(),
         });
     let message = format!(
-        "the move of {} will be tried again. {QUOTE_OF_KEYS}{}",
+        "the move of {} will be tried again: {}",
         range(pass.ring),
         failure.message
     );

@@ -1,6 +1,5 @@
 //! The pause after a failed move. Each attempt costs a copy and a sweep, and most causes last.
 
-use dynomite_api::crd::QUOTE_OF_KEYS;
 use dynomite_protocol::rescale::{FailureCause, MoveFailure};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -63,8 +62,9 @@ impl Setback {
             && self.generation == pass.cluster.generation;
         lasts.then(|| {
             let message = format!(
-                "a range has not moved, and stays with its owner. {advice}. The next attempt begins after {pause:#}, or when the spec changes. {QUOTE_OF_KEYS}{}",
-                self.failure.message
+                "a range has not moved, and stays with its owner: {}. {advice}. {}. The next attempt begins after {pause:#}, or when the spec changes",
+                self.failure.message,
+                hint_at_keys(pass)
             );
             match self.failure.cause {
                 FailureCause::Interrupted | FailureCause::Outrun => {
@@ -76,4 +76,13 @@ impl Setback {
             }
         })
     }
+}
+
+/// Everybody with the view role reads statuses and Events, so only the plugin names keys.
+pub(super) fn hint_at_keys(pass: &Pass<'_>) -> String {
+    let id = &pass.cluster.id;
+    format!(
+        "`kubectl dynomite obstacles {} --namespace {}` names the keys concerned",
+        id.name, id.namespace
+    )
 }

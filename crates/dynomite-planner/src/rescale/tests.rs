@@ -380,6 +380,18 @@ fn a_lasting_failure_is_named_and_tried_ever_more_rarely() {
 }
 
 #[test]
+fn a_key_that_an_earlier_operator_has_recorded_leaves_record_and_status() {
+    let mut world = copying(ring(1, 1), 2);
+    engines(&mut world).failure = Some(FailureCause::UnmovableKey);
+    run_until(&mut world, |it| says(it, "kubectl dynomite obstacles"));
+    let text = record_text(&mut world);
+    *text = text.replace("key big", r#"the key \"canary\" is big"#);
+    run_until(&mut world, |it| says(it, "the key is big"));
+    world.pass();
+    assert!(!record_text(&mut world).contains("canary"));
+}
+
+#[test]
 fn a_pause_gives_up_the_copy_and_a_new_rate_does_not() {
     let mut world = copying(ring(1, 1), 2);
     world.edit(|spec| {

@@ -1,7 +1,7 @@
 //! A change of size in the status: its figures, its condition, and the ranges that it leaves.
 
 use dynomite_api::Token;
-use dynomite_api::crd::{ConditionType, QUOTE_OF_KEYS, RangeStatus, RescaleStatus, condition};
+use dynomite_api::crd::{ConditionType, RangeStatus, RescaleStatus, condition};
 use dynomite_protocol::rescale::Progress;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -62,7 +62,7 @@ impl StatusInput<'_> {
             moving: state.moving_range(),
             last_failure: state
                 .last_failure()
-                .map(|it| format!("The last attempt has failed. {QUOTE_OF_KEYS}{}", it.message)),
+                .map(|it| format!("The last attempt has failed: {}", it.message)),
             ..RescaleStatus::default()
         };
         let figures = change

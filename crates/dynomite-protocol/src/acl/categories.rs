@@ -123,10 +123,10 @@ const GROUPS: &[(&str, &str)] = &[
          cluster|replicas cluster|replicate cluster|reset cluster|saveconfig \
          cluster|set-config-epoch cluster|setslot cluster|slaves cluster|syncslots commandlog|get \
          commandlog|len commandlog|reset config|get config|resetstat config|rewrite config|set \
-         debug failover hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop latency|doctor \
-         latency|graph latency|histogram latency|history latency|latest latency|reset module|list \
-         module|load module|loadex module|unload monitor psync replconf replicaof save shutdown \
-         slaveof slowlog|get slowlog|len slowlog|reset sync"),
+         debug dyno_rescale:obstacles failover hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop \
+         latency|doctor latency|graph latency|histogram latency|history latency|latest \
+         latency|reset module|list module|load module|loadex module|unload monitor psync replconf \
+         replicaof save shutdown slaveof slowlog|get slowlog|len slowlog|reset sync"),
     ("admin slow dangerous connection",
         "client|kill client|list client|no-evict client|pause client|unblock client|unpause"),
     ("fast", "time"),

@@ -24,10 +24,19 @@ impl Span {
 }
 
 /// One whole request: its bytes as they came, and where each argument is in them.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct Request {
     raw: Bytes,
     args: SmallVec<[Span; 6]>,
+}
+
+// Not derived, because the arguments are users' data.
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let lengths = self.args.iter().map(|it| it.length);
+        f.write_str("Request with the lengths ")?;
+        f.debug_list().entries(lengths).finish()
+    }
 }
 
 impl Request {

@@ -45,6 +45,11 @@ pub fn rejected_setting(line: &str) -> Option<&str> {
     found.map(|(_, setting)| *setting)
 }
 
+/// A line in which [`rejected_setting`] finds this name.
+pub fn rejection(name: &str) -> String {
+    format!("{BAD_LINE}{name}'")
+}
+
 /// The words before a store's version.
 const VERSION_MARKS: [(Vendor, &str); 3] = [
     (Vendor::Valkey, "Valkey version="),
@@ -60,4 +65,18 @@ pub fn release(log: &str) -> Option<Release> {
             rest.split_once([',', ' ', '\n'])?.0,
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hidden::Gist;
+
+    #[test]
+    fn the_gist_of_a_line_still_says_that_the_files_are_damaged() {
+        for words in DAMAGED.iter().chain([&NEWER_FORMAT]) {
+            let gist = Gist::of_text(&format!("7:M 10:00:00.000 # {words} 13 canary")).to_string();
+            assert!(gist.contains(words) && !gist.contains("canary"), "{gist}");
+        }
+    }
 }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, anyhow, ensure};
 use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
 use dynomite_protocol::acl::{User, parse_users};
+use dynomite_protocol::hidden::without_value;
 
 use crate::background::poll_timer;
 use crate::driver_event::{DriverEvent, EventSender};
@@ -73,18 +74,8 @@ impl Access {
     }
 
     fn parse(text: &[u8]) -> anyhow::Result<Self> {
-        Self::check(serde_json::from_slice(text).map_err(|error| without_values(&error))?)
+        Self::check(serde_json::from_slice(text).map_err(|error| anyhow!(without_value(&error)))?)
     }
-}
-
-/// The parser quotes a value of the wrong type, and that value may be a password.
-fn without_values(error: &serde_json::Error) -> anyhow::Error {
-    let text = error.to_string();
-    if text.starts_with("invalid type") || text.starts_with("invalid value") {
-        let (line, column) = (error.line(), error.column());
-        return anyhow!("a value of the wrong type at line {line} column {column}");
-    }
-    anyhow!(text)
 }
 
 /// The file, and what it held when it was last read.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, ensure};
 use dynomite_engine::Now;
-use dynomite_protocol::access::{ClientTls, Hidden};
+use dynomite_protocol::access::ClientTls;
+use dynomite_protocol::hidden::Hidden;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -5,6 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::lifted_limits::{ClientLimits, PATTERN, lift_all};
 
@@ -42,7 +43,7 @@ pub(super) async fn take_over(
         if answer.starts_with(b"-BUSY") || answer.starts_with(b"-LOADING") {
             break;
         } else if reply::is_error(&answer) {
-            let error = String::from_utf8_lossy(answer.trim_ascii_end());
+            let error = Gist::of_answer(&answer);
             tracing::warn!(
                 name, value, %error,
                 "cannot lift a limit of the store, which may close the engine's connections: remove the limit"

@@ -32,6 +32,7 @@ use dynomite_api::contract::{
     ProofKind,
 };
 use dynomite_lifecycle::{SETTLE, settle_time};
+use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::{Ability, StoreKind};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -101,7 +102,7 @@ pub(crate) enum CompareError {
     Round(Broken),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error(transparent)]
+    #[error("{}", without_value(.0))]
     Json(#[from] serde_json::Error),
     #[error("this node was not told of this comparison")]
     NoOrder,

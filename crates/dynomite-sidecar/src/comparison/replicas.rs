@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynomite_api::contract::{
     Broken, CompareAsk, CompareKeys, CompareQuestion, Key, KeyVote, Repairs,
 };
+use dynomite_protocol::hidden::without_value;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
@@ -72,7 +73,7 @@ impl<'a> Replicas<'a> {
     async fn hear<T: DeserializeOwned>(&mut self, at: usize, ask: CompareAsk) -> Result<T, Broken> {
         let answer = self.ask(at, ask).await?;
         serde_json::from_slice(&answer).map_err(|error| {
-            let message = format!("node {}: {error}", self.links[at].0);
+            let message = format!("node {}: {}", self.links[at].0, without_value(&error));
             broken("AnswerUnreadable", message)
         })
     }

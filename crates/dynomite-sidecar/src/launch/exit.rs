@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use dynomite_lifecycle::{KILLED_BY, MEMORY_SUSPECTED};
+use dynomite_protocol::hidden::{Gist, Hidden};
 use dynomite_protocol::store::log;
 use rustix::process::WaitStatus;
 
@@ -26,9 +27,18 @@ const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"
 /// keep it open for ever.
 const LAST_WORDS: Duration = Duration::from_millis(500);
 
+/// The exit status of a Rust program after a panic.
+const PANIC: i32 = 101;
+
+/// The exit statuses for a wrong command line, and for a program that cannot be run.
+const NOT_STARTED: [i32; 3] = [64, 126, 127];
+
+/// With these words, our engine and Kvrocks refuse to start.
+const BEFORE_START: [&str; 2] = ["dynomite: ", "Failed to load config"];
+
 #[derive(Debug, Default)]
 struct Tail {
-    lines: VecDeque<String>,
+    lines: VecDeque<Hidden>,
     ended: bool,
 }
 
@@ -70,33 +80,52 @@ impl ProgramOutput {
             if tail.lines.len() == LINES {
                 tail.lines.pop_front();
             }
-            tail.lines.push_back(text.trim().to_owned());
+            tail.lines.push_back(text.trim().into());
         }
         let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
         tail.ended = true;
         changed.notify_all();
     }
 
-    /// The line that explains the exit. A line about damaged files has priority. Otherwise it is
-    /// the last line, preceded by the rejected line of the configuration, if any.
-    pub(super) fn last_words(&self) -> Option<String> {
+    /// What the output says about the cause of the exit. It reaches probes and the status.
+    pub(super) fn last_words(&self, exit: Exit) -> Option<String> {
         let (tail, changed) = &*self.tail;
         let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
         let (tail, _) = changed
             .wait_timeout_while(tail, LAST_WORDS, |tail| !tail.ended)
             .unwrap_or_else(PoisonError::into_inner);
-        if let Some(telling) = tail.lines.iter().find(|line| log::cannot_load(line)) {
-            return Some(telling.clone());
+        explanation(&tail.lines, exit)
+    }
+}
+
+/// A store's log can quote keys and values anywhere, above all in a crash report. So a line is
+/// repeated whole only if the program has refused to start, and had no data.
+fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
+    let find = |holds: fn(&str) -> bool| lines.iter().map(Hidden::reveal).find(|it| holds(it));
+    let gist = |line| Some(Gist::of_text(line)).filter(|it| !it.is_empty());
+    if let Some(damage) = find(log::cannot_load) {
+        return gist(damage).map(|it| it.to_string());
+    }
+    // A program does not see a signal coming, so its last line names no cause.
+    let Exit::Code(code) = exit else { return None };
+    let last = lines.back()?.reveal();
+    if code == PANIC {
+        // This line has only the place in the source.
+        return find(|line| line.contains(" panicked at ")).map(str::to_owned);
+    }
+    let rejected = lines
+        .iter()
+        .find_map(|it| log::rejected_setting(it.reveal()));
+    match rejected {
+        // The value is left out, because a mistyped name may hide that it is a password.
+        Some(name) if log::rejected_setting(last).is_some() => Some(log::rejection(name)),
+        Some(name) => Some(format!("{} {last}", log::rejection(name))),
+        None if NOT_STARTED.contains(&code)
+            || BEFORE_START.iter().any(|it| last.starts_with(it)) =>
+        {
+            Some(last.to_owned())
         }
-        let last = tail.lines.back()?;
-        let bad = tail
-            .lines
-            .iter()
-            .find(|line| log::rejected_setting(line).is_some());
-        Some(match bad.filter(|bad| *bad != last) {
-            Some(bad) => format!("{bad} {last}"),
-            None => last.clone(),
-        })
+        None => gist(last).map(|it| it.to_string()),
     }
 }
 
@@ -165,10 +194,14 @@ mod tests {
     use crate::fixture::real_store::Store;
 
     fn last_words_of(said: &str) -> Option<String> {
+        last_words_at(Exit::Code(1), said)
+    }
+
+    fn last_words_at(exit: Exit, said: &str) -> Option<String> {
         let (output, mut writer) = ProgramOutput::listen().expect("a pipe");
         writer.write_all(said.as_bytes()).expect("it is read");
         drop(writer);
-        output.last_words()
+        output.last_words(exit)
     }
 
     #[test]
@@ -179,11 +212,45 @@ mod tests {
                     Bad directive or wrong number of arguments\n";
         assert_eq!(
             last_words_of(said).as_deref(),
-            Some(">>> 'maxmemory-polcy allkeys-lru' Bad directive or wrong number of arguments")
+            Some(">>> 'maxmemory-polcy' Bad directive or wrong number of arguments")
         );
-        assert_eq!(last_words_of("one\ntwo\n").as_deref(), Some("two"));
         assert_eq!(last_words_of(">>> 'alone'").as_deref(), Some(">>> 'alone'"));
         assert_eq!(last_words_of(""), None);
+    }
+
+    #[test]
+    fn last_words_keep_the_cause_and_quote_no_data() {
+        let panic = "thread 'main' panicked at src/a.rs:1:2:";
+        let refusal = "dynomite: 'dynomite.yml': unknown key max_mgs";
+        for (exit, said, expected) in [
+            (Exit::Signal(11), "# argv[1]: '\"canary\"'", None),
+            (Exit::Signal(6), ">>> 'canary'\nno such file", None),
+            (
+                Exit::Code(139),
+                "7:M 30 Dec 2026 10:00:00.000 # canary",
+                None,
+            ),
+            (Exit::Code(0), "<28 get canary", None),
+            (
+                Exit::Code(1),
+                "7:M 10:00:00.000 # Can't open the append-only file canary: Permission denied",
+                Some("Can't open the append-only file ... Permission denied"),
+            ),
+            (
+                Exit::Signal(6),
+                "# Internal error in RDB reading offset 9, function at rdb.c:1 -> key 'canary'\nx",
+                Some("Internal error in RDB reading offset 9, function at ... key ..."),
+            ),
+            (
+                Exit::Code(64),
+                "Illegal suboption \"x\"",
+                Some("Illegal suboption \"x\""),
+            ),
+            (Exit::Code(1), refusal, Some(refusal)),
+            (Exit::Code(PANIC), &format!("{panic}\ncanary"), Some(panic)),
+        ] {
+            assert_eq!(last_words_at(exit, said).as_deref(), expected, "{said}");
+        }
     }
 
     /// The last output of a store that cannot load the files in `directory`.
@@ -211,7 +278,7 @@ mod tests {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        output.last_words().expect("it says why")
+        output.last_words(Exit::Code(1)).expect("it says why")
     }
 
     #[test]

@@ -186,8 +186,11 @@ impl Launcher {
             // Leftover children of the program must not touch the data.
             pid.into_iter().for_each(process::kill);
             let mut how = exit.words(self.ordered);
-            let words = self.output.take().and_then(|output| output.last_words());
-            // A program does not see SIGKILL coming, so its last line names no cause.
+            let words = self
+                .output
+                .take()
+                .and_then(|output| output.last_words(exit));
+            // The advice for a SIGKILL must end the text.
             if let Some(words) = words.filter(|_| !self.ordered && exit != Exit::Signal(9)) {
                 how = format!("{how}: {words}");
             }

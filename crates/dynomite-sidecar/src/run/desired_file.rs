@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::NodeDesired;
+use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::Ability;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -63,7 +64,10 @@ impl DesiredFile {
         };
         let desired: NodeDesired = match serde_yaml::from_slice(&text) {
             Ok(desired) => desired,
-            Err(error) => return ReadOutcome::Refused(format!("it cannot be understood: {error}")),
+            Err(error) => {
+                let error = without_value(&error);
+                return ReadOutcome::Refused(format!("it cannot be understood: {error}"));
+            }
         };
         if desired.order.is_classical()
             && let Err(missing) = desired.store.kind.require(Ability::ClassicalRing)

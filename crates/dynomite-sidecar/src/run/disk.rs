@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
 use dynomite_lifecycle::Record;
+use dynomite_protocol::hidden::without_value;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -90,9 +91,10 @@ pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
         }
     };
     parse(&bytes)
-        .inspect_err(
-            |error| tracing::warn!(path = %path.display(), %error, "cannot parse a state file"),
-        )
+        .inspect_err(|error| {
+            let error = without_value(error);
+            tracing::warn!(path = %path.display(), error, "cannot parse a state file");
+        })
         .ok()
 }
 

@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Received};
 use dynomite_lifecycle::{EngineObservation, EngineSight, Event, PingAnswer};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
+use dynomite_protocol::hidden::{Gist, Hidden};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -214,9 +215,14 @@ async fn push(peer: SocketAddr) -> io::Result<()> {
     while !answer.ends_with(b"\r\n:0\r\n") {
         let is_over = stream.read_buf(&mut answer).await? == 0 || answer.len() > ANSWER_LIMIT;
         if is_over {
-            let words = String::from_utf8_lossy(&answer);
+            // The peer protocol's header ends with the first line.
+            let start = answer
+                .iter()
+                .position(|it| *it == b'\n')
+                .map_or(0, |at| at + 1);
+            let words = Gist::of_answer(&answer[start..]);
             return Err(io::Error::other(format!(
-                "it answers a write with {words:?}"
+                "it answers a write with: {words}"
             )));
         }
     }
@@ -230,9 +236,19 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
     };
     let answer = tokio::time::timeout(pace.timeout, ping_once(site, ping.request)).await;
     match answer {
-        Ok(Ok(line)) if ping.healthy.iter().any(|it| line.starts_with(it)) => PingAnswer::Pong,
+        Ok(Ok(line))
+            if ping
+                .healthy
+                .iter()
+                .any(|it| line.reveal().starts_with(it.as_bytes())) =>
+        {
+            PingAnswer::Pong
+        }
         Ok(Ok(line)) => PingAnswer::Refused {
-            why: format!("answers PING at its client port with {:?}", line.trim_end()),
+            why: format!(
+                "answers PING at its client port with: {}",
+                Gist::of_answer(line.reveal())
+            ),
         },
         Ok(Err(error)) => PingAnswer::Refused {
             why: format!("does not answer PING at its client port: {error}"),
@@ -242,7 +258,7 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
 }
 
 /// An engine that wants a password or TLS has a socket for its own node.
-async fn ping_once(site: &Site, request: &[u8]) -> io::Result<String> {
+async fn ping_once(site: &Site, request: &[u8]) -> io::Result<Hidden<Vec<u8>>> {
     match UnixStream::connect(site.engine_socket()).await {
         Ok(stream) => ping_over(stream, request).await,
         Err(_) => ping_over(TcpStream::connect(site.client()).await?, request).await,
@@ -252,7 +268,7 @@ async fn ping_once(site: &Site, request: &[u8]) -> io::Result<String> {
 async fn ping_over(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
-) -> io::Result<String> {
+) -> io::Result<Hidden<Vec<u8>>> {
     /// No answer is longer. Unread bytes would reset the connection, which the engine counts as an error.
     const ANSWER_LIMIT: usize = 4096;
     stream.write_all(request).await?;
@@ -264,7 +280,7 @@ async fn ping_over(
             count => line.extend_from_slice(&buffer[..count]),
         }
     }
-    Ok(String::from_utf8_lossy(&line).into_owned())
+    Ok(Hidden::new(line))
 }
 
 #[cfg(test)]

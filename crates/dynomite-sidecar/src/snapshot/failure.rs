@@ -68,7 +68,7 @@ impl JobFailure {
 
 impl From<redis::RedisError> for JobFailure {
     fn from(error: redis::RedisError) -> Self {
-        Self::retryable("StoreAway", error.to_string())
+        Self::retryable("StoreAway", crate::store::describe(&error))
     }
 }
 

@@ -197,7 +197,12 @@ impl Scratch {
         let mut command = redis::cmd("REPLICAOF");
         command.arg(tunnel.ip().to_string()).arg(tunnel.port());
         let copies = self.ask(&command).await;
-        copies.map_err(|why| away(format!("the scratch store does not copy: {why}")))?;
+        copies.map_err(|why| {
+            away(format!(
+                "the scratch store does not copy: {}",
+                crate::store::describe(&why)
+            ))
+        })?;
         loop {
             if !self.process.borrow().running {
                 let exit = self.process.borrow().last_exit.clone();

@@ -5,11 +5,11 @@ use std::io::{IsTerminal as _, stdin, stdout};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow};
-use dynomite_api::contract::{DIR_RUN, PORT_CLIENT};
+use dynomite_api::contract::PORT_CLIENT;
 
 use crate::ring::Ring;
 use crate::scrape;
-use crate::store::{NO_KUBECTL, ensure_client, redis_cli};
+use crate::store::{NO_KUBECTL, engine_address, ensure_client, redis_cli};
 
 pub(super) async fn run(ring: &Ring, node: Option<&str>, words: &[String]) -> Result<ExitCode> {
     ensure_client(ring).map_err(|why| {
@@ -40,11 +40,7 @@ anyhow!("{why}: run `kubectl port-forward --namespace {namespace} service/{name}
         _ => &[],
     };
     let mut command = redis_cli(ring.api(), &node.name, flags);
-    // An open ring has no local socket, and its port asks for nothing.
-    match ring.status().and_then(|it| it.access.as_ref()) {
-        Some(_) => command.args(["-s", &format!("{DIR_RUN}/engine.sock")]),
-        None => command.args(["-h", "localhost", "-p", &PORT_CLIENT.to_string()]),
-    };
+    command.args(engine_address(ring));
     if stdout().is_terminal() {
         // redis-cli then spells out the control characters in values.
         command.arg("--no-raw");

@@ -6,6 +6,7 @@ mod key;
 mod leaders;
 mod links;
 mod logs;
+mod obstacles;
 mod pods;
 mod promotion;
 mod report;
@@ -71,6 +72,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             waiting,
             ..
         } => size::scale(ring, nodes, allow_separate_keys, waiting).await,
+        Command::Obstacles { .. } => obstacles::show(ring).await,
         Command::Restart { waiting, .. } => pods::restart(ring, waiting).await,
         Command::Replace {
             node,
@@ -114,7 +116,7 @@ fn needed_ability(command: &Command) -> Option<Ability> {
             local_writes: true, ..
         } => Some(Ability::LocalWrites),
         Command::Join { .. } | Command::Promote { .. } => Some(Ability::Datacenters),
-        Command::Scale { .. } => Some(Ability::Resharding),
+        Command::Scale { .. } | Command::Obstacles { .. } => Some(Ability::Resharding),
         Command::Switchover { clear: false, .. } => Some(Ability::OneOrder),
         Command::Hibernate { .. } => Some(Ability::Volume),
         _ => None,

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use dynomite_api::annotations::LABEL_NAME;
 use dynomite_api::contract::without_url_secrets;
-use dynomite_api::crd::QUOTE_OF_KEYS;
 use dynomite_api::settings::shown_name;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -24,6 +23,8 @@ use crate::view::View;
 use crate::{output, scrape, text};
 
 const LOG_RANGE: &str = "tailLines=2000";
+/// In a message of an earlier operator, the text after these words may name keys.
+const QUOTE_OF_KEYS: &str = "The engine reports: ";
 const REMOVED: &str = "(removed)";
 /// Parts of the names of settings that may hold a secret, also if the name is mistyped.
 const SECRET_SETTINGS: [&str; 7] = ["pas", "requ", "auth", "secret", "token", "user", "rename"];

@@ -8,6 +8,7 @@ use crate::feature::context::Context;
 use crate::interface::{Attempt, SessionId};
 use crate::limits::MAX_PEER_MESSAGE_BYTES;
 use crate::link::{Notice, Publication, Topic, TopicKind};
+use crate::session::Client;
 use crate::session::{Mode, Session};
 use crate::store::SideEvent;
 
@@ -71,7 +72,7 @@ impl Topics {
     pub(super) fn drop_subscribers(&self, cx: &mut Context<'_>, topic: &Topic) {
         for id in self.own_subscribers(topic) {
             tracing::warn!(
-                topic = %String::from_utf8_lossy(&topic.name),
+                who = cx.sessions.client(id).map(Client::address),
                 "closing a subscriber's connection: a peer publishes faster than this node reads"
             );
             cx.sessions.abort(id);

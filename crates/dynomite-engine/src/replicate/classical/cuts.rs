@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use dynomite_order::StoreCut;
 use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
@@ -141,7 +142,7 @@ impl Classical {
 
 /// Replication id, offset and number of keys from the answer to INFO.
 fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
-    let words = || String::from_utf8_lossy(&answer[..answer.len().min(200)]).into_owned();
+    let words = || format!("the store answers INFO with: {}", Gist::of_answer(answer));
     if reply::is_error(answer) {
         return Err(words());
     }

@@ -29,7 +29,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_protocol::rescale::{FailureCause, Progress};
+use dynomite_protocol::rescale::Progress;
 use dynomite_protocol::resp::Request;
 
 use self::change::{Change, written_keys};
@@ -49,6 +49,7 @@ pub(super) use self::throttle::Throttle;
 use self::whole_values::WholeValues;
 use super::work::{Errand, Failure, Range, Work};
 use crate::interface::Now;
+use crate::rescale::work::interrupted;
 use crate::store;
 use crate::store::is_any;
 
@@ -124,10 +125,7 @@ impl Transfer {
         let mut in_other_database = false;
         for effect in store::commands(effects) {
             if is_any(&effect, &["flushall", "flushdb", "swapdb"]) {
-                return Err(Failure {
-                    cause: FailureCause::Interrupted,
-                    message: "a client has flushed the ring".to_owned(),
-                });
+                return Err(interrupted("a client has flushed the ring"));
             } else if effect.arg_is(0, "select") {
                 in_other_database = effect.arg(1) != b"0";
             } else if effect.arg_is(0, "function") && self.libraries == Libraries::Sent {

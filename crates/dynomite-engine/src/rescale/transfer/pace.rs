@@ -7,7 +7,6 @@ use dynomite_protocol::rescale::FailureCause;
 
 use super::changed_keys::Reason;
 use super::limits::{CAUGHT_UP_BYTES, LARGE_KEY, MAX_LATE_KEYS, OUTRUN_AFTER};
-use super::replies::shown;
 use crate::interface::{Now, millis};
 use crate::rescale::work::Failure;
 
@@ -76,14 +75,15 @@ impl Pace {
         let [changes, keys, bytes] =
             [self.changes, self.keys, sent_bytes].map(|it| it * 1000 / self.elapsed_ms(now).max(1));
         let key = busiest.or(self.last_late_key.as_ref());
-        let key = key.map(|it| format!(", also to the large key \"{}\"", shown(it)));
-        Failure {
-            cause: FailureCause::Outrun,
-            message: format!(
-                "clients make {changes} changes per second{}, and the move copies {keys} keys and \
-                 {bytes} bytes per second: allow a higher rate, or wait for fewer writes",
-                key.unwrap_or_default()
-            ),
+        let also = key.map_or("", |_| ", also to a large key");
+        let message = format!(
+            "clients make {changes} changes per second{also}, and the move copies {keys} keys and \
+             {bytes} bytes per second: allow a higher rate, or wait for fewer writes"
+        );
+        let failure = Failure::new(FailureCause::Outrun, message);
+        match key {
+            Some(key) => failure.quoting(key),
+            None => failure,
         }
     }
 

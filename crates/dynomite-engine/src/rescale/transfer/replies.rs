@@ -1,29 +1,18 @@
 //! Reads the replies of stores. A reply of another form fails the move.
 
 use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::rescale::FailureCause;
 use dynomite_protocol::resp::reply;
 
-use crate::rescale::work::Failure;
-
-/// Bytes of a key or a reply that a message repeats.
-const SHOWN_BYTES: usize = 160;
-
-pub(super) fn shown(text: &[u8]) -> String {
-    let head = &text[..text.len().min(SHOWN_BYTES)];
-    head.trim_ascii_end().escape_ascii().to_string()
-}
+use crate::rescale::work::{Failure, interrupted};
 
 pub(in crate::rescale) fn unexpected(reply: &[u8]) -> Failure {
-    // Any other reply may contain a client's value.
-    let message = match reply.strip_prefix(b"-") {
-        Some(error) => format!("a store answered: {}", shown(error)),
-        None => "a store gave an answer of an unknown form".to_owned(),
-    };
-    Failure {
-        cause: FailureCause::Interrupted,
-        message,
+    if !reply::is_error(reply) {
+        return interrupted("a store gave an answer of an unknown form");
     }
+    let message = format!("a store answered: {}", Gist::of_answer(reply));
+    interrupted(&message).quoting(reply.trim_ascii_end())
 }
 
 pub(super) fn integer(reply: &[u8]) -> Result<i64, Failure> {
@@ -74,12 +63,10 @@ pub(super) fn is_out_of_memory(error: &[u8]) -> bool {
 pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
     match reply::pieces(answer).find(|it| reply::is_error(it)) {
         None => Ok(()),
-        Some(error) if is_out_of_memory(error) => Err(Failure {
-            cause: FailureCause::TargetFull,
-            message: "the store that takes the keys is full: give the stores more memory, or \
-                      delete keys"
-                .to_owned(),
-        }),
+        Some(error) if is_out_of_memory(error) => Err(Failure::new(
+            FailureCause::TargetFull,
+            "the store that takes the keys is full: give the stores more memory, or delete keys",
+        )),
         Some(error) => Err(unexpected(error)),
     }
 }

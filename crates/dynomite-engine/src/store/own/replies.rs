@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dynomite_order::{Requester, Store as _, StoreEvent, StorePhase, Ticket};
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::reply;
 
 use super::OwnStore;
@@ -48,10 +49,7 @@ impl Expected {
 }
 
 pub(in crate::store) fn refusal(answer: &[u8]) -> String {
-    format!(
-        "the store refuses: {}",
-        String::from_utf8_lossy(answer).trim()
-    )
+    format!("the store refuses: {}", Gist::of_answer(answer))
 }
 
 impl OwnStore {

@@ -108,13 +108,17 @@ fn leaving_one_node_needs_consent() {
             .engine
             .as_mut()
             .and_then(|it| it.order.as_mut()?.rescale.as_mut());
+        // An earlier engine quotes keys.
         facts.expect("facts").separable =
             from_value(json!({"count": 1234, "example": "RENAME a b"})).expect("a count");
     });
     assert_refused(
         &mut world,
         "KeysWouldSeparate",
-        &["at least 3000", "RENAME a b"],
+        &[
+            "at least 3000",
+            "was RENAME, and `kubectl dynomite obstacles ring",
+        ],
     );
     world.edit(|spec| spec.rescale.get_or_insert_default().allow_separate_keys = true);
     assert!(begins(&world));

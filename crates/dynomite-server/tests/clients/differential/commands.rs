@@ -6,7 +6,10 @@ use self::Likeness::{AnyOrder, Equal, Outline, OwnWording, Shape};
 
 /// Commands without a syntax, and the reason.
 pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
-    ("dyno_config:conn_consistency", "no store has this command"),
+    (
+        "dyno_config:conn_consistency dyno_rescale:obstacles",
+        "no store has these commands",
+    ),
     ("readonly readwrite", "Redis refuses them outside a cluster"),
 ];
 

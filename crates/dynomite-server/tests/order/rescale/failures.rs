@@ -20,6 +20,17 @@ fn assert_fails(groups: &mut Groups, cause: FailureCause, text: &str) {
     assert_eq!(keys(&mut groups.store(OLD)), keys(&mut groups.client(NEW)));
 }
 
+#[track_caller]
+fn assert_only_the_command_names(groups: &Groups, key: &str) {
+    let report = groups.leader(OLD).node.info().to_string();
+    assert!(!report.contains(key), "{report}");
+    let named = format!(
+        "{:?}",
+        ask(&mut groups.client(OLD), "DYNO_RESCALE:OBSTACLES")
+    );
+    assert!(named.contains(key), "{named}");
+}
+
 /// Repeats requests until the source's leader reports another failure.
 fn provoke(groups: &Groups, requests: &str) {
     let (mut client, source) = (groups.client(OLD), groups.leader(OLD));
@@ -56,16 +67,21 @@ fn clients_can_stop_a_move_and_the_report_says_how() {
     let mut client = groups.client(OLD);
     groups.set_rate(Some(1 << 20));
 
-    ask(&mut client, "SETRANGE bits 9000000 x");
+    ask(&mut client, "SETRANGE canary 9000000 x");
     groups.begin(&[NEW]);
-    provoke(&groups, "BITOP NOT bits bits");
-    assert_fails(&mut groups, FailureCause::UnmovableKey, "\"bits\"");
+    provoke(&groups, "BITOP NOT canary canary");
+    assert_fails(&mut groups, FailureCause::UnmovableKey, "a key of ");
+    assert_only_the_command_names(&groups, "canary");
 
     groups.set_rate(Some(100_000));
     groups.begin(&[NEW]);
-    provoke(&groups, &format!("SETRANGE bits 0 {}", "x".repeat(2 << 20)));
-    assert_fails(&mut groups, FailureCause::Outrun, "\"bits\"");
-    assert_eq!(ask(&mut client, "STRLEN bits"), Reply::Number(9_000_001));
+    provoke(
+        &groups,
+        &format!("SETRANGE canary 0 {}", "x".repeat(2 << 20)),
+    );
+    assert_fails(&mut groups, FailureCause::Outrun, "a large key");
+    assert_only_the_command_names(&groups, "canary");
+    assert_eq!(ask(&mut client, "STRLEN canary"), Reply::Number(9_000_001));
 
     groups.begin(&[NEW]);
     provoke(&groups, "FLUSHALL");

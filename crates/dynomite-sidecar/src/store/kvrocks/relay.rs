@@ -14,6 +14,7 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::store::Info;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
@@ -201,7 +202,10 @@ fn number(text: &str, mark: &str) -> io::Result<u64> {
         .trim_end()
         .strip_prefix(mark)
         .and_then(|it| it.parse().ok());
-    number.ok_or_else(|| invalid(format!("{text:?} is not part of a replication")))
+    number.ok_or_else(|| {
+        let gist = Gist::of_answer(text.as_bytes());
+        invalid(format!("this is not part of a replication: {gist}"))
+    })
 }
 
 fn invalid(why: String) -> io::Error {

@@ -10,6 +10,8 @@ use tokio::io::{
 };
 use tokio::net::UnixStream;
 
+use dynomite_protocol::hidden::{Gist, Hidden};
+
 use crate::site::Site;
 
 /// Timeout for a single command.
@@ -26,7 +28,7 @@ pub(super) const LAST_REPLY: &str = "MN";
 
 /// A line without its line end. Keys need not be UTF-8.
 #[derive(Debug)]
-pub(super) struct Line(Vec<u8>);
+pub(super) struct Line(Hidden<Vec<u8>>);
 
 impl Line {
     pub(super) async fn read(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Self> {
@@ -40,11 +42,11 @@ impl Line {
             });
         }
         line.pop_if(|it| *it == b'\r');
-        Ok(Self(line))
+        Ok(Self(Hidden::new(line)))
     }
 
     fn words(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.split(|it| *it == b' ')
+        self.0.reveal().split(|it| *it == b' ')
     }
 
     /// Empty if the line is shorter.
@@ -79,7 +81,7 @@ impl Line {
     /// Only an error reply is quoted. Other lines may hold keys, which must not reach the status.
     pub(super) fn unexpected(&self) -> io::Error {
         if self.word(0).ends_with(b"ERROR") {
-            io::Error::other(String::from_utf8_lossy(&self.0))
+            io::Error::other(Gist::of_answer(self.0.reveal()).to_string())
         } else {
             io::Error::other("a line of memcached's protocol cannot be understood")
         }

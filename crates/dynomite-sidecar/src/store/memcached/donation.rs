@@ -64,7 +64,7 @@ async fn list(
     };
     let reply = match &listed {
         Ok(keys) => format!("{LISTED} {} {}", keys.keys_left(), keys.bytes()),
-        Err(error) => format!("SERVER_ERROR the donor cannot list its keys: {error}"),
+        Err(error) => format!("SERVER_ERROR Dynomite: the donor cannot list its keys: {error}"),
     };
     peer.say(&reply).await?;
     listed

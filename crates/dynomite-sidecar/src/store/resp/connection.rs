@@ -7,7 +7,7 @@ use dynomite_lifecycle::{CommandId, Event, SettingFault, StoreObservation};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisError, RedisResult};
 
-use super::{StoreError, TIMEOUT, connect_own, describe, is_reply};
+use super::{StoreError, TIMEOUT, connect_own, describe, is_reply, reply_text};
 use crate::driver_channels::answer;
 use crate::site::Site;
 
@@ -75,7 +75,10 @@ impl OwnStore {
         let why = match self.query(set).await {
             Ok(_) => return Ok(None),
             // `BUSY` and `LOADING` say nothing about the setting.
-            Err(StoreError::Redis(error)) if error.code() == Some("ERR") => describe(&error),
+            // This reply can quote only the setting.
+            Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
+                reply_text(&error).reveal().to_owned()
+            }
             Err(error) => return Err(error),
         };
         let mut get = redis::cmd("CONFIG");

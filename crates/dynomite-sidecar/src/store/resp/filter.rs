@@ -5,6 +5,8 @@ use std::sync::atomic::AtomicU64;
 
 use tokio::net::UnixStream;
 
+use dynomite_protocol::acl::AclCommand;
+
 use crate::tunnel::{Duplex, Tapped, pipe};
 
 /// The longest line of a request, bytes; replication needs far less.
@@ -122,7 +124,9 @@ impl Guard {
         if (self.rules.allows)(&name.to_ascii_lowercase(), argument) {
             return Ok(());
         }
-        Err(refused(&format!("the peer may not say {name:?}")))
+        let known = AclCommand::named(name.to_ascii_lowercase().as_bytes());
+        let name = known.map_or("this command", |it| it.name);
+        Err(refused(&format!("the peer may not send {name}")))
     }
 }
 

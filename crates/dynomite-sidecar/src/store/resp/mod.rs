@@ -6,6 +6,7 @@ pub(super) mod filter;
 use std::path::Path;
 use std::time::Duration;
 
+use dynomite_protocol::hidden::{Gist, Hidden};
 use dynomite_protocol::store::Info;
 use redis::aio::MultiplexedConnection;
 use redis::{
@@ -64,11 +65,21 @@ pub(crate) fn is_reply(error: &RedisError) -> bool {
     )
 }
 
-/// The store's error code and text.
+/// What a message may say of an error. A store's reply can quote data, and the client library quotes
+/// a reply that has the wrong type.
 pub(crate) fn describe(error: &RedisError) -> String {
+    match error.kind() {
+        _ if is_reply(error) => Gist::of_text(reply_text(error).reveal()).to_string(),
+        ErrorKind::Io => error.to_string(),
+        _ => StoreError::BadReply.to_string(),
+    }
+}
+
+/// The store's error code and text.
+pub(super) fn reply_text(error: &RedisError) -> Hidden {
     match (error.code(), error.detail()) {
-        (Some(code), Some(detail)) => format!("{code} {detail}"),
-        _ => error.to_string(),
+        (Some(code), Some(detail)) => format!("{code} {detail}").into(),
+        _ => error.to_string().into(),
     }
 }
 

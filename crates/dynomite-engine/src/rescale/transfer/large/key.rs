@@ -16,6 +16,7 @@ use dynomite_protocol::resp::{Request, reply};
 
 use super::members::Members;
 use super::sequence::Sequence;
+use crate::error_text::shown;
 use crate::interface::Now;
 use crate::rescale::transfer::change::{Change, Type};
 use crate::rescale::transfer::commands::{Commands, decimal};
@@ -46,6 +47,11 @@ pub(super) enum Setback {
     Failed(Failure),
 }
 
+/// The name of a command or a type. The store has chosen it, so it is no data of a user.
+fn store_word(name: &[u8]) -> String {
+    shown(name.trim_ascii_end())
+}
+
 impl From<Failure> for Setback {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
@@ -54,7 +60,7 @@ impl From<Failure> for Setback {
 
 impl Setback {
     pub(super) fn rewritten_by(effect: &Request) -> Self {
-        let name = replies::shown(effect.arg(0)).to_ascii_uppercase();
+        let name = store_word(effect.arg(0)).to_ascii_uppercase();
         Self::Replaced(format!(
             "clients keep rewriting it with {name}: pause those clients, or split the key"
         ))
@@ -255,7 +261,7 @@ impl LargeKey {
             None => {
                 return Err(Setback::NoPieces(format!(
                     "its type {} cannot be read in pieces: split or delete the key",
-                    replies::shown(&reply[1..])
+                    store_word(&reply[1..])
                 )));
             }
         };

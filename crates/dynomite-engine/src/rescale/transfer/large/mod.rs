@@ -235,9 +235,9 @@ impl LargeKeys {
             self.failed_attempts.insert(id.name.clone(), attempts);
             return Ok(());
         }
-        let (name, mebibytes) = (replies::shown(&id.name), key.size() >> 20);
-        let message = format!("the key \"{name}\" of {mebibytes} MiB cannot move, because {why}");
-        Err(Failure { cause, message })
+        let mebibytes = key.size() >> 20;
+        let message = format!("a key of {mebibytes} MiB cannot move, because {why}");
+        Err(Failure::new(cause, message).quoting(&id.name))
     }
 
     pub(super) fn copies_large_key(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
@@ -71,8 +72,8 @@ impl EffectStream {
             };
             self.flows = self.inbox.starts_with(b"+CONTINUE");
             if !self.flows && end > 0 {
-                let line = String::from_utf8_lossy(&self.inbox[..end]);
-                return Err(format!("the store answered PSYNC with {}", line.trim()));
+                let line = Gist::of_answer(&self.inbox[..end]);
+                return Err(format!("the store answered PSYNC with: {line}"));
             }
             self.inbox.advance(end + 1);
         }

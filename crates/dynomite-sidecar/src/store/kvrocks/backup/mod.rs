@@ -136,7 +136,10 @@ impl StoreBackups for Kvrocks {
         loop {
             let (next, found) = match scan(&mut store, cursor, SCAN_STEP).await {
                 Err(error) if error.code() == Some("ERR") => {
-                    let message = format!("the store cannot read the backup's keys: {error}");
+                    let message = format!(
+                        "the store cannot read the backup's keys: {}",
+                        crate::store::describe(&error)
+                    );
                     return Err(JobFailure::permanent("NotLoaded", message));
                 }
                 page => page?,

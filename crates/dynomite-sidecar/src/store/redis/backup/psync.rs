@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::replication::{Psync, Replies, What};
 use dynomite_protocol::store::Vendor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -151,7 +152,6 @@ fn lost(error: &io::Error) -> JobFailure {
 }
 
 fn refused(raw: &[u8]) -> JobFailure {
-    let words = String::from_utf8_lossy(&raw[..raw.len().min(200)]);
-    let message = format!("the store gives no snapshot: {}", words.trim());
+    let message = format!("the store gives no snapshot: {}", Gist::of_answer(raw));
     JobFailure::retryable("SaveFailed", message)
 }
