@@ -118,7 +118,7 @@ impl Admin {
                 "write_consistency": ring.desired.consistency.write.name(),
             }),
             Self::Hashtag => json!({"hashtag": hashtag(ring).unwrap_or("none")}),
-            Self::Info => json!(ring.report),
+            Self::Info => super::open_report::of(ring.report),
         };
         http::json(StatusCode::OK, &value)
     }

@@ -6,6 +6,7 @@
 mod forwarded_metrics;
 mod manager_api;
 mod metrics;
+mod open_report;
 mod resolver;
 #[cfg(test)]
 mod tests;

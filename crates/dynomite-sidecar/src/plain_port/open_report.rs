@@ -1,0 +1,142 @@
+//! The part of the node's report that everybody may read.
+//!
+//! A new field of the report stays off the open port until it is listed here.
+
+use dynomite_api::contract::NodeReport;
+use serde_json::{Value, json};
+
+/// In place of a list of fields: an object whose names and texts are all harmless.
+const ALL: &str = "*";
+
+/// The open fields of each object, by its path. An object without a row gives only its numbers.
+#[rustfmt::skip]
+const FIELDS: &[(&str, &str)] = &[
+    ("", "node podUid version features at desired phase since reason message ready proof unproven \
+        awaiting store engine storeProcess engineProcess warmUp copies restartRequired findings \
+        remedies lastWarmUp snapshot restore compare credentials calls linkErrors rescale savedCopy"),
+    ("/desired", "clusterUid podUid clusterGeneration generation digest quorumRacks order log access \
+        history"),
+    ("/desired/history", ALL),
+    ("/desired/order", "kind waitSeconds"),
+    ("/desired/log", "backlogBytes yields home localWrites"),
+    ("/proof", "kind since exact before remembered servedUntil accepted"),
+    ("/unproven", "since permission account"),
+    ("/unproven/account", "since at complete written keys received"),
+    ("/store", "runId version make role loading keys usedMemoryBytes maxMemoryBytes \
+        replicationOffset complaint"),
+    ("/engine", "state incarnation version uptimeSeconds peersConnected received quorumRacks order \
+        storeConnected unreached forwarding access"),
+    ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
+        unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
+        resumable resumption knowsHomes home rescale"),
+    ("/engine/order/resumption", "kind done left why"),
+    ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
+        localWrites"),
+    ("/engine/order/home/remotes", "datacenter silentSeconds epoch lag isAhead"),
+    ("/engine/order/home/localWrites", "isOn pending pendingBytes oldestMillis waitingKeys \
+        overwritten refused obstacle"),
+    ("/engine/order/rescale", "map term isSwept progress isCopied failure holdingMs lastHoldMs \
+        separable"),
+    ("/engine/order/rescale/failure", "epoch cause message"),
+    ("/engine/order/rescale/separable", "count example"),
+    ("/engine/unreached", "datacenter rack token why"),
+    ("/engine/forwarding", "incarnation missed"),
+    ("/engine/access", "id refused clearPeers"),
+    ("/storeProcess", "running starts lastExit"),
+    ("/engineProcess", "running starts lastExit"),
+    ("/warmUp", "donor stage startedAt attempt bytesDone bytesTotal bytesTotalEstimated \
+        bytesPerSecond secondsLeft lagBytes"),
+    ("/findings", "reason message since remedies"),
+    ("/remedies", "reason message at"),
+    ("/lastWarmUp", "reason message at"),
+    ("/snapshot", "backup attempt startedAt bytes storedBytes state"),
+    ("/snapshot/state", "kind reason message retry entry"),
+    // The backup's own status has this entry of its manifest too.
+    ("/snapshot/state/entry", ALL),
+    ("/restore", "restore attempt startedAt bytes bytesTotal expired state"),
+    ("/restore/state", "kind reason message keys expiring elsewhere retry touched"),
+    ("/compare", "ordered last left repairedHere canMerge merge outvoted"),
+    ("/compare/last", "round basis startedAt finishedAt broken found"),
+    ("/compare/last/broken", "reason message"),
+    ("/compare/merge", "round basis startedAt finishedAt broken found"),
+    ("/compare/merge/broken", "reason message"),
+    ("/calls", "id wish by at"),
+    ("/calls/wish", "kind name from"),
+    ("/linkErrors", ALL),
+    ("/rescale", "map task bytesPerSecond"),
+    ("/rescale/task", "kind owners sourceTerm targetTerm"),
+];
+
+pub(super) fn of(report: &NodeReport) -> Value {
+    let mut open = json!(report);
+    keep_open_fields(&mut open, "");
+    open
+}
+
+fn keep_open_fields(value: &mut Value, path: &str) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|it| keep_open_fields(it, path)),
+        Value::Object(fields) => {
+            let listed = FIELDS.iter().find(|(of, _)| *of == path).map(|it| it.1);
+            if listed == Some(ALL) {
+                return;
+            }
+            fields.retain(|name, field| {
+                keep_open_fields(field, &format!("{path}/{name}"));
+                match listed {
+                    Some(listed) => listed.split(' ').any(|it| it == name),
+                    None => !has_text(field),
+                }
+            });
+        }
+        _ => {}
+    }
+}
+
+fn has_text(value: &Value) -> bool {
+    value.is_string() || value.as_array().is_some_and(|it| it.iter().any(has_text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A report of the last release before the list, with every field.
+    fn released() -> Value {
+        serde_json::from_str(include_str!("released_report.json")).unwrap()
+    }
+
+    fn add_to_each_object(value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(add_to_each_object),
+            Value::Object(fields) => {
+                let whole = ["entry", "linkErrors"];
+                let nested = fields
+                    .iter_mut()
+                    .filter(|it| !whole.contains(&it.0.as_str()));
+                nested.for_each(|(_, field)| add_to_each_object(field));
+                fields.insert("key".to_owned(), json!("canary"));
+                fields.insert("keyNames".to_owned(), json!(["canary"]));
+            }
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn the_released_fields_stay_and_lose_their_keys() {
+        let open = of(&serde_json::from_value(released()).unwrap());
+        let mut expected = released();
+        let rescale = &mut expected["engine"]["order"]["rescale"];
+        rescale["separable"]["example"] = json!("MSETNX");
+        rescale["failure"]["message"] = json!("the key of 9 MiB cannot move");
+        assert_eq!(open, expected);
+    }
+
+    #[test]
+    fn a_new_field_is_left_out_at_every_depth() {
+        let mut report = released();
+        add_to_each_object(&mut report);
+        keep_open_fields(&mut report, "");
+        assert_eq!(report, released());
+    }
+}
