@@ -1,6 +1,7 @@
 //! Checks what compiler and clippy cannot see.
 //!
 //! - `dependencies`, `banned`, `unsafe_code`: what a crate may use
+//! - `quotes`: where bytes, which may be users' data, become text
 //! - `layers`: what a part of the engine may use
 //! - `page_links`, `fault_table`, `documented_annotations`: pages agree with the code
 //! - `long_items`: lists long functions and files
@@ -13,6 +14,7 @@ mod fault_table;
 mod layers;
 mod long_items;
 mod page_links;
+mod quotes;
 pub(crate) mod rust_source;
 mod unsafe_code;
 
@@ -41,6 +43,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let checks = [
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
         stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),
+        stages.run("tidy: quoted bytes", |_| report(&quotes::check(&sources))),
         stages.run("tidy: layers", |_| {
             report(&layers::check(layers::LAYERS, &sources))
         }),

@@ -1,0 +1,78 @@
+//! Keys, values and stores' answers travel as bytes, which have no `Display`. So a log or a report can
+//! quote them only after a conversion, and this check lists the files that may have one.
+
+use super::Findings;
+use super::rust_source::{Source, line, words};
+
+const CONVERSIONS: [&str; 2] = ["from_utf8_lossy", "escape_ascii"];
+
+/// The crates that see users' data, and write logs or reports.
+const CRATES: [&str; 6] = [
+    "engine", "order", "protocol", "server", "sidecar", "snapshot",
+];
+
+/// By what they convert, the files or folders as `crate/path below src`.
+#[rustfmt::skip]
+const ALLOWED: [&str; 4] = [
+    // A request or an answer, for the client that it belongs to.
+    "engine/answer/ engine/command/ engine/error_text.rs engine/feature/blocking/attempt.rs \
+     engine/feature/client_list/ engine/feature/connection.rs engine/feature/description.rs \
+     engine/feature/separable.rs engine/feature/tracking/options.rs engine/session/client_line.rs \
+     engine/store/kvrocks/scripts.rs",
+    // A store's statistics and settings, and numbers in its answers.
+    "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
+     engine/store/kvrocks/order/replies.rs engine/store/pipe.rs engine/store/redis/order/replica_buffer.rs \
+     engine/store/redis/order/replies.rs engine/store/side_connection.rs server/driver/store_activity.rs \
+     server/driver/store_limits.rs sidecar/store/memcached/connection.rs sidecar/store/memcached/stats.rs \
+     sidecar/store/redis/backup/bgsave.rs sidecar/store/resp/ snapshot/rdb/verifier.rs",
+    // Our own protocols and files.
+    "engine/replicate/ordered/channels.rs order/local/rescued_writes.rs protocol/replication.rs \
+     server/netflix_cipher/shared_key.rs server/seeds_provider.rs sidecar/certificates.rs \
+     sidecar/engine_rest.rs sidecar/plain_port/forwarded_metrics.rs sidecar/run/engine_task.rs \
+     snapshot/archive.rs",
+    // A store's text, for its gist.
+    "protocol/hidden/ sidecar/launch/exit.rs",
+];
+
+pub(crate) fn check(sources: &[Source]) -> Findings {
+    let mut found = Vec::new();
+    for source in sources.iter().filter(|it| is_checked(it)) {
+        let (path, code) = (source.path.display(), source.shipped());
+        for offset in CONVERSIONS.iter().flat_map(|word| words(&code, word)) {
+            found.push(format!(
+                "{path}:{}: bytes become text here: for a message use `Gist`, or else list the file in tidy/quotes.rs",
+                line(&code, offset)
+            ));
+        }
+    }
+    found
+}
+
+fn is_checked(source: &Source) -> bool {
+    let path = source.path.to_string_lossy();
+    let parts = path.strip_prefix("crates/dynomite-");
+    let Some((package, file)) = parts.and_then(|it| it.split_once("/src/")) else {
+        return false;
+    };
+    let name = format!("{package}/{file}");
+    let mut allowed = ALLOWED.iter().flat_map(|it| it.split(' '));
+    CRATES.contains(&package) && !source.is_test() && !allowed.any(|it| name.starts_with(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_conversion_is_found_outside_the_listed_files() {
+        for (path, findings) in [
+            ("crates/dynomite-engine/src/rescale/duty.rs", 1),
+            ("crates/dynomite-engine/src/answer/info.rs", 0),
+            ("crates/dynomite-engine/src/tests/world.rs", 0),
+            ("crates/kubectl-dynomite/src/store.rs", 0),
+        ] {
+            let source = Source::new(path.into(), "fn f() { warn!(key = %key.escape_ascii()); }");
+            assert_eq!(check(&[source]).len(), findings, "{path}");
+        }
+    }
+}
