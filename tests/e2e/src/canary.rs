@@ -1,59 +1,151 @@
-//! Looks for secrets where they must never be.
+//! Looks for marked keys, values and passwords in the places that need no credentials for the data.
 
 use std::fs;
+use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 
+use crate::cluster::run;
 use crate::{TestCluster, harm, operator};
+
+/// Tests begin a key, a value or a password with this text, if no open place may show it.
+pub const MARK: &str = "canary-";
 
 /// The label that the operator's pods and the nodes have.
 const LABEL: &str = "app.kubernetes.io/name";
+/// Everything that the view role reads.
+const KINDS: &str = "dyn,dynb,dynr,events,pods,configmaps,statefulsets,services";
+const STORE_LOG: &str = "the store's log of";
+/// The routes of port 8080 that have content.
+const ROUTES: [&str; 10] = [
+    "/startupz",
+    "/readyz",
+    "/livez",
+    "/metrics",
+    "/REST/v1/admin/cluster_describe",
+    "/REST/v1/admin/status",
+    "/REST/v1/admin/version",
+    "/REST/v1/admin/consistency",
+    "/REST/v1/admin/hashtag",
+    "/REST/v1/admin/info",
+];
 
-/// Checks that none of these texts is in a readable object of the namespace, or in a log,
-/// environment or command line of the operator or a node.
-pub fn check(cluster: &TestCluster, namespace: &str, canaries: &[&str]) -> Result<()> {
-    let look = |place: &str, text: &str| {
-        ensure!(!text.is_empty(), "nothing was read of {place}");
-        let found = canaries.iter().find(|canary| text.contains(**canary));
-        ensure!(found.is_none(), "{place}: {found:?}");
-        Ok(())
-    };
-    let kinds = "dyn,dynb,dynr,events,pods,configmaps,statefulsets";
-    look(
-        kinds,
-        &cluster.kubectl(&["get", kinds, "-n", namespace, "-o", "yaml"])?,
-    )?;
+/// Checks that neither [`MARK`] nor one of the `secrets` is in an open place: a readable object of
+/// the namespace, the plugin's report, or the port 8080, a log, an environment or a command line of
+/// the operator or a node.
+pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result<()> {
+    let mut places = vec![(KINDS.to_owned(), objects(cluster, namespace)?)];
     for namespace in [namespace, operator::NAMESPACE] {
-        let logs = [
-            "logs",
-            "-n",
-            namespace,
-            "-l",
-            LABEL,
-            "--all-containers",
-            "--tail=-1",
-        ];
-        let logs = cluster.kubectl(&[&logs[..], &["--max-log-requests=40"]].concat())?;
-        look(&format!("the logs of {namespace}"), &logs)?;
-        look(
-            &format!("the processes of {namespace}"),
-            &processes(cluster, namespace)?,
-        )?;
+        let pods = cluster.json(&["get", "pods", "-n", namespace, "-l", LABEL])?;
+        let pods = pods["items"].as_array().context("a list has items")?;
+        let running = pods.iter().filter(|it| it["status"]["phase"] == "Running");
+        for pod in running.filter(|it| it["metadata"]["deletionTimestamp"].is_null()) {
+            places.extend(places_of_pod(cluster, namespace, pod)?);
+        }
+    }
+    let rings = cluster.kubectl(&[
+        "get",
+        "dyn",
+        "-n",
+        namespace,
+        "-o=jsonpath={..metadata.name}",
+    ])?;
+    for ring in rings.split_whitespace() {
+        places.push((
+            format!("the report on {ring}"),
+            report(cluster, namespace, ring)?,
+        ));
+    }
+    for (place, text) in places {
+        ensure!(!text.is_empty(), "nothing was read of {place}");
+        // The store's own log may quote data, but its launcher is one of our programs.
+        let is_open =
+            |line: &str| !place.starts_with(STORE_LOG) || line.contains("dynomite_sidecar");
+        let line = text
+            .lines()
+            .find(|line| line.contains(MARK) && is_open(line));
+        ensure!(line.is_none(), "{place} shows marked data: {line:?}");
+        for canary in secrets {
+            let line = text.lines().find(|line| line.contains(canary));
+            ensure!(line.is_none(), "{place} shows {canary}: {line:?}");
+        }
     }
     Ok(())
 }
 
-/// The environments and command lines of pods' processes.
-fn processes(cluster: &TestCluster, namespace: &str) -> Result<String> {
-    let pods = cluster.json(&["get", "pods", "-n", namespace, "-l", LABEL])?;
+/// The objects, without what people have written into the resources themselves.
+fn objects(cluster: &TestCluster, namespace: &str) -> Result<String> {
+    let mut all = cluster.json(&["get", KINDS, "-n", namespace])?;
+    for object in all["items"].as_array_mut().into_iter().flatten() {
+        if object["kind"] == "DynomiteCluster" {
+            *object = object["status"].take();
+        }
+    }
+    Ok(serde_json::to_string_pretty(&all)?)
+}
+
+fn places_of_pod(
+    cluster: &TestCluster,
+    namespace: &str,
+    pod: &Value,
+) -> Result<Vec<(String, String)>> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let name = text(&pod["metadata"]["name"]);
+    let (mut logs, mut places) = (String::new(), Vec::new());
+    let containers = ["initContainers", "containers"].map(|it| pod["spec"][it].as_array());
+    for container in containers.into_iter().flatten().flatten() {
+        let container = text(&container["name"]);
+        let log = cluster.kubectl(&["logs", "-n", namespace, &name, "-c", &container])?;
+        if container == "store" {
+            places.push((format!("{STORE_LOG} {name}"), log));
+        } else {
+            logs += &log;
+        }
+    }
+    let mut answers = String::new();
+    let routes = if namespace == operator::NAMESPACE {
+        &ROUTES[1..4]
+    } else {
+        &ROUTES
+    };
+    for route in routes {
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}:8080/proxy{route}");
+        // kubectl prints the text of a refusal or a failed probe as an error.
+        let said = cluster.try_kubectl(&["get", "--raw", &path], None)?;
+        answers.extend([said.stdout, said.stderr]);
+    }
+    let processes = processes(&text(&pod["metadata"]["uid"]))?;
+    places.extend([
+        (format!("a log of {name}"), logs),
+        (format!("port 8080 of {name}"), answers),
+        (format!("a process of {name}"), processes),
+    ]);
+    Ok(places)
+}
+
+/// The environments and command lines of a pod's processes.
+fn processes(pod_uid: &str) -> Result<String> {
     let mut all = Vec::new();
-    for pod in pods["items"].as_array().into_iter().flatten() {
-        for pid in harm::all_processes(pod["metadata"]["uid"].as_str().unwrap_or_default())? {
-            for file in ["environ", "cmdline"] {
-                // A process may end while it is looked at.
-                all.extend(fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default());
-            }
+    for pid in harm::all_processes(pod_uid)? {
+        for file in ["environ", "cmdline"] {
+            // A process may end while it is looked at.
+            all.extend(fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default());
         }
     }
     Ok(String::from_utf8_lossy(&all).into_owned())
+}
+
+/// The content of the plugin's report.
+fn report(cluster: &TestCluster, namespace: &str, ring: &str) -> Result<String> {
+    let archive = std::env::temp_dir().join(format!("report-{namespace}-{}", std::process::id()));
+    let mut plugin = cluster.plugin(namespace)?;
+    plugin.args(["report", ring, "--file"]).arg(&archive);
+    let said = run(plugin, None)?;
+    ensure!(said.success, "{}", said.stderr);
+    let mut tar = Command::new("tar");
+    tar.arg("-xzOf").arg(&archive);
+    let content = run(tar, None)?.stdout;
+    fs::remove_file(archive)?;
+    Ok(content)
 }

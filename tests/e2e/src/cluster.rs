@@ -51,6 +51,15 @@ impl TestCluster {
         command
     }
 
+    /// The plugin, set to a namespace of this cluster.
+    pub fn plugin(&self, namespace: &str) -> Result<Command> {
+        let mut command = Command::new(variable("DYNOMITE_E2E_PLUGIN")?);
+        command.env("KUBECTL_PATH", variable("DYNOMITE_E2E_KUBECTL")?);
+        command.arg("--kubeconfig").arg(self.kubeconfig());
+        command.args(["--node-timeout=5s", "-n", namespace]);
+        Ok(command)
+    }
+
     /// Runs kubectl and gives back what it said, whether it succeeded or not.
     pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<CommandOutput> {
         run(self.command(args), stdin).with_context(|| format!("kubectl {}", args.join(" ")))

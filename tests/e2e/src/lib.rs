@@ -5,7 +5,7 @@
 //!   and waiting for it
 //! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`], [`bulk`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
-//! - [`canary`]: secrets where they must not be
+//! - [`canary`]: keys, values and secrets where they must not be
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
 //! - [`chaos`]: a recorded load and its check
 //! - [`recording`]: the documents of a ring, saved as samples

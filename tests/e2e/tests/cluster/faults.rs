@@ -12,6 +12,7 @@ use dynomite_e2e::harm::{self, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::{
     CommandOutput, EndpointWatch, Load, SharedRing, Tally, TestCluster, TestRing, wait_for,
 };
+use dynomite_e2e::{canary, order};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-faults";
@@ -126,10 +127,23 @@ fn harmed(
 
 #[test]
 fn killed_store_leaves_the_endpoints_and_returns_warm() -> Result<()> {
-    harmed("ring-dc1-a-0", "store", |ring| {
-        harm::kill(&ring.pod_uids()?["ring-dc1-a-0"], STORE)
-    })
-    .map(drop)
+    const VICTIM: &str = "ring-dc1-a-0";
+    let fixture = fixture()?;
+    let ring = fixture.ring()?;
+    // The last line of its log then has data, as the lines of a crash report do.
+    ring.redis_cli(VICTIM, &["CONFIG", "SET", "crash-log-enabled", "no"])?;
+    let log = "redis.log(redis.LOG_WARNING, 'canary-value')";
+    ring.redis_cli(VICTIM, &["EVAL", log, "0"])?;
+    let uid = &ring.pod_uids()?[VICTIM];
+    harmed(VICTIM, "store", |_| harm::signal(uid, STORE, "SEGV"))?;
+    let report = order::report(&fixture.cluster, &ring, VICTIM)?;
+    assert_eq!(
+        report["storeProcess"]["lastExit"],
+        "killed by signal 11; see the log of container store"
+    );
+    let log = ["logs", "-n", ring.namespace(), VICTIM, "-c", "store"];
+    assert!(fixture.cluster.kubectl(&log)?.contains("canary-value"));
+    canary::check(&fixture.cluster, ring.namespace(), &[])
 }
 
 #[test]

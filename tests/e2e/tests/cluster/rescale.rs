@@ -10,7 +10,7 @@ use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, wait_for,
+    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, wait_for,
 };
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
@@ -218,6 +218,38 @@ impl<'a> Scene<'a> {
         Ok(tally)
     }
 
+    fn check_that_only_the_plugin_names(&self, key: &str) -> Result<()> {
+        let mut plugin = self.cluster.plugin(&self.namespace.name)?;
+        plugin.arg("obstacles");
+        let said = run(plugin, None)?;
+        ensure!(
+            said.success && said.stdout.contains(key),
+            "{}{}",
+            said.stdout,
+            said.stderr
+        );
+        canary::check(self.cluster, &self.namespace.name, &[])
+    }
+
+    /// Shrinks a ring of two nodes while a client keeps replacing a large key of the second.
+    fn fail_a_move(&self) -> Result<()> {
+        let (owners, staying) = (self.owners()?, self.group_of(FIRST_POD)?);
+        let mut names = (0..1000).map(|number| format!("canary-{number}"));
+        let key = names.find(|it| owners.group_of(token_of(it.as_bytes())) != staying);
+        let key = key.context("no name fits")?;
+        self.ask(&["SETRANGE", &key, "9000000", "x"])?;
+        self.set("maxBytesPerSecond", "1Mi")?;
+        self.scale(1)?;
+        wait_for("the key to stop the move", RESCALED_WITHIN, || {
+            self.ask(&["-r", "3", "-i", "0.2", "BITOP", "NOT", &key, &key])?;
+            let change = self.ring.get()?["status"]["rescale"].to_string();
+            let has_failed =
+                change.contains("cannot move") && change.contains("dynomite obstacles");
+            Ok(has_failed.then_some(()).ok_or(change))
+        })?;
+        self.check_that_only_the_plugin_names(&key)
+    }
+
     fn back_up(&self) -> Result<()> {
         complete(
             self.cluster,
@@ -261,12 +293,13 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
 
-    scene.ask(&["SUNIONSTORE", "here", "there"])?;
+    scene.ask(&["SUNIONSTORE", "canary-here", "canary-there"])?;
     scene.scale(2)?;
     scene.wait("the request for consent", |status| {
         let message = status["rescale"]["message"].to_string();
         message.contains("allowSeparateKeys") && message.to_uppercase().contains("SUNIONSTORE")
     })?;
+    scene.check_that_only_the_plugin_names("canary-there")?;
     let tally = scene.under_load(|| {
         assert_eq!(scene.ring.pod_uids()?, first_pods);
         scene.set("allowSeparateKeys", true)?;
@@ -294,7 +327,8 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
 
     scene.restore()?;
     assert_eq!(scene.ask(&["LLEN", &list])?, LIST_LENGTH.to_string());
-    Ok(())
+    scene.ask(&["UNLINK", &list])?;
+    scene.fail_a_move()
 }
 
 #[test]

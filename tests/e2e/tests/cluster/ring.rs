@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
+use dynomite_e2e::canary;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
@@ -44,10 +45,10 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     wait_primaries(ring, uids.len(), Duration::from_mins(1))?;
     compare(false)?;
     let racks = ["dc1-a", "dc1-b", "dc1-c"];
-    for (rack, value) in racks.iter().zip(["first", "most", "most"]) {
-        ring.redis_cli(&format!("ring-{rack}-0"), &["SET", "raced", value])?;
+    for (rack, value) in racks.iter().zip(["canary-first", "most", "most"]) {
+        ring.redis_cli(&format!("ring-{rack}-0"), &["SET", "canary-raced", value])?;
     }
-    ring.redis_cli("ring-dc1-c-0", &["HSET", "lone", "field", "value"])?;
+    ring.redis_cli("ring-dc1-c-0", &["HSET", "canary-lone", "field", "value"])?;
     let limit = Duration::from_mins(3);
     wait_for("the ring to say that keys differ", limit, || {
         let level = ring.condition("ReplicasLevel")?;
@@ -58,8 +59,8 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
             Err(format!("{level:?}"))
         })
     })?;
-    let still = ring.redis_cli("ring-dc1-a-0", &["GET", "raced"])?;
-    ensure!(still == "first", "it is only told: {still}");
+    let still = ring.redis_cli("ring-dc1-a-0", &["GET", "canary-raced"])?;
+    ensure!(still == "canary-first", "it is only told: {still}");
     compare(true)?;
     wait_for("the replicas to be level", limit, || {
         let level = ring.condition("ReplicasLevel")?;
@@ -72,8 +73,8 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     })?;
     for rack in racks {
         let pod = format!("ring-{rack}-0");
-        let raced = ring.redis_cli(&pod, &["GET", "raced"])?;
-        let lone = ring.redis_cli(&pod, &["EXISTS", "lone"])?;
+        let raced = ring.redis_cli(&pod, &["GET", "canary-raced"])?;
+        let lone = ring.redis_cli(&pod, &["EXISTS", "canary-lone"])?;
         ensure!(
             (&*raced, &*lone) == ("most", "0"),
             "{pod} has {raced:?}, {lone}"
@@ -96,6 +97,7 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     ];
     let events = cluster.kubectl(&told)?;
     ensure!(events.contains("2 of "), "no Event tells of it: {events}");
+    canary::check(cluster, ring.namespace(), &[])?;
     ring.patch(&json!({"spec": {"compare": null, "consistency": {"order": null}}}))?;
     if was_ordered {
         wait_ordered(cluster, ring, limit)?;

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::{CommandOutput, wait_for};
+use dynomite_e2e::cluster::run;
+use dynomite_e2e::{CommandOutput, TestCluster, wait_for};
 use serde_json::Value;
 
 pub const LIMIT: Duration = Duration::from_mins(4);
@@ -18,12 +18,8 @@ pub struct Plugin<'a>(pub &'a str);
 
 impl Plugin<'_> {
     pub fn command(self, words: &str) -> Result<Command> {
-        let mut command = Command::new(variable("DYNOMITE_E2E_PLUGIN")?);
-        command.env("KUBECTL_PATH", variable("DYNOMITE_E2E_KUBECTL")?);
-        command.args(["--kubeconfig", &variable("DYNOMITE_E2E_KUBECONFIG")?]);
-        command
-            .args(["--node-timeout=5s", "-n", self.0])
-            .args(words.split(' '));
+        let mut command = TestCluster::from_env()?.plugin(self.0)?;
+        command.args(words.split(' '));
         Ok(command)
     }
 

@@ -263,7 +263,38 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
         .collect();
     ensure!(names.len() == 1, "one backup was asked for: {names:?}");
     fixture.completed("dynb", names[0])?;
-    canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
+    refuse_a_backup(fixture, &ring)
+}
+
+/// A bucket refuses a wrong key, at an endpoint with a password in it. No open place shows either.
+fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "wrong"},
+        "stringData": {"AWS_ACCESS_KEY_ID": "canary-id", "AWS_SECRET_ACCESS_KEY": "canary-key"},
+    });
+    fixture.cluster.apply(NAMESPACE, &secret.to_string())?;
+    let endpoint = ENDPOINT.replace("//", "//user:canary-password@");
+    let refusing = json!({
+        "name": "refusing", "credentialsSecret": "wrong",
+        "s3": {"bucket": BUCKET, "endpoint": endpoint, "pathStyle": true},
+    });
+    ring.patch(&json!({"spec": {"backup": {"stores": [stores()[0], refusing]}}}))?;
+    ring.wait_status(&["SecretInUrl", "credentialsSecret"], DONE_WITHIN)?;
+    let backup = json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup", "metadata": {"name": "refused"},
+        "spec": {"cluster": "ring", "store": "refusing", "deletionPolicy": "Retain"},
+    });
+    fixture.cluster.apply(NAMESPACE, &backup.to_string())?;
+    wait_for("the bucket to refuse", DONE_WITHIN, || {
+        let backup = fixture
+            .cluster
+            .json(&["-n", NAMESPACE, "get", "dynb", "refused"])?;
+        let status = backup["status"].to_string();
+        Ok(status.contains("403").then_some(()).ok_or(status))
+    })?;
+    canary::check(&fixture.cluster, NAMESPACE, &[CANARY])?;
+    ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))?;
+    fixture.kubectl(&["delete", "dynb", "refused"]).map(drop)
 }
 
 /// A store loads what was backed up, and one bit that is another one in the bucket is found.
