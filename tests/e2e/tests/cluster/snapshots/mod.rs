@@ -290,7 +290,7 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
             .cluster
             .json(&["-n", NAMESPACE, "get", "dynb", "refused"])?;
         let status = backup["status"].to_string();
-        Ok(status.contains("403").then_some(()).ok_or(status))
+        Ok(status.contains("Forbidden").then_some(()).ok_or(status))
     })?;
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])?;
     ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))?;
