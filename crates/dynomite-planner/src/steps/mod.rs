@@ -126,10 +126,11 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }
 
-/// Answers the calls that wait, and names each typo.
+/// Answers the calls that wait, tells the nodes the ring's history, and names each typo.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
+    node_documents::histories(pass, &mut step);
     let typos = typos::notices(pass.cluster, pass.ring).into_iter();
     for notice in typos.chain(roll::window::typos(pass.cluster, pass.now)) {
         step.wait(notice);

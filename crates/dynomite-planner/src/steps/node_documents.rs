@@ -64,10 +64,6 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         }
         let desired = desired(pass, node, report);
         if holds(pass, node, report, &desired) {
-            if lacks_history(report, &desired) {
-                let why = "the ring's last backup or restore has changed";
-                step.assign(address, desired, why);
-            }
             continue;
         }
         if let Some(why) = pass.observed.documents_refused.get(&node.name) {
@@ -86,6 +82,25 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         }
     }
     step
+}
+
+/// Sends documents that differ only in the ring's history. They do not count as a change of the ring.
+pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
+    for node in pass.ring.all().filter(|node| !node.terminating()) {
+        let (Ok(report), Some(address)) = (&node.report, node.address()) else {
+            continue;
+        };
+        // Most passes end here, before a document is built.
+        let held = report.desired.as_ref().and_then(|held| held.history);
+        if held.is_none_or(|held| held == pass.history) || !is_known(pass, node, report) {
+            continue;
+        }
+        let desired = desired(pass, node, report);
+        if holds(pass, node, report, &desired) && lacks_history(report, &desired) {
+            let why = "the ring's last backup or restore has changed";
+            step.assign(address, desired, why);
+        }
+    }
 }
 
 /// Sends documents that differ only in the snapshot order. They do not count as a change of the
