@@ -78,6 +78,11 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
             let end = failed.map(|it| &it.last_transition_time);
             run(RunStatus::Unsuccessful, end, &object.metadata)
         }
+        // Its deletion has cancelled it.
+        phase if was_tried && !phase.is_final() => {
+            let end = object.metadata.deletion_timestamp.as_ref();
+            run(RunStatus::Unsuccessful, end, &object.metadata)
+        }
         _ => None,
     }
 }

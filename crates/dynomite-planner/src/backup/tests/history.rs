@@ -64,9 +64,15 @@ fn a_cancelled_backup_does_not_stay_pending() {
         world.pass();
     }
     assert_eq!(status(&world), Some(RunStatus::Pending));
+    world.now += SignedDuration::from_secs(3);
     delete(&mut world, "endless");
+    let cancelled = world.observed.backups["endless"]
+        .metadata
+        .deletion_timestamp
+        .clone();
     world.settle();
     assert_eq!(status(&world), Some(RunStatus::Unsuccessful));
+    assert_eq!(told(&world).map(|run| Time(run.time)), cancelled);
 }
 
 #[test]
