@@ -30,6 +30,8 @@ pub(super) const MANIFEST_PATIENCE: SignedDuration = SignedDuration::from_mins(3
 const CLEANING_PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 /// How long the bucket may delay a deletion. A namespace must remain deletable.
 const DELETION_PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+/// After this time, the status says that a deletion waits. Most deletions end sooner.
+const DELETION_NOTICE: SignedDuration = SignedDuration::from_secs(15);
 
 /// Writes the manifest once all tokens are done, and updates the status.
 pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
@@ -205,6 +207,13 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
     }
     let late = view.now.duration_since(begun) > DELETION_PATIENCE;
     if problem.is_some() && !late {
+        let message = format!(
+            "the backup is deleted, and waits up to {DELETION_PATIENCE:#} for its store to remove its objects"
+        );
+        if view.now.duration_since(begun) > DELETION_NOTICE && status.message != message {
+            let status = DynomiteBackupStatus { message, ..status };
+            step.write_backup(backup, status, "its deletion waits for the store");
+        }
         return;
     }
     let name = meta.name.clone().unwrap_or_default();

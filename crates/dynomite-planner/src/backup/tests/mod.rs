@@ -458,8 +458,9 @@ fn a_deletion_gives_up_a_storage_that_is_away() {
     world.settle();
     world.storage.refuses = Some(("Unavailable", true));
     delete(&mut world, "b");
-    let mut told = false;
+    let (mut told, mut waited) = (false, false);
     for _ in 0..200 {
+        waited |= said(&world, "b").message.contains("waits up to 5m");
         let plan = world.pass();
         let left = |p: &crate::plan::Planned| p.action.target() == "Event BackupObjectsLeft";
         told |= plan.actions.iter().any(left);
@@ -467,7 +468,7 @@ fn a_deletion_gives_up_a_storage_that_is_away() {
             break;
         }
     }
-    assert!(told && world.observed.backups.is_empty());
+    assert!(waited && told && world.observed.backups.is_empty());
 }
 
 /// The operator may be removed, or its namespace deleted, at any time after that.
