@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::Hidden;
-use dynomite_protocol::acl::{DEFAULT_USER, list_users, parse_users, shown_user};
+use dynomite_protocol::acl::{DEFAULT_USER, is_like_password, list_users, parse_users, shown_user};
 use dynomite_protocol::hidden::{all_revealed, revealed};
 use dynomite_protocol::limits::{MAX_USER_WORDS, MAX_USERS};
 use serde::{Deserialize, Serialize};
@@ -121,6 +121,11 @@ fn parse(text: &str, key: &str, id: &str) -> Result<Users, String> {
         if user.name == DEFAULT_USER {
             return Err(format!(
                 "{key} has the user default, which is made from spec.access.passwordSecret: give that user another name"
+            ));
+        }
+        if user.passwords.is_empty() && !user.takes_any_password() && is_like_password(&user.name) {
+            return Err(format!(
+                "{key} has a user whose name looks like a password: begin each line with `user NAME on`, and put a space before `>`"
             ));
         }
         let line = user.to_string();

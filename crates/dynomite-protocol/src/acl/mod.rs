@@ -13,7 +13,7 @@ use std::fmt::{self, Write as _};
 use sha2::{Digest, Sha256};
 
 pub use categories::{AclCommand, CATEGORIES, find_category};
-pub use names::{list_users, shown_user};
+pub use names::{is_like_password, list_users, shown_user};
 pub use selector::{KeyPattern, KeyUse, Selector};
 
 use crate::limits::{MAX_ACL_FILE, MAX_USER_WORDS, MAX_USERS};

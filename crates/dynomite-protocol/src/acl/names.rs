@@ -5,9 +5,14 @@ const MAX_LIST: usize = 4096;
 /// The most characters that a message shows of one name.
 const MAX_NAME: usize = 64;
 
-/// A name for a message. In a line that lacks the name, the password takes its place.
+/// In a line that lacks the name, or the space behind it, the password becomes the name.
+pub fn is_like_password(name: &str) -> bool {
+    name.contains(['>', '<']) || name.starts_with(['#', '!'])
+}
+
+/// A name for a message.
 pub fn shown_user(name: &str) -> String {
-    if name.contains(['>', '<']) || name.starts_with(['#', '!']) {
+    if is_like_password(name) {
         return "(a name that looks like a password)".to_owned();
     }
     let printable = name.chars().filter(|it| !it.is_control());

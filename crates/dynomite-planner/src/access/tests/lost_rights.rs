@@ -163,6 +163,20 @@ fn a_user_goes_or_changes_while_another_file_is_unusable() {
 }
 
 #[test]
+fn a_password_that_has_slipped_into_the_name_locks_nobody_out() {
+    for line in [
+        "user >canary-audit on +@read",
+        "user audit>canary-audit on +@read",
+    ] {
+        let mut world = FakeCluster::with_two_files();
+        world.put_file("two", line);
+        world.follow();
+        assert_eq!(world.logins(), ["audit", "shop", "till"]);
+        world.assert_named("audit");
+    }
+}
+
+#[test]
 fn the_users_of_a_deleted_secret_are_named_with_the_way_to_remove_them() {
     let mut world = FakeCluster::with_two_files();
     world.put_file("one", &many_users("u", 9, "on >p"));
