@@ -21,10 +21,10 @@ const ALLOWED: [&str; 4] = [
      engine/store/kvrocks/scripts.rs",
     // A store's statistics and settings, and numbers in its answers.
     "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
-     engine/store/kvrocks/order/replies.rs engine/store/pipe.rs engine/store/redis/order/replica_buffer.rs \
+     engine/store/kvrocks/order/replies.rs engine/store/redis/order/replica_buffer.rs \
      engine/store/redis/order/replies.rs engine/store/side_connection.rs server/driver/store_activity.rs \
      server/driver/store_limits.rs sidecar/store/memcached/connection.rs sidecar/store/memcached/stats.rs \
-     sidecar/store/redis/backup/bgsave.rs sidecar/store/resp/ snapshot/rdb/verifier.rs",
+     sidecar/store/redis/backup/bgsave.rs sidecar/store/resp/ sidecar/fixture/ snapshot/rdb/verifier.rs",
     // Our own protocols and files.
     "engine/replicate/ordered/channels.rs order/local/rescued_writes.rs protocol/replication.rs \
      server/netflix_cipher/shared_key.rs server/seeds_provider.rs sidecar/certificates.rs \
