@@ -54,7 +54,7 @@ impl Setback {
             ),
             FailureCause::UnmovableKey => (
                 AFTER_LASTING_CAUSE,
-                "Split or delete that key, or set spec.nodesPerRack back",
+                "You can also delete that key, or set spec.nodesPerRack back",
             ),
         };
         let pause = first * (1 << self.repeats.min(MOST_DOUBLINGS));
