@@ -274,7 +274,7 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
     });
     fixture.cluster.apply(NAMESPACE, &secret.to_string())?;
     let endpoint = ENDPOINT.replace("//", "//user:canary-password@");
-    let refusing = json!({
+    let mut refusing = json!({
         "name": "refusing", "credentialsSecret": "wrong",
         "s3": {"bucket": BUCKET, "endpoint": endpoint, "pathStyle": true},
     });
@@ -293,8 +293,11 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
         Ok(status.contains("Forbidden").then_some(()).ok_or(status))
     })?;
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])?;
-    ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))?;
-    fixture.kubectl(&["delete", "dynb", "refused"]).map(drop)
+    // With the wrong key, the deletion would try for five minutes to clean the bucket.
+    refusing["credentialsSecret"] = SECRET.into();
+    ring.patch(&json!({"spec": {"backup": {"stores": [stores()[0], refusing]}}}))?;
+    fixture.kubectl(&["delete", "dynb", "refused"])?;
+    ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))
 }
 
 /// A store loads what was backed up, and one bit that is another one in the bucket is found.
