@@ -227,7 +227,7 @@ fn a_user_that_moves_is_never_locked_out() {
 #[test]
 fn a_user_in_two_files_holds_up_no_other_user() {
     let mut world = FakeCluster::with_two_files();
-    let nameless = "user >canary-new on\n";
+    let nameless = "user >canary-new on nopass\n";
     world.put_file("one", &[SHOP, nameless].concat());
     world.put_file(
         "two",
