@@ -2,14 +2,30 @@
 
 import time
 
+import redis
 from celery import Celery, chord
 from kombu.exceptions import OperationalError
+from kombu.transport.redis import Channel, QoS
 
 import contract
 
 # A waiting worker has no socket timeout. Only the health check notices a silent node.
 TIMEOUTS = {"socket_connect_timeout": 2, "socket_timeout": 10, "health_check_interval": 5}
 PREFIX = {"global_keyprefix": "{celery}"} if contract.NEEDS_TAGS else {}
+
+
+class RetriedAcks(QoS):
+    """kombu counts a job whose acknowledgement failed against the prefetch limit for ever.
+
+    After as many failures as the limit, the worker runs on and fetches nothing.
+    """
+
+    def ack(self, delivery_tag: str) -> None:
+        send_ack = super().ack
+        contract.retry(redis.ConnectionError, lambda: send_ack(delivery_tag))
+
+
+Channel.QoS = RetriedAcks
 
 app = Celery("main", broker=contract.URL, backend=contract.URL)
 app.conf.update(
