@@ -1,57 +1,75 @@
 //! The binary over real sockets, with stores that know a handful of commands.
 
-mod rig;
-
-use std::io::Write as _;
+use std::mem::MaybeUninit;
+use std::process::Command;
 use std::time::Duration;
 
-use rig::{Node, Provider, REPLICATION_ID, Store, eventually, http, socket_dir};
+use dynomite_rig::{Dir, Node, NodeConfig, THREADS, TOKEN, eventually, http};
 use rustix::process::Signal;
 
-const TOKEN: u32 = 1_383_429_731;
+use crate::fake_store::{FakeStore, REPLICATION_ID};
+use crate::{PROGRAM, engine, run_engine, start_node};
+
+fn with_provider(dir: &Dir, name: &str, rack: &str, command: Command) -> Node {
+    let config = NodeConfig::new(dir, name, rack, "").with_provider();
+    config.start(command)
+}
+
+fn wait_until_it_serves(node: &Node) {
+    eventually("the node serves", || {
+        node.client().ask_text("PING") == "+PONG"
+    });
+}
+
+/// A ring of one node that serves.
+fn one_node() -> (Dir, FakeStore, Node) {
+    let dir = Dir::fresh();
+    let store = FakeStore::start(&dir.join("a.sock"));
+    let node = start_node(&dir, "a", "r1", "");
+    wait_until_it_serves(&node);
+    (dir, store, node)
+}
 
 #[test]
 fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
-    let dir = socket_dir("replicate");
+    let dir = Dir::fresh();
     let stores = [
-        Store::start(&dir.join("a.sock")),
-        Store::start(&dir.join("b.sock")),
+        FakeStore::start(&dir.join("a.sock")),
+        FakeStore::start(&dir.join("b.sock")),
     ];
-    let provider = Provider::start();
-    let extra = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
-    let a = Node::start(&dir, "a", "r1", TOKEN, extra, Some(&provider));
-    let b = Node::start(&dir, "b", "r2", TOKEN, "", None);
-    b.wait_until_it_serves();
+    let a = with_provider(&dir, "a", "r1", engine().command());
+    let b = start_node(&dir, "b", "r2", "");
+    wait_until_it_serves(&b);
 
     let mut client = a.client();
-    let refused = client.ask(&["SET", "k", "v"]);
+    let refused = client.ask_text("SET k v");
     assert!(
         refused.starts_with("-ERR Dynomite: Dynomite's current state"),
         "{refused}"
     );
 
-    provider.set(&b.seed());
+    a.provider().set(&b.seed());
     eventually("the peer is connected", || {
         a.info()["peers"][0]["connected"] == true
     });
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    client.expect("SET k v", "+OK");
     eventually("both stores have it", || {
         stores
             .iter()
             .all(|store| store.get("k") == Some("v".into()))
     });
-    assert_eq!(b.client().ask(&["GET", "k"]), "$1\r\nv\r\n");
+    b.client().expect("GET k", "\"v\"");
 
     let count = |name: &str| a.info()["dyn_o_mite"][name].as_u64().unwrap();
     assert_eq!((count("peer_err"), count("peer_ejects")), (0, 0));
     assert!(a.info()["99_cross_zone_latency"].as_u64() > Some(0));
     drop(b);
     eventually("the lost peer is counted", || count("peer_err") > 0);
-    provider.set("");
+    a.provider().set("");
     eventually("the peer is forgotten", || {
         a.info()["peers"].as_array().is_some_and(Vec::is_empty)
     });
-    assert_eq!(client.ask(&["SET", "k", "w"]), "+OK\r\n");
+    client.expect("SET k w", "+OK");
     assert_eq!(count("peer_ejects"), 1);
     for name in ["peer_err", "peer_eof", "peer_ejected_at", "peer_requests"] {
         assert!(count(name) > 0, "{name} outlasts the peer");
@@ -60,18 +78,18 @@ fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
 
 #[test]
 fn the_first_client_waits_until_a_new_node_has_met_its_peers() {
-    let dir = socket_dir("meet");
-    let _store = Store::start(&dir.join("b.sock"));
-    let b = Node::start(&dir, "b", "r2", TOKEN, "", None);
-    b.wait_until_it_serves();
-    assert_eq!(b.client().ask(&["SET", "k", "v"]), "+OK\r\n");
+    let dir = Dir::fresh();
+    let _store = FakeStore::start(&dir.join("b.sock"));
+    let b = start_node(&dir, "b", "r2", "");
+    wait_until_it_serves(&b);
+    b.client().expect("SET k v", "+OK");
     let seeds = format!("  dyn_seeds:\n  - {}\n", b.seed());
     // Stopped, the peer cannot be met before the client has connected. The new node has no store.
     b.signal(Signal::STOP);
-    let a = Node::start(&dir, "a", "r1", TOKEN, &seeds, None);
+    let a = start_node(&dir, "a", "r1", &seeds);
     let mut client = a.client();
-    client.send(&["GET", "k"]);
-    client.send(&["QUIT"]);
+    client.send_text("GET k");
+    client.send_text("QUIT");
     eventually("the new node runs", || a.get("/ping").is_some());
     b.signal(Signal::CONT);
     assert_eq!(client.read_to_end(), "$1\r\nv\r\n+OK\r\n");
@@ -79,12 +97,15 @@ fn the_first_client_waits_until_a_new_node_has_met_its_peers() {
 
 #[test]
 fn a_node_of_another_ring_takes_no_connection() {
-    let dir = socket_dir("rings");
-    let provider = Provider::start();
-    let extra = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
-    let _a = Node::start_in("ns/a", &dir, "a", "r1", TOKEN, extra, Some(&provider));
-    let b = Node::start_in("ns/b", &dir, "b", "r2", TOKEN, "", None);
-    provider.set(&b.seed());
+    let dir = Dir::fresh();
+    let in_ring = |name| {
+        let mut command = engine().command();
+        command.env("DYNOMITE_RING", name);
+        command
+    };
+    let a = with_provider(&dir, "a", "r1", in_ring("ns/a"));
+    let b = NodeConfig::new(&dir, "b", "r2", "").start(in_ring("ns/b"));
+    a.provider().set(&b.seed());
     eventually("it is refused", || {
         let info = b.info();
         let refused = info["dyn_o_mite"]["dnode_client_err"].as_u64();
@@ -94,32 +115,29 @@ fn a_node_of_another_ring_takes_no_connection() {
 
 #[test]
 fn a_store_that_is_replaced_behind_its_path_is_found_at_once() {
-    let dir = socket_dir("replaced");
+    let dir = Dir::fresh();
     let path = dir.join("a.sock");
-    let first = Store::start(&path);
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
+    let first = FakeStore::start(&path);
+    let node = start_node(&dir, "a", "r1", "");
+    wait_until_it_serves(&node);
     let mut client = node.client();
-    assert_eq!(client.ask(&["SET", "k", "old"]), "+OK\r\n");
+    client.expect("SET k old", "+OK");
 
     drop(first);
     eventually("the loss is seen", || {
-        client.ask(&["GET", "k"]) == "-ERR Storage: Datastore refused connection\r\n"
+        client.ask_text("GET k") == "-ERR Storage: Datastore refused connection"
     });
     eventually("a failed connection is counted", || {
         node.info()["dyn_o_mite"][path.to_str().unwrap()]["server_err"].as_u64() > Some(0)
     });
     let hidden = dir.join("hidden.sock");
-    let second = Store::start(&hidden);
-    assert_eq!(
-        client.ask(&["GET", "k"]),
-        "-ERR Storage: Datastore refused connection\r\n"
-    );
+    let second = FakeStore::start(&hidden);
+    client.expect("GET k", "-ERR Storage: Datastore refused connection");
     std::fs::rename(&hidden, &path).unwrap();
     eventually("the new store answers", || {
-        client.ask(&["GET", "k"]) == "$-1\r\n"
+        client.ask_text("GET k") == "$-1"
     });
-    assert_eq!(client.ask(&["SET", "k", "new"]), "+OK\r\n");
+    client.expect("SET k new", "+OK");
     assert_eq!(second.get("k"), Some("new".into()));
 
     let pool = &node.info()["dyn_o_mite"];
@@ -133,9 +151,9 @@ fn a_store_that_is_replaced_behind_its_path_is_found_at_once() {
 
 #[test]
 fn the_admin_port_speaks_as_the_original_does() {
-    let dir = socket_dir("admin");
-    let _store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "  start_state: standby\n", None);
+    let dir = Dir::fresh();
+    let _store = FakeStore::start(&dir.join("a.sock"));
+    let node = start_node(&dir, "a", "r1", "  start_state: standby\n");
     eventually("the port answers", || {
         node.get("/state/get_state").is_some()
     });
@@ -180,27 +198,28 @@ fn the_admin_port_speaks_as_the_original_does() {
     // A health check gets no statistics and keeps its connection. Any other request ends it.
     let check = "GET /info HTTP/1.1\r\nPrefer: return=minimal\r\n\r\n";
     let requests = check.repeat(2) + &"GET /info HTTP/1.1\r\n\r\n".repeat(2);
-    let answers = http(&node.admin, &requests).unwrap();
+    let answers = http(node.admin, &requests).unwrap();
     let counts = [
         "\"store_connected\"",
         "\"client_read_requests\"",
         "\"latency_max\"",
     ];
     assert_eq!(counts.map(|it| answers.matches(it).count()), [3, 3, 1]);
-    let posted = http(&node.admin, "POST /state/standby HTTP/1.0\r\n\r\n").unwrap();
+    let posted = http(node.admin, "POST /state/standby HTTP/1.0\r\n\r\n").unwrap();
     assert!(posted.ends_with("OK\r\n"));
     assert_eq!(get("/state/get_state"), "State: NORMAL\n");
 }
 
 #[test]
 fn a_newcomer_takes_over_at_the_cut_of_its_donor() {
-    let dir = socket_dir("cut");
-    let stores = ["a", "b"].map(|name| Store::start(&dir.join(format!("{name}.sock"))));
-    let provider = Provider::start();
-    let extra = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
+    let dir = Dir::fresh();
+    let stores = ["a", "b"].map(|name| FakeStore::start(&dir.join(format!("{name}.sock"))));
     let [newcomer, donor] = [("a", "r1"), ("b", "r2")]
-        .map(|(name, rack)| Node::start(&dir, name, rack, TOKEN, extra, Some(&provider)));
-    provider.set(&format!("{}|{}", newcomer.seed(), donor.seed()));
+        .map(|(name, rack)| with_provider(&dir, name, rack, engine().command()));
+    for node in [&newcomer, &donor] {
+        node.provider()
+            .set(&format!("{}|{}", newcomer.seed(), donor.seed()));
+    }
     for node in [&newcomer, &donor] {
         eventually("the peer is connected", || {
             node.info()["peers"][0]["connected"] == true
@@ -217,7 +236,7 @@ fn a_newcomer_takes_over_at_the_cut_of_its_donor() {
     assert!(words.contains("WRITES_ONLY, not NORMAL"), "{words}");
 
     let mut client = donor.client();
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    client.expect("SET k v", "+OK");
     let (status, body) = donor.try_get("/cut");
     assert_eq!(status, 200, "{body}");
     let cut: serde_json::Value = serde_json::from_str(&body).unwrap();
@@ -225,7 +244,7 @@ fn a_newcomer_takes_over_at_the_cut_of_its_donor() {
     assert_eq!((&cut["offset"], &cut["keys"]), (&1234.into(), &1.into()));
     let coordinator = donor.info()["incarnation"].as_str().unwrap().to_owned();
     assert_eq!(cut["received"][&coordinator]["last"], 1);
-    assert_eq!(client.ask(&["SET", "l", "v"]), "+OK\r\n");
+    client.expect("SET l v", "+OK");
     eventually("both are held", || newcomer.info()["held_writes"] == 2);
 
     let received = cut["received"].to_string();
@@ -264,11 +283,8 @@ fn a_newcomer_takes_over_at_the_cut_of_its_donor() {
 
 #[test]
 fn info_has_every_name_the_original_has() {
-    let dir = socket_dir("info");
-    let _store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
-    node.client().ask(&["SET", "k", "v"]);
+    let (dir, _store, node) = one_node();
+    node.client().ask_text("SET k v");
     let info = node.info();
     for name in [
         "service",
@@ -315,32 +331,26 @@ fn info_has_every_name_the_original_has() {
 
 #[test]
 fn a_client_that_breaks_its_connection_counts_as_an_error() {
-    let dir = socket_dir("broken");
-    let _store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
+    let (_dir, _store, node) = one_node();
     let count = |name: &str| node.info()["dyn_o_mite"][name].as_u64().unwrap();
-    assert_eq!(node.client().ask(&["PING"]), "+PONG\r\n");
+    node.client().expect("PING", "+PONG");
     eventually("all have left", || count("client_connections") == 0);
     assert_eq!(count("client_err"), 0);
     let mut client = node.client();
-    client.send(&["PING"]);
+    client.send_text("PING");
     // A socket that closes with unread bytes resets its connection.
-    client.stream.peek(&mut [0]).unwrap();
+    client.socket().peek(&mut [MaybeUninit::uninit()]).unwrap();
     drop(client);
     eventually("the reset is counted", || count("client_err") == 1);
 }
 
 #[test]
 fn the_admin_port_changes_the_level_of_the_log() {
-    let dir = socket_dir("level");
-    let _store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
+    let (_dir, _store, node) = one_node();
     let warnings_after = |path: &str| {
         node.get(path).unwrap();
         node.get("/peer/reset/nobody").unwrap();
-        let log = std::fs::read_to_string(dir.join("a.log")).unwrap();
+        let log = node.log();
         log.matches("/peer/reset failed").count()
     };
     assert_eq!(warnings_after("/setloglevel/3"), 0);
@@ -350,10 +360,7 @@ fn the_admin_port_changes_the_level_of_the_log() {
 
 #[test]
 fn bytes_that_are_no_resp_get_an_error_and_others_do_not_notice() {
-    let dir = socket_dir("malformed");
-    let _store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
+    let (_dir, _store, node) = one_node();
     let mut good = node.client();
     for bytes in [
         &b"*1\r\n+x\r\n"[..],
@@ -362,37 +369,37 @@ fn bytes_that_are_no_resp_get_an_error_and_others_do_not_notice() {
         b"*2000000\r\n",
     ] {
         let mut bad = node.client();
-        bad.stream.write_all(bytes).unwrap();
+        bad.write(bytes).unwrap();
         let said = bad.read_to_end();
         assert!(said.starts_with("-ERR Protocol error: "), "{said}");
-        assert_eq!(good.ask(&["PING"]), "+PONG\r\n");
+        good.expect("PING", "+PONG");
     }
     for _ in 0..50 {
         let mut leaver = node.client();
-        leaver
-            .stream
-            .write_all(b"*2\r\n$3\r\nGET\r\n$100000\r\nxxx")
-            .unwrap();
+        leaver.write(b"*2\r\n$3\r\nGET\r\n$100000\r\nxxx").unwrap();
     }
     eventually("they are gone", || {
         node.info()["dyn_o_mite"]["client_connections"] == 1
     });
-    assert_eq!(good.ask(&["PING"]), "+PONG\r\n");
+    good.expect("PING", "+PONG");
 }
 
 #[test]
 fn clients_leave_files_for_the_store_and_the_admin_port() {
-    let dir = socket_dir("files");
-    let _store = Store::start(&dir.join("a.sock"));
+    let dir = Dir::fresh();
+    let _store = FakeStore::start(&dir.join("a.sock"));
     // A soft limit is raised; a hard one is shared out.
     for (files, served) in [("-Sn 256", 300), ("-n 256", 128)] {
-        let node = Node::start_with_files(&dir, "a", "r1", TOKEN, files);
-        node.wait_until_it_serves();
+        let mut shell = Command::new("sh");
+        let script = format!("ulimit {files} && exec \"$0\" \"$@\"");
+        shell.args(["-c", &script, PROGRAM]).env(THREADS, "3");
+        let node = NodeConfig::new(&dir, "a", "r1", "").start(shell);
+        wait_until_it_serves(&node);
         eventually("the first client's place is free again", || {
             node.info()["dyn_o_mite"]["client_connections"] == 0
         });
         let mut clients: Vec<_> = (1..=served).map(|_| node.client()).collect();
-        assert_eq!(clients[served - 1].ask(&["PING"]), "+PONG\r\n");
+        clients[served - 1].expect("PING", "+PONG");
         assert_eq!(node.info()["dyn_o_mite"]["client_connections"], served);
         if served < 300 {
             let refused = node.client().read_to_end();
@@ -403,19 +410,16 @@ fn clients_leave_files_for_the_store_and_the_admin_port() {
 
 #[test]
 fn sigterm_finishes_open_requests_and_ends_well() {
-    let dir = socket_dir("sigterm");
-    let store = Store::start(&dir.join("a.sock"));
-    let mut node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
+    let (_dir, store, mut node) = one_node();
     let mut client = node.client();
     let mut idle = node.client();
-    assert_eq!(idle.ask(&["PING"]), "+PONG\r\n");
+    idle.expect("PING", "+PONG");
     store.delay(Duration::from_millis(300));
-    client.send(&["SET", "k", "v"]);
+    client.send_text("SET k v");
     eventually("the request is open", || {
         node.info()["client_in_flight"] == 1
     });
-    node.terminate();
+    node.signal(Signal::TERM);
     assert_eq!(client.read_to_end(), "+OK\r\n");
     assert_eq!(idle.read_to_end(), "");
     assert!(node.wait().success());
@@ -424,45 +428,35 @@ fn sigterm_finishes_open_requests_and_ends_well() {
 
 #[test]
 fn a_configuration_is_checked_before_anything_is_opened() {
-    let dir = socket_dir("config");
+    let dir = Dir::fresh();
     let path = dir.join("dynomite.yml");
     std::fs::write(&path, "dyn_o_mite:\n  listen: 127.0.0.1:1\n  nonsense: 1\n").unwrap();
-    let (code, said) = rig::test_config(&path);
+    let (code, said) = run_engine(&path, &["-t"]);
     assert_eq!(code, Some(1));
     assert!(said.contains("directive \"nonsense\" is unknown"), "{said}");
     assert!(said.contains("syntax is invalid"), "{said}");
-    let good = rig::config(&dir, "a", "r1", TOKEN, "", &rig::ports());
-    std::fs::write(&path, good).unwrap();
-    let (code, said) = rig::test_config(&path);
+    let path = NodeConfig::new(&dir, "a", "r1", "").write();
+    let (code, said) = run_engine(&path, &["-t"]);
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains("syntax is valid"), "{said}");
 }
 
 #[test]
 fn the_check_of_a_configuration_names_keys_without_effect() {
-    let dir = socket_dir("no-effect");
-    let path = dir.join("dynomite.yml");
-    let extra = "  preconnect: true\n";
-    let config = rig::config(&dir, "a", "r1", TOKEN, extra, &rig::ports());
-    std::fs::write(&path, config).unwrap();
-    let (code, said) = rig::test_config(&path);
+    let dir = Dir::fresh();
+    let path = NodeConfig::new(&dir, "a", "r1", "  preconnect: true\n").write();
+    let (code, said) = run_engine(&path, &["-t"]);
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains("\"preconnect\" has no effect"), "{said}");
 }
 
 #[test]
 fn a_wrong_number_of_threads_is_refused_at_the_start() {
-    let dir = socket_dir("threads");
-    let path = dir.join("dynomite.yml");
-    let config = rig::config(&dir, "a", "r1", TOKEN, "", &rig::ports());
-    std::fs::write(&path, config).unwrap();
+    let dir = Dir::fresh();
+    let path = NodeConfig::new(&dir, "a", "r1", "").write();
     for wrong in ["0", "5", "two"] {
-        let mut engine = std::process::Command::new(env!("CARGO_BIN_EXE_dynomite"));
-        let output = engine
-            .arg("-c")
-            .arg(&path)
-            .env(rig::THREADS, wrong)
-            .output();
+        let mut engine = Command::new(PROGRAM);
+        let output = engine.arg("-c").arg(&path).env(THREADS, wrong).output();
         let said = String::from_utf8(output.unwrap().stderr).unwrap();
         assert!(
             said.contains(&format!("from 1 to 4, not `{wrong}`")),
@@ -473,10 +467,7 @@ fn a_wrong_number_of_threads_is_refused_at_the_start() {
 
 #[test]
 fn a_store_without_pxat_takes_writes_that_expire() {
-    let dir = socket_dir("old-store");
-    let store = Store::start(&dir.join("a.sock"));
-    let node = Node::start(&dir, "a", "r1", TOKEN, "", None);
-    node.wait_until_it_serves();
-    assert_eq!(node.client().ask(&["SETEX", "b", "60", "1"]), "+OK\r\n");
+    let (_dir, store, node) = one_node();
+    node.client().expect("SETEX b 60 1", "+OK");
     assert_eq!(store.get("b"), Some("1".into()));
 }

@@ -5,13 +5,11 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use dynomite_protocol::access::{AccessFile, ClientTls};
+use dynomite_rig::{Authority, Connection, PATIENCE, eventually};
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa};
 use rustls::version::TLS12;
 
-use crate::authority::Authority;
-use crate::client::Caller;
-use crate::member::Member;
-use crate::rig::{PATIENCE, eventually};
+use super::member::Member;
 
 fn serving(clients: ClientTls) -> AccessFile {
     AccessFile {
@@ -24,45 +22,43 @@ fn serving(clients: ClientTls) -> AccessFile {
 fn one_port_goes_from_clear_to_both_to_tls_and_back() {
     let ca = Authority::new("ca");
     let member = Member::alone(None);
-    let at = member.node.clients;
-    let refused = Caller::tls(at, &ca, None).ask(&["PING"]);
+    let at = member.clients;
+    let refused = Connection::tls(at, &ca, None).try_ask_text("PING");
+    let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("HandshakeFailure"), "{refused}");
-    let mut clear = Caller::clear(at);
-    assert_eq!(clear.ask(&["SET", "k", "v"]), "+OK");
+    let mut clear = Connection::to(at).unwrap();
+    clear.expect("SET k v", "+OK");
 
     member.put(&serving(ca.issue("ring").for_clients(false)));
-    let mut secure = Caller::tls(at, &ca, None);
-    assert_eq!(secure.ask(&["GET", "k"]), "v");
-    assert_eq!(clear.ask(&["GET", "k"]), "v");
+    let mut secure = Connection::tls(at, &ca, None);
+    secure.expect("GET k", "\"v\"");
+    clear.expect("GET k", "\"v\"");
     assert_eq!(member.connections("clients", "tls"), 1);
     assert_eq!(member.connections("clients", "clear"), 1);
-    assert_eq!(
-        Caller::tls_of(&TLS12, at, &ca, None).ask(&["GET", "k"]),
-        "v"
-    );
-    let mut not_begun = Caller::tls(at, &ca, None);
+    Connection::tls_of(&TLS12, at, &ca, None).expect("GET k", "\"v\"");
+    let mut not_begun = Connection::tls(at, &ca, None);
 
     member.put(&serving(ca.issue("ring").for_clients(true)));
-    assert_eq!(not_begun.ask(&["GET", "k"]), "v");
-    assert!(clear.is_closed());
-    assert_eq!(secure.ask(&["GET", "k"]), "v");
-    let mut late = Caller::clear(at);
-    let refused = late.ask(&["SET", "k", "in clear"]);
+    not_begun.expect("GET k", "\"v\"");
+    assert_eq!(clear.answer(), "closed");
+    secure.expect("GET k", "\"v\"");
+    let mut late = Connection::to(at).unwrap();
+    let refused = late.ask_text("SET k in~clear");
     assert!(
         refused.starts_with("-ERR this ring requires TLS"),
         "{refused}"
     );
-    assert!(late.is_closed());
+    assert_eq!(late.answer(), "closed");
     let refusals = member.metric("clear_connections_refused_total{with=\"clients\"}");
     assert_eq!(refusals, Some(1));
     let expiry = member.metric("certificate_expiry_timestamp_seconds{with=\"clients\"}");
     assert_eq!(expiry, Some(4_102_444_800));
 
     member.put(&AccessFile::default());
-    assert_eq!(secure.ask(&["GET", "k"]), "v");
-    assert_eq!(Caller::clear(at).ask(&["GET", "k"]), "v");
-    assert_eq!(secure.ask(&["QUIT"]), "+OK");
-    assert!(secure.is_closed());
+    secure.expect("GET k", "\"v\"");
+    Connection::to(at).unwrap().expect("GET k", "\"v\"");
+    secure.expect("QUIT", "+OK");
+    assert_eq!(secure.answer(), "closed");
 }
 
 #[test]
@@ -77,18 +73,19 @@ fn a_certificate_names_the_user_unless_it_is_expired_or_foreign() {
         })
     };
     let member = Member::alone(Some(&file(false)));
-    let at = member.node.clients;
-    let mut shop = Caller::tls(at, &ca, Some(&ca.issue("shop")));
-    assert_eq!(shop.ask(&["ACL", "WHOAMI"]), "shop");
-    let mut stranger = Caller::tls(at, &ca, Some(&ca.issue("stranger")));
-    assert!(stranger.ask(&["GET", "k"]).starts_with("-NOAUTH"));
-    let mut without = Caller::tls(at, &ca, None);
-    assert_eq!(without.ask(&["AUTH", "secret"]), "+OK");
+    let at = member.clients;
+    let mut shop = Connection::tls(at, &ca, Some(&ca.issue("shop")));
+    shop.expect("ACL WHOAMI", "\"shop\"");
+    let mut stranger = Connection::tls(at, &ca, Some(&ca.issue("stranger")));
+    assert!(stranger.ask_text("GET k").starts_with("-NOAUTH"));
+    let mut without = Connection::tls(at, &ca, None);
+    without.expect("AUTH secret", "+OK");
     for (own, alert) in [
         (ca.issue_expired("shop"), "CertificateExpired"),
         (foreign.issue("shop"), "UnknownCA"),
     ] {
-        let refused = Caller::tls(at, &ca, Some(&own)).ask(&["SET", "k", "v"]);
+        let refused = Connection::tls(at, &ca, Some(&own)).try_ask_text("SET k v");
+        let refused = refused.unwrap_err().to_string();
         assert!(refused.contains(alert), "{refused}");
     }
     eventually("both handshakes are counted", || {
@@ -96,12 +93,13 @@ fn a_certificate_names_the_user_unless_it_is_expired_or_foreign() {
     });
 
     member.put(&file(true));
-    assert!(without.is_closed());
-    let refused = Caller::tls(at, &ca, None).ask(&["AUTH", "secret"]);
+    assert_eq!(without.answer(), "closed");
+    let refused = Connection::tls(at, &ca, None).try_ask_text("AUTH secret");
+    let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("CertificateRequired"), "{refused}");
-    let refused = Caller::clear(at).ask(&["AUTH", "secret"]);
+    let refused = Connection::to(at).unwrap().ask_text("AUTH secret");
     assert!(refused.contains("requires TLS"), "{refused}");
-    assert_eq!(shop.ask(&["GET", "k"]), "$-1");
+    shop.expect("GET k", "$-1");
 }
 
 #[test]
@@ -129,8 +127,8 @@ fn the_log_says_why_a_certificate_is_refused_and_how_to_make_another() {
         (None, "such as P-521"),
     ] {
         let member = Member::alone(Some(&file));
-        let mut caller = Caller::tls(member.node.clients, &ca, own.as_ref());
-        assert_ne!(caller.ask(&["PING"]), "+PONG");
+        let mut caller = Connection::tls(member.clients, &ca, own.as_ref());
+        assert_ne!(caller.try_ask_text("PING").unwrap_or_default(), "+PONG");
         drop(caller);
         member.wait_for_log("the TLS handshake failed");
         let log = member.log();
@@ -142,25 +140,25 @@ fn the_log_says_why_a_certificate_is_refused_and_how_to_make_another() {
 fn large_values_reach_a_slow_reader_whole_while_others_are_served() {
     let ca = Authority::new("ca");
     let member = Member::alone(Some(&serving(ca.issue("ring").for_clients(true))));
-    let caller = || Caller::tls(member.node.clients, &ca, None);
+    let caller = || Connection::tls(member.clients, &ca, None);
     let numbers: Vec<String> = (0..400_000).map(|number| number.to_string()).collect();
     let value = numbers.join(",");
     let (mut slow, mut other) = (caller(), caller());
-    assert_eq!(slow.ask(&["SET", "large", &value]), "+OK");
+    slow.expect(&format!("SET large {value}"), "+OK");
     // More than the buffers of the system hold.
     let count = 8;
-    slow.write(&"GET large\r\n".repeat(count)).unwrap();
+    slow.write("GET large\r\n".repeat(count)).unwrap();
     slow.write("QUIT\r\n").unwrap();
     eventually("the store has answered", || {
         let read = member.metric("client_requests_total{access=\"read\"}");
         read >= Some(count as u64) && member.metric("client_requests_in_flight") == Some(0)
     });
-    assert_eq!(other.ask(&["PING"]), "+PONG");
+    other.expect("PING", "+PONG");
     for _ in 0..count {
-        assert!(slow.answer().unwrap() == value);
+        assert!(slow.next_answer().unwrap().unwrap().into_bytes() == value.as_bytes());
     }
-    assert_eq!(slow.answer().unwrap(), "+OK");
-    assert!(slow.is_closed());
+    assert_eq!(slow.answer(), "+OK");
+    assert_eq!(slow.answer(), "closed");
 }
 
 #[test]
@@ -168,7 +166,7 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     let ca = Authority::new("ca");
     let member = Member::alone(Some(&serving(ca.issue("ring").for_clients(true))));
     let begin = |first: &[u8]| {
-        let mut stream = TcpStream::connect(member.node.clients).unwrap();
+        let mut stream = TcpStream::connect(member.clients).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.write_all(first).unwrap();
         stream
@@ -176,8 +174,8 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     let start = Instant::now();
     let mut stalled: Vec<TcpStream> = (0..520).map(|_| begin(&[0x16, 3, 1])).collect();
     stalled.push(begin(&[]));
-    let mut served = Caller::tls(member.node.clients, &ca, None);
-    assert_eq!(served.ask(&["PING"]), "+PONG");
+    let mut served = Connection::tls(member.clients, &ca, None);
+    served.expect("PING", "+PONG");
     let connected = member.metric("clients ");
     // On a busy machine, the first handshakes may have been ended by now.
     let is_late = start.elapsed() >= Duration::from_secs(9);
@@ -188,5 +186,5 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     eventually("only the served client is left", || {
         member.metric("clients ") == Some(1)
     });
-    assert_eq!(served.ask(&["PING"]), "+PONG");
+    served.expect("PING", "+PONG");
 }

@@ -1,14 +1,12 @@
 //! Reading the file: at the start, with `-t`, and when it changes.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
 
 use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile, ClientTls};
+use dynomite_rig::{Authority, Connection, Dir, Identity, NodeConfig, PEER, eventually};
 
-use crate::authority::{Authority, Identity, PEER};
-use crate::client::Caller;
-use crate::member::{Member, TOKEN, write_file};
-use crate::rig::{config, eventually, ports, socket_dir};
+use super::member::Member;
+use crate::run_engine;
 
 const SECRET: &str = "canary-secret";
 
@@ -76,21 +74,18 @@ fn invalid_files() -> Vec<(String, &'static str)> {
 
 #[test]
 fn an_invalid_file_fails_the_check_and_the_start_and_is_not_quoted() {
-    let dir = socket_dir("invalid-access");
-    let path = dir.join("node.yml");
-    std::fs::write(&path, config(&dir, "node", "r1", TOKEN, "", &ports())).unwrap();
+    let dir = Dir::fresh();
+    let path = NodeConfig::new(&dir, "node", "r1", "").write();
     let run = |flags: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dynomite"));
-        let output = command.arg("-c").arg(&path).args(flags).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        (output.status.success(), said)
+        let (code, said) = run_engine(&path, flags);
+        (code == Some(0), said)
     };
     assert!(run(&["-t"]).0);
     let missing = dir.join("missing.json");
     let (passes, said) = run(&["--access-file", missing.to_str().unwrap()]);
     assert!(!passes && said.contains("does not exist"), "{said}");
     for (text, words) in invalid_files() {
-        write_file(&dir, &text);
+        dir.write_access_text(&text);
         for flags in [&["-t"][..], &[]] {
             let (passes, said) = run(flags);
             assert!(!passes && said.contains(words), "{words}: {said}");
@@ -102,22 +97,26 @@ fn an_invalid_file_fails_the_check_and_the_start_and_is_not_quoted() {
 #[test]
 fn a_refused_or_vanished_file_changes_nothing() {
     let member = Member::alone(None);
-    assert_eq!(member.facts(), AccessFacts::default());
-    let caller = || Caller::clear(member.node.clients);
-    assert_eq!(caller().ask(&["PING"]), "+PONG");
+    assert_eq!(member.access(), AccessFacts::default());
+    let caller = || member.client();
+    caller().expect("PING", "+PONG");
     member.put(&with_password("first"));
-    let id = member.facts().id;
+    let id = member.access().id;
     let mut known = caller();
-    assert_eq!(known.ask(&["AUTH", "first"]), "+OK");
+    known.expect("AUTH first", "+OK");
 
     let mut is_refused = |words: &str| {
-        let says = || member.facts().refused.is_some_and(|it| it.contains(words));
+        let says = || member.access().refused.is_some_and(|it| it.contains(words));
         eventually(words, says);
-        assert_eq!(member.facts().id, id);
+        assert_eq!(member.access().id, id);
         assert_eq!(member.metric("access_file_refused"), Some(1));
-        assert_eq!(known.ask(&["PING"]), "+PONG");
-        assert!(caller().ask(&["GET", "k"]).starts_with("-NOAUTH"));
-        assert!(caller().ask(&["AUTH", SECRET]).starts_with("-WRONGPASS"));
+        known.expect("PING", "+PONG");
+        assert!(caller().ask_text("GET k").starts_with("-NOAUTH"));
+        assert!(
+            caller()
+                .ask_text(&format!("AUTH {SECRET}"))
+                .starts_with("-WRONGPASS")
+        );
     };
     let expired = AccessFile {
         clients: Some(Authority::new("ca").issue_expired("ring").for_clients(true)),
@@ -128,17 +127,17 @@ fn a_refused_or_vanished_file_changes_nothing() {
         ..with_password(SECRET)
     };
     for (file, words) in [(expired, "has expired"), (nowhere, "localSocket")] {
-        write_file(&member.dir, &serde_json::to_string(&file).unwrap());
+        member.dir.write_access_file(&file);
         is_refused(words);
     }
-    write_file(&member.dir, "{");
+    member.dir.write_access_text("{");
     is_refused("line 1");
     std::fs::remove_file(member.dir.join(ACCESS_FILE)).unwrap();
     is_refused("does not exist");
 
     member.put(&with_password("second"));
-    assert_eq!(member.facts().refused, None);
-    assert_eq!(caller().ask(&["AUTH", "second"]), "+OK");
+    assert_eq!(member.access().refused, None);
+    caller().expect("AUTH second", "+OK");
     assert!(!member.log().contains(SECRET));
     member.wait_for_log("users_with_earlier_rights");
     for reason in ["wrong_password", "not_authenticated"] {
@@ -162,13 +161,15 @@ fn the_local_socket_needs_neither_password_nor_tls_and_follows_the_file() {
     member.put(&with_socket);
     let mode = std::fs::metadata(&path).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
-    let mut local = Caller::local(&path);
-    assert_eq!(local.ask(&["SET", "k", "v"]), "+OK");
+    let mut local = Connection::to_socket(&path).unwrap();
+    local.expect("SET k v", "+OK");
     member.put(&with_socket);
-    assert_eq!(local.ask(&["GET", "k"]), "v");
-    assert_eq!(Caller::local(&path).ask(&["GET", "k"]), "v");
+    local.expect("GET k", "\"v\"");
+    Connection::to_socket(&path)
+        .unwrap()
+        .expect("GET k", "\"v\"");
 
     member.put(&closed);
-    assert!(local.is_closed());
+    assert_eq!(local.answer(), "closed");
     assert!(!path.exists());
 }

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use dynomite_protocol::access::{AccessFile, PeerTls};
+use dynomite_rig::{
+    Addresses, Authority, Connection, Identity, PEER, Relay, StopOnDrop, eventually,
+};
 
-use crate::authority::{Authority, Identity, PEER};
-use crate::client::Caller;
-use crate::member::Member;
-use crate::rig::{eventually, ports};
-use crate::tap::{LONG, Tap};
+use super::member::Member;
+
+/// Probes and greetings are shorter.
+const LONG: usize = 2000;
 
 /// A write as a peer sends it.
 const WRITE: &str = "   $2014$ 1 3 0 1 0 *1 d *27\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
@@ -40,17 +42,8 @@ fn wait_for_links(pair: &[Member; 2], transport: &str) {
     });
 }
 
-/// Stops the load even if the test fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Runs `steps` while each caller writes and reads without a pause. Every request must succeed.
-fn under_load(callers: Vec<Caller>, steps: impl FnOnce()) {
+fn under_load(callers: Vec<Connection>, steps: impl FnOnce()) {
     let (stop, rounds) = (&AtomicBool::new(false), &AtomicU64::new(0));
     thread::scope(|scope| {
         for (number, mut caller) in callers.into_iter().enumerate() {
@@ -58,12 +51,12 @@ fn under_load(callers: Vec<Caller>, steps: impl FnOnce()) {
                 let key = format!("key-{number}");
                 while !stop.load(Ordering::Relaxed) {
                     let value = rounds.fetch_add(1, Ordering::Relaxed).to_string();
-                    assert_eq!(caller.ask(&["SET", &key, &value]), "+OK");
-                    assert_eq!(caller.ask(&["GET", &key]), value);
+                    caller.expect(&format!("SET {key} {value}"), "+OK");
+                    caller.expect(&format!("GET {key}"), &format!("\"{value}\""));
                 }
             });
         }
-        let _stop = Stop(stop);
+        let _stop = StopOnDrop(stop);
         let go_on = || {
             let before = rounds.load(Ordering::Relaxed);
             eventually("the load goes on", || {
@@ -82,15 +75,15 @@ fn a_ring_moves_to_required_tls_and_back_without_a_failed_request() {
     let pair = pair(None, None);
     let [a, b] = &pair;
     wait_for_links(&pair, "clear");
-    assert_eq!(a.facts().clear_peers, [b.node.peers.to_string()]);
-    let callers = [a, a, b, b].map(|member| Caller::clear(member.node.clients));
+    assert_eq!(a.access().clear_peers, [b.peers.to_string()]);
+    let callers = [a, a, b, b].map(|member| member.client());
     under_load(callers.into(), || {
         a.put(&of(&ca, false));
         b.put(&of(&ca, false));
         wait_for_links(&pair, "tls");
         eventually("no clear link is left", || {
             pair.iter()
-                .all(|member| member.facts().clear_peers.is_empty())
+                .all(|member| member.access().clear_peers.is_empty())
         });
         for file in [of(&ca, true), of(&ca, false), AccessFile::default()] {
             a.put(&file);
@@ -98,7 +91,7 @@ fn a_ring_moves_to_required_tls_and_back_without_a_failed_request() {
         }
     });
     for member in &pair {
-        assert_eq!(member.node.info()["missing_writes"], 0);
+        assert_eq!(member.info()["missing_writes"], 0);
     }
 }
 
@@ -112,9 +105,9 @@ fn certificates_and_the_ca_are_replaced_without_closing_a_connection() {
     let pair = pair(Some(&file(&old, &[&old])), Some(&file(&old, &[&old])));
     let [a, b] = &pair;
     wait_for_links(&pair, "tls");
-    let mut callers = [a, b].map(|member| Caller::tls(member.node.clients, &old, None));
+    let mut callers = [a, b].map(|member| Connection::tls(member.clients, &old, None));
     for caller in &mut callers {
-        assert_eq!(caller.ask(&["PING"]), "+PONG");
+        caller.expect("PING", "+PONG");
     }
     under_load(callers.into(), || {
         let both = [&old, &new];
@@ -124,12 +117,10 @@ fn certificates_and_the_ca_are_replaced_without_closing_a_connection() {
         }
     });
     assert!(!a.log().contains("link disconnected") && !b.log().contains("link disconnected"));
-    let refused = Caller::tls(a.node.clients, &old, None).ask(&["PING"]);
+    let refused = Connection::tls(a.clients, &old, None).try_ask_text("PING");
+    let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("UnknownIssuer"), "{refused}");
-    assert_eq!(
-        Caller::tls(a.node.clients, &new, None).ask(&["PING"]),
-        "+PONG"
-    );
+    Connection::tls(a.clients, &new, None).expect("PING", "+PONG");
     let newcomer = Member::in_rack("r3", Some(&of(&new, true)), "");
     newcomer.meet(a);
     eventually("the new CA connects", || newcomer.has_peer_by("tls"));
@@ -144,7 +135,7 @@ fn a_link_is_clear_until_both_sides_trust_each_other() {
     wait_for_links(&pair, "clear");
     a.wait_for_log("its certificate is not from a CA that this engine trusts");
     b.wait_for_log("it does not trust the CA of this engine's certificate");
-    assert_eq!(Caller::clear(a.node.clients).ask(&["SET", "k", "v"]), "+OK");
+    a.client().expect("SET k v", "+OK");
     a.put(&trusting(&east));
     wait_for_links(&pair, "tls");
 }
@@ -181,19 +172,22 @@ fn required_tls_keeps_out_peers_without_the_right_certificate() {
             assert!(!member.has_peer());
         }
     }
-    let write = |mut caller: Caller| caller.write(WRITE).and_then(|()| caller.answer());
-    let at = closed.node.peers;
-    assert_eq!(write(Caller::clear(at)).unwrap(), "!TLS is required");
+    let write = |mut caller: Connection| caller.write(WRITE).and_then(|()| caller.line());
+    let at = closed.peers;
+    assert_eq!(
+        write(Connection::to(at).unwrap()).unwrap(),
+        "!TLS is required"
+    );
     for own in [
         None,
         Some(foreign.issue(PEER)),
         Some(ca.issue_expired(PEER)),
         Some(ca.issue("shop")),
     ] {
-        assert!(write(Caller::tls(at, &ca, own.as_ref())).is_err());
+        assert!(write(Connection::tls(at, &ca, own.as_ref())).is_err());
     }
     assert_eq!(closed.store.get("k"), None);
-    write(Caller::tls(at, &ca, Some(&ca.issue(PEER)))).unwrap();
+    write(Connection::tls(at, &ca, Some(&ca.issue(PEER)))).unwrap();
     eventually("a real peer writes", || closed.store.get("k").is_some());
 }
 
@@ -204,7 +198,7 @@ fn clear_links_end_in_both_directions_when_tls_becomes_required() {
     wait_for_links(&pair, "clear");
     a.put(&of(&Authority::new("ca"), true));
     eventually("no link is left", || !a.has_peer() && !b.has_peer());
-    assert_eq!(a.facts().clear_peers, [""; 0]);
+    assert_eq!(a.access().clear_peers, [""; 0]);
 }
 
 #[test]
@@ -217,7 +211,7 @@ fn clear_links_get_time_to_move_when_tls_becomes_required() {
     a.meet(b);
     b.meet(a);
     wait_for_links(&pair, "clear");
-    let callers = [a, b].map(|member| Caller::clear(member.node.clients));
+    let callers = [a, b].map(|member| member.client());
     under_load(callers.into(), || {
         let file = &of(&ca, true);
         thread::scope(|scope| {
@@ -237,18 +231,21 @@ fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
     for file in [None, Some(of(&ca, true))] {
         let is_clear = file.is_none();
         let [a, b] = ["r1", "r2"].map(|rack| Member::in_rack(rack, file.as_ref(), ""));
-        let tap = Tap::start(b.node.peers);
-        a.meet_at(tap.address, "r2");
+        let tap = Relay::tap(b.peers);
+        a.meet_at(tap.address());
         b.meet(&a);
         eventually("the link is up", || a.has_peer());
-        let mut caller = Caller::clear(a.node.clients);
-        assert_eq!(caller.ask(&["SET", "canary-key", "canary-value"]), "+OK");
-        assert_eq!(caller.ask(&["GET", "canary-key"]), "canary-value");
+        let mut caller = a.client();
+        caller.expect("SET canary-key canary-value", "+OK");
+        caller.expect("GET canary-key", "\"canary-value\"");
         assert_eq!(b.store.get("canary-key").unwrap(), "canary-value");
         assert_eq!(tap.has_seen("canary"), is_clear);
 
-        tap.flip_a_bit();
-        assert_eq!(caller.ask(&["SET", "long", &long]) == "+OK", is_clear);
+        tap.flip_a_bit(LONG);
+        assert_eq!(
+            caller.ask_text(&format!("SET long {long}")) == "+OK",
+            is_clear
+        );
         if is_clear {
             assert!(b.store.get("long").unwrap() != long);
             continue;
@@ -256,7 +253,7 @@ fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
         b.wait_for_log("cannot decrypt a peer's bytes");
         assert_eq!(b.store.get("long"), None);
         eventually("the link is back", || {
-            caller.ask(&["SET", "long", &long]) == "+OK"
+            caller.ask_text(&format!("SET long {long}")) == "+OK"
         });
         assert!(b.store.get("long").unwrap() == long);
     }
@@ -271,8 +268,8 @@ fn first_bytes(stream: &mut TcpStream) -> String {
 #[test]
 fn only_an_answer_without_tls_leads_to_a_clear_link() {
     let member = Member::in_rack("r1", Some(&of(&Authority::new("ca"), false)), "");
-    let peer = TcpListener::bind(ports()[1]).unwrap();
-    member.meet_at(peer.local_addr().unwrap(), "r2");
+    let peer = TcpListener::bind(Addresses::unused().peers).unwrap();
+    member.meet_at(peer.local_addr().unwrap());
     let next = || peer.accept().unwrap().0;
     // The peer dies before its answer, and during the handshake.
     for answer in ["", "Y"] {
@@ -294,8 +291,8 @@ fn only_an_answer_without_tls_leads_to_a_clear_link() {
 fn a_ring_with_netflixs_engines_is_not_asked_for_tls() {
     let file = of(&Authority::new("ca"), false);
     let member = Member::in_rack("r1", Some(&file), "  netflix_peers: true\n");
-    let peer = TcpListener::bind(ports()[1]).unwrap();
-    member.meet_at(peer.local_addr().unwrap(), "r2");
+    let peer = TcpListener::bind(Addresses::unused().peers).unwrap();
+    member.meet_at(peer.local_addr().unwrap());
     assert!(first_bytes(&mut peer.accept().unwrap().0).starts_with("   $2014$"));
 }
 
@@ -305,5 +302,5 @@ fn engine_metrics_are_documented() {
     let file = of(&Authority::new("ca"), true);
     let pair = pair(Some(&file), Some(&file));
     wait_for_links(&pair, "tls");
-    crate::metrics_page::check("Engine", &pair[0].node.get("/metrics").unwrap());
+    super::metrics_page::check("Engine", &pair[0].get("/metrics").unwrap());
 }

@@ -4,12 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use dynomite_rig::{Connection, eventually, stores, strings};
 use rustix::process::Signal;
 
-use crate::client::{Client, strings};
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::rig::eventually;
-use crate::server::programs;
+use crate::clients::grid::{BOTH_KINDS, Grid};
 
 /// How often the stores have executed a command.
 pub fn calls(grid: &Grid, command: &str) -> usize {
@@ -22,10 +20,10 @@ pub fn calls(grid: &Grid, command: &str) -> usize {
 }
 
 /// A client that has sent a blocking command and stands in line: its keeper has asked `question`.
-fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Client {
+fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connection {
     let before = calls(grid, question);
     let mut client = grid.client(node);
-    client.send(request);
+    client.send_text(request);
     eventually("the client stands in line", || {
         calls(grid, question) > before
     });
@@ -35,7 +33,7 @@ fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Client {
 #[test]
 fn every_kind_of_wait_ends_with_a_write_through_another_node() {
     const SCRIPT: &str = "EVAL return~redis.call('RPUSH',ARGV[1],'v') 1 @other @l";
-    for (program, shape) in programs()
+    for (program, shape) in stores::all()
         .iter()
         .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
     {
@@ -78,7 +76,7 @@ fn every_kind_of_wait_ends_with_a_write_through_another_node() {
             let [request, write, answer] =
                 [request, write, answer].map(|it| it.replace('@', "{t}"));
             let mut client = blocked(&grid, node, &request, question);
-            grid.client(node + 1).ask(&write);
+            grid.client(node + 1).ask_text(&write);
             assert_eq!(client.answer(), answer, "{request}");
         }
         grid.wait_until_equal();
@@ -89,7 +87,7 @@ fn every_kind_of_wait_ends_with_a_write_through_another_node() {
 fn the_oldest_client_of_any_node_is_served_first_unless_it_has_left() {
     for grid in Grid::each(&BOTH_KINDS) {
         let wait = |node| blocked(&grid, node, "BLPOP q 0", "llen");
-        let mut clients: Vec<Client> = [1, 0, 2, 1, 0].into_iter().map(wait).collect();
+        let mut clients: Vec<Connection> = [1, 0, 2, 1, 0].into_iter().map(wait).collect();
         clients.remove(2).leave();
         let mut writer = grid.client(0);
         for (job, client) in clients.iter_mut().enumerate() {
@@ -108,15 +106,15 @@ fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
         let three = |request| [0, 1, 2].map(|node| blocked(&grid, node, request, "exists"));
         let readers = three("XREAD COUNT 1 BLOCK 4000 STREAMS x 0");
         let consumers = three("XREADGROUP GROUP g c COUNT 1 BLOCK 4000 STREAMS x >");
-        writer.ask("MULTI; XADD x 1-1 f v; XADD x 2-1 f v; XADD x 3-1 f v; EXEC");
-        let id = |mut client: Client| strings(&client.answer()).remove(1);
+        writer.ask_text("MULTI; XADD x 1-1 f v; XADD x 2-1 f v; XADD x 3-1 f v; EXEC");
+        let id = |mut client: Connection| strings(&client.answer()).remove(1);
         assert_eq!(readers.map(id), ["1-1"; 3]);
         let mut ids = consumers.map(id);
         ids.sort();
         assert_eq!(ids, ["1-1", "2-1", "3-1"]);
         grid.wait_until_equal();
         for node in grid.all() {
-            let pending = grid.client(node).ask("XPENDING x g");
+            let pending = grid.client(node).ask_text("XPENDING x g");
             assert!(pending.starts_with("*[:3 \"1-1\" \"3-1\""), "{pending}");
         }
     }
@@ -164,7 +162,7 @@ fn each_job_is_done_once_although_the_leader_and_keeper_dies() {
                 let (mut client, done) = (grid.client(leader + 1 + worker % 2), &done);
                 scope.spawn(move || {
                     loop {
-                        let answer = client.ask("BRPOP q 0");
+                        let answer = client.ask_text("BRPOP q 0");
                         assert!(answer.starts_with("*[\"q\""), "{answer}");
                         let Ok(job) = strings(&answer)[1].parse::<usize>() else {
                             return;
@@ -175,12 +173,12 @@ fn each_job_is_done_once_although_the_leader_and_keeper_dies() {
             }
             let mut writer = grid.client(leader + 1);
             for job in 0..JOBS {
-                assert!(writer.ask(&format!("LPUSH q {job}")).starts_with(':'));
+                assert!(writer.ask_text(&format!("LPUSH q {job}")).starts_with(':'));
                 if job == JOBS / 2 {
                     grid.node(leader).signal(Signal::KILL);
                 }
             }
-            writer.ask("LPUSH q end end end end end end");
+            writer.ask_text("LPUSH q end end end end end end");
         });
         let done = done.into_inner().unwrap();
         assert_eq!(done.len(), JOBS);
@@ -193,12 +191,12 @@ fn clients_that_are_woken_together_keep_their_order_and_are_counted() {
     for grid in Grid::each(&[(1, 1)]) {
         let mut other = grid.client(0);
         let mut clients: Vec<_> = (0..5).map(|_| grid.client(0)).collect();
-        let last = clients[4].ask("CLIENT ID").split_off(1);
+        let last = clients[4].ask_text("CLIENT ID").split_off(1);
         for (earlier, client) in clients.iter_mut().enumerate() {
-            client.send("BLPOP q 0");
+            client.send_text("BLPOP q 0");
             let line = format!("blocked_clients:{}\r\n", earlier + 1);
             eventually("INFO counts the client", || {
-                other.ask("INFO clients").contains(&line)
+                other.ask_text("INFO clients").contains(&line)
             });
         }
         other.expect("RPUSH q 0 1 2 3", ":4");

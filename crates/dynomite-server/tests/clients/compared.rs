@@ -1,7 +1,8 @@
 //! The same requests through a ring and to a store on its own: same answers, same types.
 
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::server::programs;
+use dynomite_rig::stores;
+
+use crate::clients::grid::{BOTH_KINDS, Grid};
 
 /// Each line is a pipeline. `@` begins a key.
 const TRANSACTIONS: &[&str] = &[
@@ -68,7 +69,7 @@ const NEWER: &[&str] = &[
 
 #[test]
 fn a_ring_answers_as_its_store_does() {
-    for (program, shape) in programs()
+    for (program, shape) in stores::all()
         .iter()
         .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
     {
@@ -78,15 +79,15 @@ fn a_ring_answers_as_its_store_does() {
         for (round, (node, protocol)) in [(0, 2), (1, 2), (0, 3), (1, 3)].iter().enumerate() {
             let mut client = grid.client(*node);
             for client in [&mut client, &mut bare] {
-                client.ask(&format!("HELLO {protocol} AUTH default secret"));
+                client.ask_text(&format!("HELLO {protocol} AUTH default secret"));
             }
             for line in [TRANSACTIONS, GROUPS, BLOCKING, MESSAGES, OTHERS].concat() {
                 let requests = line.replace('@', &format!("{{t}}{round}"));
-                client.expect(&requests, &bare.ask(&requests));
+                client.expect(&requests, &bare.ask_text(&requests));
             }
             for line in NEWER {
                 let request = line.replace('@', &format!("{{t}}{round}"));
-                match bare.ask(&request) {
+                match bare.ask_text(&request) {
                     lacks if lacks.contains("unknown command") => {
                         client.expect_error(&request, "unknown command");
                     }

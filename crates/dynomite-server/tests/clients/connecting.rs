@@ -1,12 +1,12 @@
 //! The requests of clients when they connect.
 
-use crate::client::strings;
-use crate::grid::Grid;
-use crate::server::programs;
+use dynomite_rig::{stores, strings};
+
+use crate::clients::grid::Grid;
 
 #[test]
 fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 1));
         let (_store, mut bare) = grid.bare_store(&program, "bare");
         let mut client = grid.client(0);
@@ -22,32 +22,32 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX ab PREFIX a",
             "CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX a; CLIENT TRACKINGINFO; RESET",
         ] {
-            client.expect(requests, &bare.ask(requests));
+            client.expect(requests, &bare.ask_text(requests));
         }
-        if !bare.ask("COMMAND DOCS get").starts_with('-') {
-            client.expect("COMMAND DOCS get", &bare.ask("COMMAND DOCS get"));
+        if !bare.ask_text("COMMAND DOCS get").starts_with('-') {
+            client.expect("COMMAND DOCS get", &bare.ask_text("COMMAND DOCS get"));
         }
         client.expect(
             "CLIENT NO-EVICT on; CLIENT NO-TOUCH off; CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none",
             "+OK; +OK; +OK",
         );
-        let is_six = bare.ask("INFO server").contains("redis_version:6.");
+        let is_six = bare.ask_text("INFO server").contains("redis_version:6.");
         let version = if is_six { "6.2.0" } else { "7.0.0" };
-        assert!(client.ask("HELLO").contains(version), "not {version}");
+        assert!(client.ask_text("HELLO").contains(version), "not {version}");
         client.expect_error("WAIT 1 0", "DC_QUORUM");
         client.expect_error("CLIENT KILL ID 1", "CLIENT KILL is not supported: it would");
-        assert_eq!(client.ask("COMMAND INFO"), client.ask("COMMAND"));
-        client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
-        client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
+        assert_eq!(client.ask_text("COMMAND INFO"), client.ask_text("COMMAND"));
+        client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
+        client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
         assert_eq!(client.answers(3), ":2; +OK; \"5\"");
-        client.send("CLIENT REPLY OFF; SUBSCRIBE c; RESET");
+        client.send_text("CLIENT REPLY OFF; SUBSCRIBE c; RESET");
         assert_eq!(client.answers(2), "*[\"subscribe\" \"c\" :1]; +RESET");
 
         for name in ["masterauth", "requirepass"] {
             let set = grid.store(0).ask(&["CONFIG", "SET", name, "hidden"]);
             assert_eq!(set.text(), "OK");
         }
-        let settings = strings(&client.ask("CONFIG GET *"));
+        let settings = strings(&client.ask_text("CONFIG GET *"));
         assert!(settings.len() > 200 && !settings.contains(&"hidden".to_owned()));
         client.expect(
             "CONFIG GET requirepass; CONFIG GET databases",

@@ -1,7 +1,8 @@
 //! A key that is read in one rack counts as used at the leader, which evicts.
 
-use crate::grid::Grid;
-use crate::rig::eventually;
+use dynomite_rig::eventually;
+
+use crate::clients::grid::Grid;
 
 #[test]
 fn a_read_in_another_rack_counts_as_a_use_at_the_leader() {
@@ -24,7 +25,7 @@ fn a_read_in_another_rack_counts_as_a_use_at_the_leader() {
         set("maxmemory-policy", "allkeys-lru");
         reader.expect("MSET cold v hot v", "+OK");
         eventually("only the key that is read is recent", || {
-            reader.ask("TYPE cold; EXISTS cold; GET hot");
+            reader.ask_text("TYPE cold; EXISTS cold; GET hot");
             at_leader("IDLETIME", "cold") >= at_leader("IDLETIME", "hot") + 2
         });
 
@@ -35,7 +36,7 @@ fn a_read_in_another_rack_counts_as_a_use_at_the_leader() {
         eventually("each read is counted", || {
             reader.expect("DEL hot; SET hot v", ":1; +OK");
             let before = at_leader("FREQ", "hot");
-            reader.ask(&format!("MGET{}", " hot".repeat(50)));
+            reader.ask_text(&format!("MGET{}", " hot".repeat(50)));
             eventually("the reads are reported", || {
                 at_leader("FREQ", "hot") > before
             });

@@ -1,19 +1,19 @@
 //! `FLUSHDB` and `FLUSHALL` empty every store of a ring, or no store.
 
-use crate::grid::Grid;
-use crate::rig::eventually;
-use crate::server::programs;
+use dynomite_rig::{eventually, stores};
+
+use crate::clients::grid::Grid;
 
 #[test]
 fn a_flush_empties_the_ring_at_its_place_among_the_writes() {
     for grid in Grid::each(&[(1, 2), (2, 2)]) {
-        let program = &programs()[0];
+        let program = &stores::all()[0];
         let (_store, mut bare) = grid.bare_store(program, "bare");
         for node in grid.all() {
             let mut client = grid.client(node);
             for flush in ["FLUSHDB", "FLUSHALL ASYNC", "FLUSHDB sync", "FLUSHALL no"] {
                 let requests = format!("MSET a 1 b 2 c 3 d 4; {flush}; SET e 5; EXISTS a b c d e");
-                client.expect(&requests, &bare.ask(&requests));
+                client.expect(&requests, &bare.ask_text(&requests));
             }
         }
         grid.client(0).expect("FLUSHDB", "+OK");

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use crate::client::Client;
-use crate::grid::Grid;
-use crate::rig::eventually;
-use crate::server::{Server, programs};
+use dynomite_rig::{Connection, Store, eventually, stores};
+
+use crate::clients::grid::Grid;
 
 /// Long enough for a store to compress it in a dump.
 const LIBRARY: &str = "#!lua~name=lib\nlocal~function~run(keys,args)~return~redis.call(unpack(args))~end\n\
@@ -13,14 +12,14 @@ const LIBRARY: &str = "#!lua~name=lib\nlocal~function~run(keys,args)~return~redi
     redis.register_function{function_name='look',callback=run,flags={'no-writes'}}";
 
 /// A bare store, if the program has functions.
-fn bare_with_functions(grid: &Grid, program: &Path) -> Option<(Server, Client)> {
+fn bare_with_functions(grid: &Grid, program: &Path) -> Option<(Store, Connection)> {
     let (store, mut bare) = grid.bare_store(program, "bare");
-    (bare.ask("FUNCTION LIST") == "*[]").then_some((store, bare))
+    (bare.ask_text("FUNCTION LIST") == "*[]").then_some((store, bare))
 }
 
 #[test]
 fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 2));
         let Some((_store, mut bare)) = bare_with_functions(&grid, &program) else {
             continue;
@@ -28,9 +27,9 @@ fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
         let (mut client, mut other) = (grid.client(0), grid.client(1));
         let load = format!("FUNCTION LOAD {LIBRARY}");
         for requests in [&load, &load, "FUNCTION LOAD x", "FUNCTION STATS"] {
-            client.expect(requests, &bare.ask(requests));
+            client.expect(requests, &bare.ask_text(requests));
         }
-        let calls_are_checked = |client: &mut Client| {
+        let calls_are_checked = |client: &mut Connection| {
             for tag in grid.tags() {
                 let requests = format!(
                     "FCALL run 1 {tag} SET {tag}:a 1; FCALL_RO look 1 {tag} GET {tag}:a; \
@@ -42,14 +41,14 @@ fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
             }
             client.expect_error("FCALL run 0 DBSIZE", "one node of the ring only");
             let code = LIBRARY.replace('~', " ");
-            assert!(client.ask("FUNCTION LIST WITHCODE").contains(&code));
+            assert!(client.ask_text("FUNCTION LIST WITHCODE").contains(&code));
         };
         calls_are_checked(&mut other);
 
         client.expect("FUNCTION DELETE lib", "+OK");
         other.expect("FUNCTION LIST", "*[]");
-        let restore = |client: &mut Client, dump: &[u8]| {
-            client.send_words(&[b"FUNCTION", b"RESTORE", dump, b"FLUSH"]);
+        let restore = |client: &mut Connection, dump: &[u8]| {
+            client.send_bytes(&[b"FUNCTION", b"RESTORE", dump, b"FLUSH"]);
             assert_eq!(client.answer(), "+OK");
         };
         restore(&mut client, &bare.ask_for_bytes("FUNCTION DUMP"));
@@ -65,7 +64,7 @@ fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
 #[test]
 fn functions_outlive_their_leader() {
     for grid in Grid::each(&[(3, 1)]) {
-        if bare_with_functions(&grid, &programs()[0]).is_none() {
+        if bare_with_functions(&grid, &stores::all()[0]).is_none() {
             continue;
         }
         let leader = grid.leader();
@@ -91,18 +90,18 @@ fn commands_that_the_table_lacks_are_known_from_the_store() {
         "DIGEST @",
         "MSETEX 2 @ 1 @b 2 EX 100",
     ];
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 2));
         let (_store, mut bare) = grid.bare_store(&program, "bare");
         let mut client = grid.client(0);
         for (tag, request) in grid.tags().iter().flat_map(|tag| newer.map(|it| (tag, it))) {
             let request = request.replace('@', tag);
-            if bare.ask(&request).contains("unknown command") {
+            if bare.ask_text(&request).contains("unknown command") {
                 client.expect_error(&request, "unknown command");
                 continue;
             }
             let requests = format!("SET {tag} v; {request}; GET {tag}; MULTI; {request}; EXEC");
-            client.expect(&requests, &bare.ask(&requests));
+            client.expect(&requests, &bare.ask_text(&requests));
         }
     }
 }

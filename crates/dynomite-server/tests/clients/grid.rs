@@ -1,174 +1,75 @@
 //! A ring of some racks with some nodes each. It has hash tags, and one order if it has several racks.
 
-use std::net::TcpListener;
+use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use dynomite_protocol::access::AccessFile;
 use dynomite_protocol::acl::password_hash;
-use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
+use dynomite_protocol::order::OrderRole;
+use dynomite_rig::{Connection, Node, PATIENCE, Ring, Shape, Store, digest, eventually, stores};
 
-use crate::client::Client;
-use crate::connection::Connection;
-use crate::digest;
-use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
-use crate::server::{Server, is_kvrocks, programs};
-
-/// Two rings at once starve a small machine, and a starved leader is replaced.
-static ONE_RING: Mutex<()> = Mutex::new(());
+use crate::{FLUSH, engine};
 
 /// Racks, and nodes in each: an only replica, and a leader with followers.
 pub const BOTH_KINDS: [(usize, usize); 2] = [(1, 2), (3, 1)];
 
-struct Member {
-    node: Node,
-    store: Server,
-    provider: Provider,
-}
-
-/// Nodes are named by their index, rack after rack.
 pub struct Grid {
-    members: Vec<Member>,
+    ring: Ring,
     per_rack: usize,
-    dir: Dir,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Grid {
     /// Rings of these shapes with the first store, one after the other.
     pub fn each(shapes: &[(usize, usize)]) -> impl Iterator<Item = Self> {
-        let program = programs().into_iter().next();
+        let program = stores::first();
         let start = move |shape: &(usize, usize)| Some(Self::start(program.as_ref()?, *shape));
         shapes.iter().filter_map(start)
     }
 
     pub fn start(program: &Path, (racks, per_rack): (usize, usize)) -> Self {
-        let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
+        const TOKENS: [u32; 2] = [1000, u32::MAX / 2 + 1000];
         println!("{racks} racks of {per_rack} with {}", program.display());
-        let dir = socket_dir("clients");
         let level = if racks > 2 { "safe_quorum" } else { "one" };
-        let data_store = if is_kvrocks(program) { 2 } else { 0 };
-        let extra = format!(
-            "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  hash_tag: \"{{}}\"\n  \
-             read_consistency: dc_{level}\n  write_consistency: dc_{level}\n  allow_flush: true\n  \
-             data_store: {data_store}\n"
+        let settings = format!(
+            "{FLUSH}  hash_tag: \"{{}}\"\n  read_consistency: dc_{level}\n  write_consistency: dc_{level}\n"
         );
-        let start = |index: usize| {
-            let (name, rack) = (format!("n{index}"), format!("r{}", index / per_rack));
-            let token = u32::MAX as usize / per_rack * (index % per_rack) + 1000;
-            let token = u32::try_from(token).unwrap();
-            let provider = Provider::start();
-            let store = Server::start(program, &dir, &name, port_for(program));
-            let node = Node::start(&dir, &name, &rack, token, &extra, Some(&provider));
-            Member {
-                node,
-                store,
-                provider,
-            }
-        };
-        let members: Vec<Member> = (0..racks * per_rack).map(start).collect();
-        let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 8);
-        for member in &members {
-            eventually("the admin port answers", || {
-                member.node.get(&timeout).is_some()
-            });
-        }
-        let seeds: Vec<String> = members.iter().map(|it| it.node.seed()).collect();
-        for member in &members {
-            let mut headers = vec![format!("{FEED_HEADER}: 127.0.0.1:{}", free_port())];
-            if racks > 1 {
-                headers.push(format!("{ORDER_HEADER}: {}", OrderWish::default()));
-            }
-            member.provider.set_with_headers(&headers, &seeds.join("|"));
-        }
-        let grid = Self {
-            members,
-            per_rack,
-            dir,
-            _turn: turn,
-        };
-        for index in grid.all() {
-            eventually("the node has its store, its peers and its leader", || {
-                let (info, facts) = (grid.node(index).info(), grid.facts(index));
-                let peers = info["peers"].as_array().into_iter().flatten();
-                info["topology_known"] == true
-                    && info["store_connected"] == true
-                    && peers
-                        .filter(|peer| peer["serving"] == true && peer["connected"] == true)
-                        .count()
-                        == seeds.len() - 1
-                    && (racks == 1 || facts.majority && facts.admitted)
-            });
-        }
-        grid
+        let shape = Shape::new(racks, &TOKENS[..per_rack]).with_timeout(PATIENCE / 8);
+        let shape = if racks > 1 { shape } else { shape.classical() };
+        let ring = Ring::start(&engine(), program, shape.with_settings(settings.leak()));
+        ring.wait_until_serving();
+        Self { ring, per_rack }
     }
 
     pub fn all(&self) -> std::ops::Range<usize> {
-        0..self.members.len()
+        0..self.members().len()
     }
 
+    /// The index wraps around.
     pub fn node(&self, index: usize) -> &Node {
-        &self.members[index % self.members.len()].node
+        self.ring.node(index % self.all().end)
     }
 
-    /// A client of a node; the index wraps around.
-    pub fn client(&self, index: usize) -> Client {
-        Client::to(self.node(index).clients)
-    }
-
-    /// A connection to a node's store that bypasses the engine.
-    pub fn store(&self, index: usize) -> Connection {
-        self.members[index].store.client()
-    }
-
-    /// Replaces a node's store by an empty one. The engines keep running.
-    pub fn restart_store(&mut self, program: &Path, index: usize) {
-        let Member {
-            node,
-            store,
-            provider,
-        } = self.members.remove(index);
-        drop(store);
-        let store = Server::start(program, &self.dir, &format!("n{index}"), port_for(program));
-        self.members.insert(
-            index,
-            Member {
-                node,
-                store,
-                provider,
-            },
-        );
+    pub fn client(&self, index: usize) -> Connection {
+        self.node(index).client()
     }
 
     /// A store that belongs to no ring, and a client of it.
-    pub fn bare_store(&self, program: &Path, name: &str) -> (Server, Client) {
-        let port = free_port();
-        let server = Server::start(program, &self.dir, name, port);
-        (server, Client::to(([127, 0, 0, 1], port).into()))
+    pub fn bare_store(&self, program: &Path, name: &str) -> (Store, Connection) {
+        let store = self.ring.bare_store(program, name);
+        let client = Connection::to(store.address()).unwrap();
+        (store, client)
     }
 
     /// Gives all nodes these users, and waits until they are in force.
     pub fn set_users(&self, users: &str) {
-        let id = password_hash(users.as_bytes());
-        let text = serde_json::json!({"id": id, "users": users}).to_string();
-        let draft = self.dir.join("draft.json");
-        std::fs::write(&draft, text).unwrap();
-        std::fs::rename(draft, self.dir.join("access.json")).unwrap();
-        eventually("all nodes have the users", || {
-            self.all()
-                .all(|it| self.node(it).info()["access"]["id"] == id)
+        self.set_access(&AccessFile {
+            id: password_hash(users.as_bytes()),
+            users: users.into(),
+            ..AccessFile::default()
         });
     }
 
-    pub fn log(&self, index: usize) -> String {
-        std::fs::read_to_string(self.dir.join(format!("n{index}.log"))).unwrap_or_default()
-    }
-
-    fn facts(&self, index: usize) -> OrderFacts {
-        serde_json::from_value(self.node(index).info()["order"].take()).unwrap_or_default()
-    }
-
-    /// The leader of a ring with one token.
+    /// The node that leads a ring with one token, whether or not all others follow it.
     pub fn leader(&self) -> usize {
         let mut found = None;
         eventually("a node leads", || {
@@ -197,37 +98,22 @@ impl Grid {
         (0..self.per_rack).map(&mut tag_of).collect()
     }
 
-    /// Waits until the replicas of each token have the same data.
+    /// This digest knows all types of Kvrocks.
     pub fn wait_until_equal(&self) {
-        let digest = |index| digest::of_store(&mut self.store(index));
-        eventually("all replicas have the same digest", || {
-            self.all()
-                .all(|index| digest(index) == digest(index % self.per_rack))
-        });
+        self.wait_until_equal_by(&[], digest::of_store);
     }
 }
 
-impl Drop for Grid {
-    fn drop(&mut self) {
-        for index in self.all().filter(|_| std::thread::panicking()) {
-            println!("--- node {index}\n{}", self.log(index));
-        }
+impl Deref for Grid {
+    type Target = Ring;
+
+    fn deref(&self) -> &Ring {
+        &self.ring
     }
 }
 
-/// Kvrocks cannot do without a port.
-pub fn port_for(program: &Path) -> u16 {
-    if is_kvrocks(program) { free_port() } else { 0 }
-}
-
-/// A free port below the range of outgoing connections, which could take it before its server does.
-fn free_port() -> u16 {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let next = std::process::id() % 50 * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(25_000 + next % 5000).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
+impl DerefMut for Grid {
+    fn deref_mut(&mut self) -> &mut Ring {
+        &mut self.ring
     }
 }

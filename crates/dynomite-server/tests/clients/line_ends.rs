@@ -1,8 +1,8 @@
 //! A store repeats some texts in its errors with their line ends. No other request may get the rest.
 
-use crate::client::Client;
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::server::programs;
+use dynomite_rig::{Connection, stores};
+
+use crate::clients::grid::{BOTH_KINDS, Grid};
 
 /// After its line end, each text looks like an answer, the start of an answer, or no RESP at all.
 const TEXTS: &[&str] = &[
@@ -17,15 +17,15 @@ const LIBRARY: &str = "#!lua~name=lib\n\
     redis.register_function('fail',function(keys,args)~error(args[1])~end)";
 
 /// Sends a request between two reads, and returns its answer.
-fn between_reads(client: &mut Client, key: &str, request: &str) -> String {
-    client.send(&format!("GET {key}; {request}; GET {key}"));
+fn between_reads(client: &mut Connection, key: &str, request: &str) -> String {
+    client.send_text(&format!("GET {key}; {request}; GET {key}"));
     assert_eq!(client.answer(), "\"right\"", "before {request:?}");
     let answers: Vec<String> = request.split("; ").map(|_| client.answer()).collect();
     assert_eq!(client.answer(), "\"right\"", "after {request:?}");
     answers.last().unwrap().clone()
 }
 
-fn check_requests(client: &mut Client, key: &str, text: &str) {
+fn check_requests(client: &mut Connection, key: &str, text: &str) {
     let script = format!("EVAL error(ARGV[1]) 1 {key} {text}");
     client.expect(&format!("SET {key}:text {text}"), "+OK");
     for request in [
@@ -56,11 +56,11 @@ fn check_requests(client: &mut Client, key: &str, text: &str) {
 
 #[test]
 fn an_error_with_line_ends_shifts_no_answer() {
-    for program in programs() {
+    for program in stores::all() {
         for shape in BOTH_KINDS {
             let grid = Grid::start(&program, shape);
             // A store without functions refuses the library, and then each `FCALL`.
-            grid.client(0).ask(&format!("FUNCTION LOAD {LIBRARY}"));
+            grid.client(0).ask_text(&format!("FUNCTION LOAD {LIBRARY}"));
             for key in grid.tags() {
                 grid.client(0).expect(&format!("SET {key} right"), "+OK");
                 for mut client in grid.all().map(|node| grid.client(node)) {

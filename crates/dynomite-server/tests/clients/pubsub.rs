@@ -1,19 +1,19 @@
 //! Messages of clients, transactions, scripts and stores, to subscribers at every node.
 
-use crate::client::Client;
-use crate::grid::Grid;
-use crate::rig::eventually;
+use dynomite_rig::{Connection, eventually};
+
+use crate::clients::grid::Grid;
 
 /// Asserts that each subscriber gets exactly these messages before a further message.
 #[track_caller]
-fn expect_only(grid: &Grid, subscribers: &mut [Client], messages: &[&str]) {
+fn expect_only(grid: &Grid, subscribers: &mut [Connection], messages: &[&str]) {
     for subscriber in &mut *subscribers {
         assert_eq!(subscriber.answers(messages.len()), messages.join("; "));
     }
     // A follower that repeats a message does so when it executes the entry.
     grid.wait_until_equal();
     for node in grid.all() {
-        grid.client(node).ask("PUBLISH c end");
+        grid.client(node).ask_text("PUBLISH c end");
         for subscriber in &mut *subscribers {
             assert_eq!(subscriber.answer(), "*[\"message\" \"c\" \"end\"]");
         }
@@ -26,10 +26,10 @@ fn messages_of_every_origin_reach_every_node_once() {
         let tags = grid.tags();
         let subscribe = |node| {
             let mut client = grid.client(node);
-            client.ask("SUBSCRIBE c; PSUBSCRIBE [d_]?*");
+            client.ask_text("SUBSCRIBE c; PSUBSCRIBE [d_]?*");
             client
         };
-        let mut all: Vec<Client> = grid.all().map(subscribe).collect();
+        let mut all: Vec<Connection> = grid.all().map(subscribe).collect();
         let count = all.len();
         let message = "*[\"message\" \"c\" \"m\"]";
         let mut client = grid.client(1);
@@ -44,7 +44,7 @@ fn messages_of_every_origin_reach_every_node_once() {
         for key in &tags {
             let block = format!("MULTI; SET {key} 1; PUBLISH c m; EXEC");
             client.expect(&block, &format!("+OK; +QUEUED; +QUEUED; *[+OK :{count}]"));
-            let failed = client.ask(&format!("WATCH {key}; INCR {key}; {block}"));
+            let failed = client.ask_text(&format!("WATCH {key}; INCR {key}; {block}"));
             assert!(failed.ends_with("*-1"), "{failed}");
             expect_only(&grid, &mut all, &[message]);
             let script = "redis.call('INCR',KEYS[1])~return~redis.call('PUBLISH','c','m')";
@@ -64,7 +64,7 @@ fn messages_of_every_origin_reach_every_node_once() {
         drop(all);
         eventually("no node and no store has a topic", || {
             let at_store = |node| grid.store(node).ask(&["PUBSUB", "NUMPAT"]).text();
-            client.ask("PUBLISH c m") == ":0" && grid.all().all(|node| at_store(node) == "0")
+            client.ask_text("PUBLISH c m") == ":0" && grid.all().all(|node| at_store(node) == "0")
         });
     }
 }
@@ -73,18 +73,18 @@ fn messages_of_every_origin_reach_every_node_once() {
 fn a_subscriber_in_resp3_gets_messages_in_order_while_it_is_blocked() {
     for grid in Grid::each(&[(1, 2)]) {
         let (mut subscriber, mut publisher) = (grid.client(0), grid.client(1));
-        subscriber.ask("HELLO 3");
+        subscriber.ask_text("HELLO 3");
         subscriber.expect(
             "SUBSCRIBE c; SSUBSCRIBE c; GET k",
             ">[\"subscribe\" \"c\" :1]; >[\"ssubscribe\" \"c\" :1]; _",
         );
-        subscriber.send("BLPOP q 0");
+        subscriber.send_text("BLPOP q 0");
         let requests = (0..200).map(|number| match number % 3 {
             0 => format!("SET k{number} v; PUBLISH c {number}"),
             1 => format!("MULTI; SET k{number} v; PUBLISH c {number}; EXEC"),
             _ => format!("SPUBLISH c {number}"),
         });
-        publisher.ask(&requests.collect::<Vec<_>>().join("; "));
+        publisher.ask_text(&requests.collect::<Vec<_>>().join("; "));
         for number in 0..200 {
             let word = if number % 3 == 2 {
                 "smessage"

@@ -1,21 +1,21 @@
 //! Scripts and functions must not take one node for the ring, or leave database 0.
 
-use crate::client::Client;
-use crate::grid::Grid;
-use crate::server::programs;
+use dynomite_rig::{Connection, stores};
+
+use crate::clients::grid::Grid;
 
 const SCRIPT: &str = "EVAL return~redis.call(unpack(ARGV))";
 const LIBRARY: &str = "#!lua~name=lib\n\
     redis.register_function('run',function(keys,args)~return~redis.call(unpack(args))~end)";
 
 /// Checks a script and a function that execute their arguments, with the declared key `{t}:list`.
-fn with_each_caller(check: impl Fn(&mut Client, &str)) {
-    for program in programs() {
+fn with_each_caller(check: impl Fn(&mut Connection, &str)) {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 2));
         let mut client = grid.client(0);
         client.expect("RPUSH {t}:list 1 2; MSET {t}:w1 9 {t}:w2 8", ":2; +OK");
         check(&mut client, &format!("{SCRIPT} 1 {{t}}:list"));
-        if client.ask(&format!("FUNCTION LOAD {LIBRARY}")) == "\"lib\"" {
+        if client.ask_text(&format!("FUNCTION LOAD {LIBRARY}")) == "\"lib\"" {
             check(&mut client, "FCALL run 1 {t}:list");
         }
         client.expect("DBSIZE", ":3");
@@ -47,7 +47,7 @@ fn a_script_with_keys_does_not_take_its_node_for_the_ring() {
         }
         assert!(
             client
-                .ask(&format!("{caller} INFO server"))
+                .ask_text(&format!("{caller} INFO server"))
                 .contains("run_id")
         );
         for (call, answer) in [
@@ -115,12 +115,14 @@ const WAYS_TO_SET_REPL: &[&str] = &[
 ];
 
 /// Increments `n` after each way to `set_repl`. Returns how often.
-fn write_after_set_repl(client: &mut Client, is_spread: bool) -> usize {
-    let has_functions = client.ask("FUNCTION LIST") == "*[]";
+fn write_after_set_repl(client: &mut Connection, is_spread: bool) -> usize {
+    let has_functions = client.ask_text("FUNCTION LIST") == "*[]";
     let mut count = 0;
     for way in WAYS_TO_SET_REPL {
         let code = format!("{way}(redis.REPL_NONE)~return~redis.call('INCR','n')");
-        let digest = client.ask(&format!("SCRIPT LOAD {code}")).replace('"', "");
+        let digest = client
+            .ask_text(&format!("SCRIPT LOAD {code}"))
+            .replace('"', "");
         let mut calls = vec![
             format!("EVAL {code} 1 n"),
             format!("MULTI; EVALSHA {digest} 1 n; EXEC"),
@@ -138,7 +140,7 @@ fn write_after_set_repl(client: &mut Client, is_spread: bool) -> usize {
         }
         for call in calls {
             count += 1;
-            let answer = client.ask(&call);
+            let answer = client.ask_text(&call);
             let has_counted = answer.trim_end_matches(']').ends_with(&format!(":{count}"));
             assert!(has_counted && !answer.contains("guard"), "{call}: {answer}");
         }
@@ -148,13 +150,13 @@ fn write_after_set_repl(client: &mut Client, is_spread: bool) -> usize {
 
 #[test]
 fn every_write_of_a_script_is_replicated_in_spite_of_set_repl() {
-    for (program, nodes) in programs().iter().flat_map(|it| [(it, 1), (it, 2)]) {
+    for (program, nodes) in stores::all().iter().flat_map(|it| [(it, 1), (it, 2)]) {
         let grid = Grid::start(program, (2, nodes));
         let mut client = grid.client(0);
         let count = write_after_set_repl(&mut client, nodes > 1);
-        if !client.ask("INFO server").contains("redis_version:6.") {
+        if !client.ask_text("INFO server").contains("redis_version:6.") {
             let dump = client.ask_for_bytes("FUNCTION DUMP");
-            client.send_words(&[b"FUNCTION", b"RESTORE", &dump, b"FLUSH"]);
+            client.send_bytes(&[b"FUNCTION", b"RESTORE", &dump, b"FLUSH"]);
             assert_eq!(client.answer(), "+OK");
             grid.set_users("user app on >pw ~n +@all");
             client.expect(

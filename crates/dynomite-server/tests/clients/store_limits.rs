@@ -2,23 +2,23 @@
 
 use std::time::Instant;
 
-use crate::client::{Client, strings};
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::rig::{Node, eventually, socket_dir};
-use crate::server::{Server, programs};
+use dynomite_rig::{Connection, Dir, Store, eventually, stores, strings};
+
+use crate::clients::grid::{BOTH_KINDS, Grid};
+use crate::start_node;
 
 const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 const FULL: &str = "-ERR max number of clients reached";
 
-fn setting(client: &mut Client, name: &str) -> String {
-    strings(&client.ask(&format!("CONFIG GET {name}")))
+fn setting(client: &mut Connection, name: &str) -> String {
+    strings(&client.ask_text(&format!("CONFIG GET {name}")))
         .pop()
         .unwrap_or_default()
 }
 
 /// Sets a limit in all stores, and waits until the engines show it.
 fn set(grid: &Grid, name: &str, value: &str) {
-    let mut clients: Vec<Client> = grid.all().map(|it| grid.client(it)).collect();
+    let mut clients: Vec<Connection> = grid.all().map(|it| grid.client(it)).collect();
     for index in grid.all() {
         assert_eq!(
             grid.store(index)
@@ -35,8 +35,8 @@ fn set(grid: &Grid, name: &str, value: &str) {
     });
 }
 
-fn send_value(client: &mut Client, command: &str, name: &str, bytes: usize) -> String {
-    client.send_words(&[command.as_bytes(), name.as_bytes(), &vec![b'v'; bytes]]);
+fn send_value(client: &mut Connection, command: &str, name: &str, bytes: usize) -> String {
+    client.send_bytes(&[command.as_bytes(), name.as_bytes(), &vec![b'v'; bytes]]);
     client.answer()
 }
 
@@ -45,7 +45,7 @@ fn without_harm(grid: &Grid, steps: impl FnOnce()) {
     let losses = || -> Vec<usize> {
         let words = ["link disconnected", "closed its connection"];
         let count = |log: String| words.iter().map(|it| log.matches(it).count()).sum();
-        grid.all().map(|it| count(grid.log(it))).collect()
+        grid.all().map(|it| count(grid.node(it).log())).collect()
     };
     let before = losses();
     steps();
@@ -77,7 +77,7 @@ fn a_request_above_a_limit_fails_alone() {
             client.expect_error("EXEC", "EXECABORT");
 
             set(&grid, BUFFER_LIMIT, "normal 500000 0 0");
-            assert!(client.ask("GET k") == "closed");
+            assert!(client.ask_text("GET k") == "closed");
         });
     }
 }
@@ -94,7 +94,7 @@ fn a_store_evicts_no_connection_of_the_engine() {
                 let limit = ["CONFIG", "SET", "maxmemory-clients", "1mb"];
                 assert_eq!(grid.store(index).ask(&limit).text(), "OK");
             }
-            let answer = client.ask(&format!("MGET{}", " k".repeat(400)));
+            let answer = client.ask_text(&format!("MGET{}", " k".repeat(400)));
             assert_eq!(strings(&answer).len(), 400, "{answer:.200}");
         });
         eventually("the store evicts no more", || {
@@ -108,8 +108,8 @@ fn only_idle_clients_time_out() {
     for grid in Grid::each(&[(3, 1)]) {
         without_harm(&grid, || {
             let [mut subscriber, mut blocked] = [0, 0].map(|it| grid.client(it));
-            subscriber.ask("SUBSCRIBE c");
-            blocked.send("BLPOP list 0");
+            subscriber.ask_text("SUBSCRIBE c");
+            blocked.send_text("BLPOP list 0");
             set(&grid, "timeout", "1");
             let since = Instant::now();
             assert_eq!(grid.client(0).answer(), "closed");
@@ -125,31 +125,29 @@ fn only_idle_clients_time_out() {
 fn a_slow_subscriber_is_dropped_at_the_limit_that_is_set() {
     for grid in Grid::each(&[(1, 1)]) {
         let [mut subscriber, mut publisher] = [0, 0].map(|it| grid.client(it));
-        subscriber.ask("SUBSCRIBE c");
+        subscriber.ask_text("SUBSCRIBE c");
         set(&grid, BUFFER_LIMIT, "pubsub 0 0 0");
         for _ in 0..50 {
             assert_eq!(send_value(&mut publisher, "PUBLISH", "c", 1 << 20), ":1");
         }
         set(&grid, BUFFER_LIMIT, "pubsub 0 1000000 1");
         eventually("the soft limit drops the subscriber", || {
-            publisher.ask("PUBLISH c m") == ":0"
+            publisher.ask_text("PUBLISH c m") == ":0"
         });
     }
 }
 
 #[test]
 fn limits_from_the_stores_file_outlive_an_engine_and_change_live() {
-    for program in programs() {
-        let dir = socket_dir("limits");
+    for program in stores::all() {
+        let dir = Dir::fresh();
         let limits = "maxclients 2\ntimeout 500\nproto-max-bulk-len 1mb\n\
                       client-query-buffer-limit 2mb\nclient-output-buffer-limit normal 3mb 0 0\n";
-        let store = Server::start_with(&program, &dir, "n", 0, limits);
+        let store = Store::start_with(&program, &dir, "n", 0, limits);
         for is_second in [false, true] {
-            let node = Node::start(&dir, "n", "r", 1, "", None);
-            eventually("the node has its store", || {
-                node.info()["store_connected"] == true
-            });
-            let mut clients = [0, 1].map(|_| Client::to(node.clients));
+            let node = start_node(&dir, "n", "r", "");
+            node.wait_for_store();
+            let mut clients = [0, 1].map(|_| node.client());
             // Each watch needs a connection to the store.
             for (requests, answers) in [
                 ("WATCH k", "+OK"),
@@ -159,7 +157,7 @@ fn limits_from_the_stores_file_outlive_an_engine_and_change_live() {
                     client.expect(requests, answers);
                 }
             }
-            assert_eq!(Client::to(node.clients).answer(), FULL);
+            assert_eq!(node.client().answer(), FULL);
             let client = &mut clients[0];
             let names = [
                 "maxclients",
@@ -175,11 +173,11 @@ fn limits_from_the_stores_file_outlive_an_engine_and_change_live() {
             if is_second {
                 store.client().ask(&["CONFIG", "SET", "maxclients", "3"]);
                 eventually("the engine has the new limit", || {
-                    client.ask("INFO clients").contains("maxclients:3\r")
+                    client.ask_text("INFO clients").contains("maxclients:3\r")
                 });
-                let mut third = Client::to(node.clients);
+                let mut third = node.client();
                 third.expect("PING", "+PONG");
-                assert_eq!(Client::to(node.clients).answer(), FULL);
+                assert_eq!(node.client().answer(), FULL);
             }
         }
     }

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
-use crate::client::Client;
-use crate::grid::Grid;
-use crate::rig::eventually;
-use crate::server::programs;
+use dynomite_rig::{Connection, eventually, stores};
+
+use crate::clients::grid::Grid;
 
 #[test]
 fn the_modes_of_redis_cli_see_all_keys_or_name_an_alternative() {
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 2));
         for (index, tag) in grid.tags().iter().enumerate() {
             grid.store(index)
@@ -69,7 +68,7 @@ fn a_refusal_says_what_to_do_instead() {
 }
 
 /// The fields of the only client with this name.
-fn fields(asker: &mut Client, name: &str) -> BTreeMap<String, String> {
+fn fields(asker: &mut Connection, name: &str) -> BTreeMap<String, String> {
     let list = String::from_utf8(asker.ask_for_bytes("CLIENT LIST")).unwrap();
     let line = list
         .lines()
@@ -87,12 +86,13 @@ fn fields(asker: &mut Client, name: &str) -> BTreeMap<String, String> {
 fn every_node_lists_the_clients_of_the_ring_with_true_values() {
     for grid in Grid::each(&[(2, 2)]) {
         let mut clients = [0, 1, 2, 3].map(|index| grid.client(index));
-        clients[0].ask("CLIENT SETNAME c0");
-        clients[1].ask("CLIENT SETNAME c1; SUBSCRIBE a; SUBSCRIBE b; PSUBSCRIBE c*");
-        clients[2].ask("CLIENT SETNAME c2; WATCH {k}1 {k}2; MULTI; GET {k}1");
-        clients[3]
-            .ask("HELLO 3 SETNAME c3; CLIENT SETINFO LIB-NAME lib; CLIENT SETINFO LIB-VER 1.2");
-        clients[3].send("BLPOP jobs 0");
+        clients[0].ask_text("CLIENT SETNAME c0");
+        clients[1].ask_text("CLIENT SETNAME c1; SUBSCRIBE a; SUBSCRIBE b; PSUBSCRIBE c*");
+        clients[2].ask_text("CLIENT SETNAME c2; WATCH {k}1 {k}2; MULTI; GET {k}1");
+        clients[3].ask_text(
+            "HELLO 3 SETNAME c3; CLIENT SETINFO LIB-NAME lib; CLIENT SETINFO LIB-VER 1.2",
+        );
+        clients[3].send_text("BLPOP jobs 0");
         let mut asker = grid.client(0);
         eventually("the last client has waited for a second", || {
             fields(&mut asker, "c3")["idle"] != "0"
@@ -111,11 +111,11 @@ fn every_node_lists_the_clients_of_the_ring_with_true_values() {
                 assert_eq!(found[name], value, "{name} in {found:?}");
             }
         }
-        let subscribers = asker.ask("CLIENT LIST TYPE pubsub");
+        let subscribers = asker.ask_text("CLIENT LIST TYPE pubsub");
         assert!(subscribers.contains("name=c1") && !subscribers.contains("name=c2"));
         assert!(
             asker
-                .ask("MULTI; CLIENT LIST; EXEC")
+                .ask_text("MULTI; CLIENT LIST; EXEC")
                 .contains("outside the transaction")
         );
     }

@@ -1,8 +1,8 @@
 //! Client-side caching: no cached value outlives a write through any node.
 
-use crate::client::{Client, strings};
-use crate::grid::Grid;
-use crate::rig::eventually;
+use dynomite_rig::{Connection, eventually, strings};
+
+use crate::clients::grid::Grid;
 
 const ALL: &str = ">[\"invalidate\" _]";
 
@@ -10,16 +10,16 @@ fn of_key(key: &str) -> String {
     format!(">[\"invalidate\" *[\"{key}\"]]")
 }
 
-fn tracking(grid: &Grid, node: usize, options: &str) -> Client {
+fn tracking(grid: &Grid, node: usize, options: &str) -> Connection {
     let mut client = grid.client(node);
-    client.ask("HELLO 3");
+    client.ask_text("HELLO 3");
     client.expect(&format!("CLIENT TRACKING {options}"), "+OK");
     client
 }
 
 /// The answer to the last request. Invalidations before that answer concern earlier reads.
-fn read(client: &mut Client, requests: &str) -> String {
-    client.send(requests);
+fn read(client: &mut Connection, requests: &str) -> String {
+    client.send_text(requests);
     let answers = std::iter::repeat_with(|| client.answer());
     let mut answers = answers.filter(|answer| !answer.starts_with('>'));
     answers.nth(requests.split("; ").count() - 1).unwrap()
@@ -57,21 +57,21 @@ fn options_choose_the_keys_and_a_gap_in_the_reports_invalidates_all() {
         let (tag, mut writer) = (grid.tags().remove(1), grid.client(1));
         let (cached, other) = (format!("{tag}a"), format!("{tag}b"));
         let mut optin = tracking(&grid, 0, "ON OPTIN");
-        optin.ask(&format!("CLIENT CACHING yes; GET {cached}; GET {other}"));
+        optin.ask_text(&format!("CLIENT CACHING yes; GET {cached}; GET {other}"));
         let mut optout = tracking(&grid, 0, "ON OPTOUT");
-        optout.ask(&format!("CLIENT CACHING no; GET {other}; GET {cached}"));
+        optout.ask_text(&format!("CLIENT CACHING no; GET {other}; GET {cached}"));
         let mut by_prefix = tracking(&grid, 0, "ON");
-        by_prefix.ask(&format!(
+        by_prefix.ask_text(&format!(
             "GET {other}; CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX {cached}"
         ));
         let (mut listener, mut redirected) = (grid.client(0), grid.client(0));
-        let number = listener.ask("CLIENT ID").split_off(1);
-        listener.ask("SUBSCRIBE __redis__:invalidate");
+        let number = listener.ask_text("CLIENT ID").split_off(1);
+        listener.ask_text("SUBSCRIBE __redis__:invalidate");
         let redirect = format!("CLIENT TRACKING ON REDIRECT {number}");
         redirected.expect(&format!("{redirect}; GET {cached}"), "+OK; $-1");
         writer.expect_error(&redirect, "does not exist at this node");
 
-        writer.ask(&format!("SET {other} 1; SET {cached} 1"));
+        writer.ask_text(&format!("SET {other} 1; SET {cached} 1"));
         for client in [&mut optin, &mut optout, &mut by_prefix] {
             assert_eq!(client.answer(), of_key(&cached));
         }

@@ -2,11 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use dynomite_rig::{Connection, eventually, strings};
 use rustix::process::Signal;
 
-use crate::client::{Client, strings};
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::rig::eventually;
+use crate::clients::grid::{BOTH_KINDS, Grid};
 
 #[test]
 fn keys_of_several_nodes_are_refused_and_nothing_is_executed() {
@@ -60,10 +59,10 @@ fn a_watch_notices_other_nodes_and_expiry_and_frees_its_connection() {
             one.expect(&increment, "+OK; +QUEUED; *-1");
             let watch = format!("SET {key} 1 PX 300; WATCH {key}; EXISTS {key}");
             eventually("the key is watched before it expires", || {
-                one.ask(&format!("UNWATCH; {watch}")).ends_with(":1")
+                one.ask_text(&format!("UNWATCH; {watch}")).ends_with(":1")
             });
             eventually("the key expires", || {
-                other.ask(&format!("EXISTS {key}")) == ":0"
+                other.ask_text(&format!("EXISTS {key}")) == ":0"
             });
             one.expect(&increment, "+OK; +QUEUED; *-1");
         }
@@ -87,12 +86,12 @@ fn a_watch_notices_other_nodes_and_expiry_and_frees_its_connection() {
 }
 
 /// Adds 1 to two keys by reading and writing them, until a transaction succeeds.
-fn add_one(client: &mut Client) {
+fn add_one(client: &mut Connection) {
     loop {
-        let read = client.ask("WATCH {t}a; GET {t}a");
+        let read = client.ask_text("WATCH {t}a; GET {t}a");
         assert!(read.starts_with("+OK; \""), "{read}");
         let next = strings(&read)[0].parse::<usize>().unwrap() + 1;
-        let answer = client.ask(&format!("MULTI; SET {{t}}a {next}; INCR {{t}}b; EXEC"));
+        let answer = client.ask_text(&format!("MULTI; SET {{t}}a {next}; INCR {{t}}b; EXEC"));
         if !answer.ends_with("*-1") {
             return assert_eq!(answer, format!("+OK; +QUEUED; +QUEUED; *[+OK :{next}]"));
         }
@@ -113,7 +112,7 @@ fn race(grid: &Grid, nodes: &[usize], fault: impl FnOnce()) {
                     if index < 4 {
                         add_one(&mut client);
                     } else {
-                        let answer = client.ask("MULTI; INCR {t}a; INCR {t}b; EXEC");
+                        let answer = client.ask_text("MULTI; INCR {t}a; INCR {t}b; EXEC");
                         let pair = answer.split_once("*[").unwrap().1.trim_end_matches(']');
                         assert!(pair.split_once(' ').is_some_and(|(a, b)| a == b), "{pair}");
                     }

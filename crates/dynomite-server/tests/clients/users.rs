@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use dynomite_protocol::acl::parse_users;
+use dynomite_rig::{Connection, stores, strings};
 
-use crate::client::{Client, strings};
-use crate::grid::Grid;
-use crate::server::programs;
+use crate::clients::grid::Grid;
 
 const USERS: &str = "user default on >pw ~* &* +@all\n\
     user app on >old >new ~app:* %R~shared:* &app:* +@all -@dangerous +sort (%W~log:* +rpush)\n\
@@ -16,20 +15,20 @@ const USERS: &str = "user default on >pw ~* &* +@all\n\
 
 /// Calls `check` for each store from Redis 7 on, with a ring and a bare store that have these users.
 /// It also gets the bare store's address, and a client that is its default user.
-pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Client)) {
-    for program in programs() {
+pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Connection)) {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 1));
         let (store, mut bare) = grid.bare_store(&program, "bare");
-        if bare.ask("INFO server").contains("redis_version:6.") {
+        if bare.ask_text("INFO server").contains("redis_version:6.") {
             continue;
         }
         grid.set_users(users);
         for line in users.lines() {
             let words = line.replacen("user", "ACL SETUSER", 1);
-            bare.send_words(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            bare.send_bytes(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>());
             assert_eq!(bare.answer(), "+OK", "{line}");
         }
-        check(&grid, ([127, 0, 0, 1], store.port).into(), bare);
+        check(&grid, store.address(), bare);
     }
 }
 
@@ -59,25 +58,25 @@ fn common(answer: &str) -> String {
 fn clients_get_the_answers_of_a_store_with_the_same_users() {
     with_same_users(USERS, |grid, bare, mut admin| {
         // The ring has the words of Redis 7.2 and later.
-        let has_old_words = admin.ask("INFO server").contains("redis_version:7.0.");
+        let has_old_words = admin.ask_text("INFO server").contains("redis_version:7.0.");
         let compared = |answers: String| -> Vec<String> {
             let code = |it: &str| it.split([' ', '"']).next().unwrap().to_owned();
             let form = if has_old_words { code } else { common };
             answers.split("; ").map(form).collect()
         };
         // One by one, because Redis 8.8 loses answers to a wrong password within a pipeline.
-        let converse = |mut client: Client, requests: &str| {
-            let answers: Vec<String> = requests.split("; ").map(|it| client.ask(it)).collect();
+        let converse = |mut client: Connection, requests: &str| {
+            let answers: Vec<String> = requests.split("; ").map(|it| client.ask_text(it)).collect();
             answers.join("; ")
         };
         for requests in CONVERSATIONS {
             let [ours, theirs] =
-                [grid.client(0), Client::to(bare)].map(|it| converse(it, requests));
+                [grid.client(0), Connection::to(bare).unwrap()].map(|it| converse(it, requests));
             assert_eq!(compared(ours), compared(theirs), "{requests}");
         }
-        let [ours, theirs] = [grid.client(0), Client::to(bare)].map(|mut client| {
-            client.ask("HELLO 3 AUTH default pw");
-            client.ask("ACL GETUSER open")
+        let [ours, theirs] = [grid.client(0), Connection::to(bare).unwrap()].map(|mut client| {
+            client.ask_text("HELLO 3 AUTH default pw");
+            client.ask_text("ACL GETUSER open")
         });
         assert_eq!(compared(ours), compared(theirs));
     });
@@ -87,9 +86,9 @@ fn clients_get_the_answers_of_a_store_with_the_same_users() {
 fn commands_are_in_the_categories_that_stores_have_them_in() {
     with_same_users("", |grid, _, mut bare| {
         let mut client = grid.client(0);
-        let categories = strings(&bare.ask("ACL CAT"));
-        let names = |client: &mut Client, category: &str| -> BTreeSet<String> {
-            let names = strings(&client.ask(&format!("ACL CAT {category}")));
+        let categories = strings(&bare.ask_text("ACL CAT"));
+        let names = |client: &mut Connection, category: &str| -> BTreeSet<String> {
+            let names = strings(&client.ask_text(&format!("ACL CAT {category}")));
             names.into_iter().collect()
         };
         let [ours, theirs] =
@@ -107,7 +106,7 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
 
 #[test]
 fn users_are_read_as_each_store_writes_them() {
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 1));
         let mut store = grid.store(0);
         let categories = store.ask(&["ACL", "CAT"]).texts();

@@ -1,23 +1,23 @@
 //! A script may do what its user may do, and nothing else.
 
-use crate::client::Client;
-use crate::grid::Grid;
-use crate::server::programs;
+use dynomite_rig::{Connection, stores};
+
+use crate::clients::grid::Grid;
 
 const USERS: &str = "user app on >pw ~{t}app:* ~STREAMS %R~{t}shared:* %W~{t}log:* ~{t}[a-c]?[^0-9].\\* \
     &app:* +@all -@dangerous -lpop +sort +sort_ro +flushdb (~{t}other -@all +incr +get|{t}other)";
 
-fn eval(client: &mut Client, script: &str, arguments: &str) -> String {
+fn eval(client: &mut Connection, script: &str, arguments: &str) -> String {
     let head = ["EVAL", script, "1", "{t}app:k"].into_iter();
     let words = head.chain(arguments.split_terminator(' '));
-    client.send_words(&words.map(str::as_bytes).collect::<Vec<_>>());
+    client.send_bytes(&words.map(str::as_bytes).collect::<Vec<_>>());
     client.answer()
 }
 
 /// Calls `check` with a client of the user `app`: for each store with one node, and for the first
 /// store also with two nodes, where scripts have a second guard. The key `{t}secret` must stay.
-fn as_app(check: impl Fn(&mut Client, bool)) {
-    for (index, program) in programs().iter().enumerate() {
+fn as_app(check: impl Fn(&mut Connection, bool)) {
+    for (index, program) in stores::all().iter().enumerate() {
         for nodes in 1..=if index == 0 { 2 } else { 1 } {
             let grid = Grid::start(program, (1, nodes));
             grid.set_users(USERS);
@@ -26,7 +26,7 @@ fn as_app(check: impl Fn(&mut Client, bool)) {
             client.expect("AUTH app pw", "+OK");
             check(
                 &mut client,
-                admin.ask("INFO server").contains("redis_version:6."),
+                admin.ask_text("INFO server").contains("redis_version:6."),
             );
             admin.expect("GET {t}secret", "\"canary\"");
         }
@@ -73,12 +73,12 @@ fn a_script_has_the_rights_of_its_user() {
         let library = "return {cjson.decode('[1]')[1],cmsgpack.unpack(cmsgpack.pack(2)),\
             #redis.sha1hex(''),redis.LOG_NOTICE,redis.acl_check_cmd('get','{t}secret') or ('a'):len()}";
         assert_eq!(eval(client, library, ""), "*[:1 :2 :40 :2 :1]");
-        let digest = client.ask("SCRIPT LOAD return~redis.call('GET','{t}secret')");
+        let digest = client.ask_text("SCRIPT LOAD return~redis.call('GET','{t}secret')");
         let call = format!("EVALSHA {} 1 {{t}}app:k", digest.trim_matches('"'));
         client.expect_error(&call, "ACL failure");
         assert!(
             client
-                .ask(&format!("MULTI; {call}; EXEC"))
+                .ask_text(&format!("MULTI; {call}; EXEC"))
                 .contains("ACL failure")
         );
     });
@@ -99,7 +99,7 @@ const LEAVING: &[&str] = &[
 
 #[test]
 fn only_a_script_with_all_rights_leaves_database_0() {
-    for program in programs() {
+    for program in stores::all() {
         let grid = Grid::start(&program, (1, 1));
         grid.set_users("user zero on >pw ~* &* +@all db=0\nuser some on >pw ~{t}* +@all db=0,1");
         let mut client = grid.client(0);
@@ -107,7 +107,7 @@ fn only_a_script_with_all_rights_leaves_database_0() {
             "SET {t}app:k 1; EVAL return~redis.call('SELECT',3) 0",
             "+OK; +OK",
         );
-        let is_old = client.ask("INFO server").contains("redis_version:6.");
+        let is_old = client.ask_text("INFO server").contains("redis_version:6.");
         for user in ["zero", "some"] {
             client.expect(&format!("AUTH {user} pw; SELECT 0"), "+OK; +OK");
             let refusal = if is_old {

@@ -1,29 +1,18 @@
 //! A client of memcached's text protocol. It shares no code with the engine.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, Read as _};
 
-use socket2::Socket;
-
-use crate::rig::PATIENCE;
+use dynomite_rig::Connection;
 
 pub const MISS: &str = "END\r\n";
 pub const STORED: &str = "STORED\r\n";
 
-pub struct Client(BufReader<Socket>);
+pub struct Client(pub Connection);
 
 impl Client {
-    pub fn new(socket: impl Into<Socket>) -> Self {
-        let socket = socket.into();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        Self(BufReader::new(socket))
-    }
-
     /// Adds the last line end.
     pub fn send(&mut self, request: &str) {
-        self.0
-            .get_mut()
-            .write_all(format!("{request}\r\n").as_bytes())
-            .unwrap();
+        self.0.write(format!("{request}\r\n")).unwrap();
     }
 
     pub fn answer(&mut self) -> String {
@@ -31,7 +20,7 @@ impl Client {
         loop {
             let start = answer.len();
             assert_ne!(
-                self.0.read_line(&mut answer).unwrap(),
+                self.0.reader().read_line(&mut answer).unwrap(),
                 0,
                 "the connection has ended"
             );
@@ -41,7 +30,7 @@ impl Client {
                 _ => return answer,
             };
             self.0
-                .by_ref()
+                .reader()
                 .take(length + 2)
                 .read_to_string(&mut answer)
                 .unwrap();

@@ -1,11 +1,13 @@
 //! A ring answers as a bare memcached does.
 
+use dynomite_rig::stores;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 
-use crate::client::Client;
-use crate::ring::{FLUSH, Memcached, QUORUM, Ring, scaled};
+use super::client::Client;
+use super::{QUORUM, client_of, scaled, start};
+use crate::FLUSH;
 
 fn requests() -> impl Strategy<Value = String> {
     // Two bare stores may differ in how they pad a number that gets shorter, and in whether they accept
@@ -26,10 +28,10 @@ fn requests() -> impl Strategy<Value = String> {
 /// Releases of memcached differ in these lines. A ring answers as 1.6.18 does, whichever release it has.
 #[test]
 fn odd_lines_get_the_same_answer_with_every_release() {
-    let Some(ring) = Ring::start("odd", 1, 1, "") else {
+    let Some(ring) = start(1, 1, "") else {
         return;
     };
-    let mut client = ring.client(0);
+    let mut client = client_of(&ring, 0);
     for (lines, answer) in [
         ("get|gat|incr k|delete|set k 0 0|", "ERROR\r\n"),
         ("gat 1| get k", "END\r\n"),
@@ -60,12 +62,12 @@ fn answers(client: &mut Client, pipeline: &str) -> Vec<String> {
         .collect()
 }
 
-fn compare(name: &str, settings: &str, nodes: &[usize]) {
-    let Some(ring) = Ring::start(name, 3, 2, &format!("{FLUSH}{settings}")) else {
+fn compare(settings: &str, nodes: &[usize]) {
+    let Some(ring) = start(3, 2, format!("{FLUSH}{settings}").leak()) else {
         return;
     };
-    let bare = Memcached::start(&ring.dir.join("bare.sock")).unwrap();
-    let (mut bare_client, mut runner) = (bare.client(), TestRunner::deterministic());
+    let bare = ring.bare_store(&stores::memcached().unwrap(), "bare");
+    let (mut bare_client, mut runner) = (Client(bare.client()), TestRunner::deterministic());
     let pipelines = prop::collection::vec(requests(), 1..30);
     for &node in nodes.iter().cycle().take(scaled(40)) {
         let pipeline = pipelines
@@ -74,7 +76,7 @@ fn compare(name: &str, settings: &str, nodes: &[usize]) {
             .current()
             .join("\r\n");
         assert_eq!(
-            answers(&mut ring.client(node), &pipeline),
+            answers(&mut client_of(&ring, node), &pipeline),
             answers(&mut bare_client, &pipeline),
             "{pipeline}"
         );
@@ -83,20 +85,20 @@ fn compare(name: &str, settings: &str, nodes: &[usize]) {
 
 #[test]
 fn pipelines_in_one_rack_get_the_answers_of_a_bare_store() {
-    compare("same-one", "", &[2, 3]);
+    compare("", &[2, 3]);
 }
 
 #[test]
 fn pipelines_with_quorums_get_the_answers_of_a_bare_store() {
-    compare("same-quorum", QUORUM, &[0, 1, 2, 3, 4, 5]);
+    compare(QUORUM, &[0, 1, 2, 3, 4, 5]);
 }
 
 #[test]
 fn large_requests_get_the_answers_of_a_bare_store() {
-    let Some(ring) = Ring::start("large", 2, 2, "  max_request_bytes: 2000000\n") else {
+    let Some(ring) = start(2, 2, "  max_request_bytes: 2000000\n") else {
         return;
     };
-    let bare = Memcached::start(&ring.dir.join("bare.sock")).unwrap();
+    let bare = ring.bare_store(&stores::memcached().unwrap(), "bare");
     let keys: Vec<String> = (0..scaled(1000)).map(|it| format!("key:{it}")).collect();
     let sets: Vec<String> = keys
         .iter()
@@ -114,8 +116,8 @@ fn large_requests_get_the_answers_of_a_bare_store() {
         }
     }
     for pipeline in pipelines {
-        let is_same =
-            answers(&mut ring.client(3), &pipeline) == answers(&mut bare.client(), &pipeline);
+        let is_same = answers(&mut client_of(&ring, 3), &pipeline)
+            == answers(&mut Client(bare.client()), &pipeline);
         assert!(is_same, "{}", &pipeline[..60]);
     }
 }

@@ -1,9 +1,10 @@
 //! No client gets another client's answer, whatever it sends, and whichever answer is lost or doubled.
 
-use crate::client::{Client, MISS, STORED, hit};
-use crate::rig::eventually;
-use crate::ring::Ring;
-use crate::store_relay::{FAULTS, closed_connections};
+use dynomite_rig::{Ring, eventually};
+
+use super::client::{Client, MISS, STORED, hit};
+use super::{await_stores, client_of, shape, start, start_as, store_of};
+use crate::order::closed_connections;
 
 const OUT_OF_STEP: &str = "SERVER_ERROR Dynomite: The store's answers were out of step";
 
@@ -14,9 +15,9 @@ fn own_hit(reader: usize) -> String {
 /// Clients that each have a key, spread over the nodes.
 fn readers(ring: &Ring) -> Vec<Client> {
     let reader = |index| {
-        let mut client = ring.client(index % ring.nodes.len());
+        let mut client = client_of(ring, index % ring.nodes().len());
         client.set(&format!("key{index}"), &format!("secret{index}"));
-        ring.await_stores(&format!("get key{index}"), &own_hit(index));
+        await_stores(ring, &format!("get key{index}"), &own_hit(index));
         client
     };
     (0..6).map(reader).collect()
@@ -36,10 +37,10 @@ fn read_own_keys(readers: &mut [Client]) -> usize {
 
 #[test]
 fn keys_and_values_that_look_like_options_or_replies_get_one_answer() {
-    let Some(ring) = Ring::start("options", 3, 1, "") else {
+    let Some(ring) = start(3, 1, "") else {
         return;
     };
-    let (mut readers, mut client) = (readers(&ring), ring.client(1));
+    let (mut readers, mut client) = (readers(&ring), client_of(&ring, 1));
     let long = "k".repeat(250);
     let keys = "noreply 0 q k END MN VALUE HTTP/1.1 \tnoreply noreply\u{b} \u{1}\u{7f}é";
     let large = format!("0 0 {0}\r\n{1}", 2 << 20, "x".repeat(2 << 20));
@@ -75,15 +76,19 @@ fn keys_and_values_that_look_like_options_or_replies_get_one_answer() {
         assert!(error.contains("too large"), "{error}");
         assert_eq!(read_own_keys(&mut readers), 0);
     }
-    assert!(ring.nodes.iter().all(|it| closed_connections(it) == 0));
+    assert!(
+        ring.members()
+            .iter()
+            .all(|it| closed_connections(&it.node) == 0)
+    );
 }
 
 #[test]
 fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
-    let Some((ring, relay)) = Ring::start_with_relay("spoiled", 1) else {
+    let Some(ring) = start_as(shape(1, 1).with_store_relays()) else {
         return;
     };
-    let (mut readers, mut client) = (readers(&ring), ring.client(0));
+    let (mut readers, mut client) = (readers(&ring), client_of(&ring, 0));
     let mut closed = 0;
     for (request, own, spoiled) in [
         ("get key2", &*own_hit(2), &*own_hit(2)),
@@ -93,10 +98,10 @@ fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
         ("get none", MISS, "MN\r\n"),
     ] {
         // Releases differ in whether the miss of `mg` repeats the key.
-        let miss = ring.stores[0].client().ask("mg none k");
+        let miss = store_of(&ring, 0).ask("mg none k");
         let spoiled = if spoiled == "EN" { &miss } else { spoiled };
-        for (copies, is_alone) in FAULTS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-            relay.spoil(spoiled, copies);
+        for (copies, is_alone) in [0, 2].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            ring.store_relay(0).spoil(spoiled, copies);
             client.send(request);
             if !is_alone {
                 read_own_keys(&mut readers);
@@ -112,28 +117,28 @@ fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
             );
             closed += 1;
             eventually("the connection is closed", || {
-                closed_connections(&ring.nodes[0]) == closed
+                closed_connections(ring.node(0)) == closed
             });
             eventually("the node heals", || read_own_keys(&mut readers) == 0);
             // No marker is open after this, so the next fault meets the next request.
             assert_eq!(client.ask("get none"), MISS);
         }
     }
-    let log = std::fs::read_to_string(ring.dir.join("n0.log")).unwrap();
+    let log = ring.node(0).log();
     assert!(log.contains("out of step") && !log.contains("key2") && !log.contains("secret"));
 }
 
 #[test]
 fn a_write_whose_answer_is_lost_is_not_executed_again() {
     for (request, answer) in [("incr n 1", "42\r\n"), ("set n 0 0 2\r\n42", STORED)] {
-        let Some((ring, relay)) = Ring::start_with_relay("once", 2) else {
+        let Some(ring) = start_as(shape(2, 1).with_store_relays()) else {
             return;
         };
-        let mut client = ring.client(1);
+        let mut client = client_of(&ring, 1);
         client.set("n", "41");
-        relay.spoil(answer, 0);
+        ring.store_relay(0).spoil(answer, 0);
         let error = client.ask(request);
         assert!(error.starts_with(OUT_OF_STEP), "{error}");
-        assert_eq!(ring.stores[1].client().ask("get n"), hit("n", "41"));
+        assert_eq!(store_of(&ring, 1).ask("get n"), hit("n", "41"));
     }
 }

@@ -2,30 +2,31 @@
 
 use std::process::Command;
 
-use crate::rig::eventually;
-use crate::ring::{FLUSH, Ring, named_by};
+use dynomite_rig::{eventually, stores};
+
+use super::start;
+use crate::{FLUSH, is_long};
 
 /// Runs a program against a node that decides nothing. The options name its host and its port.
-fn output_of(name: &str, command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
-    let ring = Ring::start(name, 3, 2, FLUSH)?;
-    let address = ring.nodes[3].clients;
+fn output_of(command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
+    let ring = start(3, 2, FLUSH)?;
+    let address = ring.node(3).clients;
     command.args([
         host,
         &address.ip().to_string(),
         port,
         &address.port().to_string(),
     ]);
-    let output = command.current_dir(&*ring.dir).output().unwrap();
+    let output = command.current_dir(&**ring.dir()).output().unwrap();
     Some(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 #[test]
 fn memccapable_passes() {
-    let Some(program) = named_by("DYNOMITE_MEMCCAPABLE") else {
+    let Some(program) = stores::named_by("DYNOMITE_MEMCCAPABLE") else {
         return;
     };
     let Some(output) = output_of(
-        "capable",
         Command::new(program).args(["-a", "-v", "-t", "60"]),
         ["-h", "-p"],
     ) else {
@@ -35,21 +36,22 @@ fn memccapable_passes() {
 }
 
 fn pytest(selection: &str) -> Option<String> {
-    let packages = named_by("DYNOMITE_PYMEMCACHE")?;
+    let packages = stores::named_by("DYNOMITE_PYMEMCACHE")?;
     let mut pytest = Command::new("python3");
     pytest
         .env("PYTHONPATH", &packages)
         .args("-m pytest -q -p no:cacheprovider --disable-warnings --tb=line -k".split(' '))
         .arg(selection)
         .arg(packages.join("pymemcache/test/test_integration.py"));
-    output_of("python", &mut pytest, ["--server", "--port"])
+    output_of(&mut pytest, ["--server", "--port"])
 }
 
 #[test]
 fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
     // `test_tls` needs a server with pymemcache's own certificate.
-    let Some(output) =
-        named_by("DYNOMITE_TEST_LONG").and_then(|_| pytest("not test_tls and not test_touch"))
+    let Some(output) = is_long()
+        .then(|| pytest("not test_tls and not test_touch"))
+        .flatten()
     else {
         return;
     };

@@ -1,31 +1,31 @@
 //! Clients and commands that a ring of memcached does not take.
 
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 
-use dynomite_protocol::access::ClientTls;
+use dynomite_protocol::access::{AccessFile, ClientTls};
+use dynomite_rig::{Authority, Connection, Dir};
 
-use crate::authority::Authority;
-use crate::caller::Caller;
-use crate::client::{Client, hit};
-use crate::rig::{Node, Store, eventually, socket_dir};
-use crate::ring::Ring;
+use super::client::{Client, hit};
+use super::{client_of, start};
+use crate::fake_store::FakeStore;
+use crate::start_node;
 
 #[test]
 fn clients_of_other_protocols_get_an_error_that_they_can_read() {
-    let Some(ring) = Ring::start("protocols", 1, 1, "") else {
+    let Some(ring) = start(1, 1, "") else {
         return;
     };
-    let error = ring.nodes[0].client().ask(&["GET", "k"]);
+    let error = ring.node(0).client().ask_text("GET k");
     assert!(
         error.starts_with("-DENIED Dynomite: this ring's store is memcached"),
         "{error}"
     );
 
-    let (mut binary, mut answer) = (ring.nodes[0].client().stream, Vec::new());
+    let (mut binary, mut answer) = (ring.node(0).client(), Vec::new());
     binary
-        .write_all(&[&[0x80, 0x0b][..], &[0; 10], b"mine", &[0; 8]].concat())
+        .write([&[0x80, 0x0b][..], &[0; 10], b"mine", &[0; 8]].concat())
         .unwrap();
-    binary.read_to_end(&mut answer).unwrap();
+    binary.reader().read_to_end(&mut answer).unwrap();
     let (header, text) = answer.split_at(24);
     assert_eq!(header[..8], [0x81, 0x0b, 0, 0, 0, 0, 0, 0x83]);
     assert_eq!(
@@ -37,10 +37,10 @@ fn clients_of_other_protocols_get_an_error_that_they_can_read() {
 
 #[test]
 fn a_refused_command_says_why_and_changes_nothing() {
-    let Some(ring) = Ring::start("refused", 1, 1, "") else {
+    let Some(ring) = start(1, 1, "") else {
         return;
     };
-    let mut client = ring.client(0);
+    let mut client = client_of(&ring, 0);
     client.set("k", "1");
     for (request, why) in [
         ("mg k v", "meta commands are not supported"),
@@ -61,24 +61,26 @@ fn a_refused_command_says_why_and_changes_nothing() {
 
 #[test]
 fn a_closed_ring_takes_only_clients_with_a_certificate() {
-    let Some(ring) = Ring::start("closed", 1, 1, "") else {
+    let Some(ring) = start(1, 1, "") else {
         return;
     };
-    let (node, authority) = (&ring.nodes[0], Authority::new("ring"));
+    let (node, authority) = (ring.node(0), Authority::new("ring"));
     let apply = |id: &str, users: &str| {
         let clients = ClientTls {
             trusted: authority.pem(),
             certificate_required: true,
             ..authority.issue("node").for_clients(true)
         };
-        let file = serde_json::json!({"id": id, "users": users, "clients": clients});
-        std::fs::write(ring.dir.join("next.json"), file.to_string()).unwrap();
-        std::fs::rename(ring.dir.join("next.json"), ring.dir.join("access.json")).unwrap();
-        eventually("the file is in force", || node.info()["access"]["id"] == id);
+        ring.set_access(&AccessFile {
+            id: id.to_owned(),
+            users: users.into(),
+            clients: Some(clients),
+            ..AccessFile::default()
+        });
     };
-    let get = |mut caller: Caller| caller.write("get k\r\n").and_then(|()| caller.answer());
+    let get = |mut caller: Connection| caller.write("get k\r\n").and_then(|()| caller.line());
     let get_as = |name| {
-        get(Caller::tls(
+        get(Connection::tls(
             node.clients,
             &authority,
             Some(&authority.issue(name)),
@@ -88,9 +90,9 @@ fn a_closed_ring_takes_only_clients_with_a_certificate() {
 
     apply("1", "user default on nopass ~* &* +@all");
     assert_eq!(get_as("anyone"), "END");
-    assert!(get(Caller::tls(node.clients, &authority, None)).is_err());
+    assert!(get(Connection::tls(node.clients, &authority, None)).is_err());
     assert!(
-        get(Caller::clear(node.clients))
+        get(node.client())
             .unwrap()
             .starts_with("SERVER_ERROR this ring requires TLS")
     );
@@ -107,16 +109,12 @@ fn a_closed_ring_takes_only_clients_with_a_certificate() {
 
 #[test]
 fn the_log_names_a_store_of_another_kind() {
-    let dir = socket_dir("other-kind");
-    let _redis = Store::start(&dir.join("n.sock"));
-    let node = Node::start(&dir, "n", "r", 1, "  data_store: 1\n", None);
-    eventually("the log says why", || {
-        std::fs::read_to_string(dir.join("n.log"))
-            .unwrap()
-            .contains("is not memcached 1.6")
-    });
+    let dir = Dir::fresh();
+    let _redis = FakeStore::start(&dir.join("n.sock"));
+    let node = start_node(&dir, "n", "r", "  data_store: 1\n");
+    node.wait_for_log("is not memcached 1.6");
     assert!(
-        Client::new(node.client().stream)
+        Client(node.client())
             .ask("get k")
             .starts_with("SERVER_ERROR Storage")
     );

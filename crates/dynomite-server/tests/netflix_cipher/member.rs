@@ -1,18 +1,15 @@
 //! Nodes of either engine, each with a real store.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command};
 
-use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
+use dynomite_protocol::access::AccessFile;
+use dynomite_rig::{
+    Addresses, Authority, Dir, Engine, Node, NodeConfig, PATIENCE, PEER, Store, eventually, stores,
+};
 use rsa::PrivateKey;
 use rsa::pkcs1::{EncodeRsaPrivateKey as _, LineEnding};
-
-use crate::authority::{Authority, PEER};
-use crate::connection::Connection;
-use crate::rig::{self, Dir, Provider, eventually};
-use crate::server::{self, Server};
 
 /// A node's place in the ring.
 #[derive(Debug, Clone, Copy)]
@@ -37,29 +34,29 @@ impl Place {
 }
 
 /// The things that the nodes of a test share.
-pub struct Ring {
+pub struct Site {
     dir: Dir,
     store: PathBuf,
-    pub provider: Provider,
+    pub has_provider: bool,
 }
 
-impl Ring {
+impl Site {
     /// `None` on a machine without a store.
-    pub fn without_key(name: &str) -> Option<Self> {
+    pub fn without_key() -> Option<Self> {
         Some(Self {
-            store: server::programs().into_iter().next()?,
-            dir: rig::socket_dir(name),
-            provider: Provider::start(),
+            store: stores::first()?,
+            dir: Dir::fresh(),
+            has_provider: false,
         })
     }
 
     /// Netflix's engine works only with a key of 1024 bits.
-    pub fn with_key(name: &str) -> Option<Self> {
-        let ring = Self::without_key(name)?;
+    pub fn with_key() -> Option<Self> {
+        let site = Self::without_key()?;
         let key = PrivateKey::new(&mut getrandom::SysRng, 1024).unwrap();
         let pem = key.to_pkcs1_pem(LineEnding::LF).unwrap();
-        fs::write(ring.key_file(), pem.as_bytes()).unwrap();
-        Some(ring)
+        fs::write(site.key_file(), pem.as_bytes()).unwrap();
+        Some(site)
     }
 
     pub fn key_file(&self) -> PathBuf {
@@ -79,67 +76,35 @@ impl Ring {
             peers: Some(ca.issue(PEER).for_peers(&[ca], required)),
             ..AccessFile::default()
         };
-        let next = self.dir.join("next");
-        fs::write(&next, serde_json::to_string(&file).unwrap()).unwrap();
-        fs::rename(next, self.dir.join(ACCESS_FILE)).unwrap();
+        self.dir.write_access_file(&file);
     }
 
     /// Starts a node, and waits until it listens.
-    pub fn start(&self, program: &str, place: Place, at: [SocketAddr; 3], extra: &str) -> Member {
-        let name = at[0].ip().to_string();
-        let store = Server::start(&self.store, &self.dir, &name, 0);
-        let config = rig::config(&self.dir, &name, place.rack, place.token, extra, &at);
-        let datacenter = format!("datacenter: {}", place.datacenter);
-        let file = self.dir.join(format!("{name}.yml"));
-        // Large values take long on a busy machine.
-        let config = config.replace("timeout: 5000", "timeout: 60000");
-        fs::write(&file, config.replace("datacenter: dc1", &datacenter)).unwrap();
-        let log = self.dir.join(format!("{name}.log"));
-        let mut command = Command::new(program);
-        command.arg("-c").arg(file);
-        command.env("DYNOMITE_FLORIDA_PORT", self.provider.port.to_string());
-        let member = Member {
-            child: command.stderr(File::create(&log).unwrap()).spawn().unwrap(),
-            clients: at[0],
-            admin: at[2],
-            log,
-            store,
+    pub fn start(&self, program: &str, place: Place, addresses: Addresses, extra: &str) -> Member {
+        let name = addresses.clients.ip().to_string();
+        let store = Store::start(&self.store, &self.dir, &name);
+        let mut config = NodeConfig {
+            datacenter: place.datacenter,
+            token: place.token,
+            addresses,
+            // Large values take long on a busy machine.
+            timeout: PATIENCE / 2,
+            ..NodeConfig::new(&self.dir, &name, place.rack, extra)
         };
+        if self.has_provider {
+            config = config.with_provider();
+        }
+        let node = config.start(Engine::new(program).command());
         eventually("the node listens", || {
-            at[..2].iter().all(|it| TcpStream::connect(it).is_ok())
+            [node.clients, node.peers]
+                .iter()
+                .all(|it| TcpStream::connect(it).is_ok())
         });
-        member
+        Member { node, store }
     }
 }
 
 pub struct Member {
-    child: Child,
-    clients: SocketAddr,
-    admin: SocketAddr,
-    log: PathBuf,
-    pub store: Server,
-}
-
-impl Member {
-    pub fn client(&self) -> Connection {
-        Connection::to_node(self.clients).unwrap()
-    }
-
-    pub fn access(&self) -> AccessFacts {
-        let answer = rig::http(&self.admin, "GET /info HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        let info: serde_json::Value = serde_json::from_str(body).unwrap();
-        serde_json::from_value(info["access"].clone()).unwrap()
-    }
-
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+    pub node: Node,
+    pub store: Store,
 }

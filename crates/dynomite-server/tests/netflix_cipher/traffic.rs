@@ -1,7 +1,8 @@
 //! Requests through `near` for keys that `far` owns.
 
-use crate::connection::Reply;
-use crate::member::Member;
+use dynomite_rig::Reply;
+
+use super::member::Member;
 
 /// Clear bytes of a full chunk, with the default `mbuf_size`.
 const FULL_CHUNK: usize = 16_320;
@@ -25,7 +26,7 @@ fn assert_same(found: &Reply, expected: &Reply, what: &str) {
 
 /// Requests and answers end at every offset of a block, and around the end of a chunk.
 pub fn values_of_many_sizes(near: &Member, far: &Member) {
-    let (mut client, mut store) = (near.client(), far.store.client());
+    let (mut client, mut store) = (near.node.client(), far.store.client());
     let sizes = (0..17).chain(FULL_CHUNK - 34..FULL_CHUNK + 2);
     for size in sizes.chain([5 * FULL_CHUNK, 2 << 20]) {
         let (value, what) = (value(size, size), format!("{size} bytes"));
@@ -44,7 +45,7 @@ pub fn pipelines(near: &Member) {
     let gets: Vec<[&str; 2]> = pairs.iter().map(|[k, _]| ["GET", k]).collect();
     let sets: Vec<&[&str]> = sets.iter().map(|words| &words[..]).collect();
     let gets: Vec<&[&str]> = gets.iter().map(|words| &words[..]).collect();
-    let mut client = near.client();
+    let mut client = near.node.client();
     for reply in client.pipeline(&sets).unwrap() {
         assert_eq!(reply, Reply::of("OK"));
     }
@@ -54,7 +55,7 @@ pub fn pipelines(near: &Member) {
 }
 
 pub fn several_keys(near: &Member) {
-    let mut client = near.client();
+    let mut client = near.node.client();
     assert_eq!(client.ask(&["MSET", "x", "1", "y", "2"]), Reply::of("OK"));
     assert_eq!(client.ask(&["MGET", "x", "y"]).texts(), ["1", "2"]);
     assert_eq!(client.ask(&["DEL", "x", "y"]), Reply::Number(2));
@@ -75,7 +76,7 @@ fn push<'a>(key: &'a str, strings: &'a [String]) -> Vec<&'a str> {
 pub fn requests_of_many_strings(near: &Member, far: &Member) {
     for round in 0..8 {
         let (key, strings) = (format!("pushed{round}"), many_strings(round));
-        let pushed = near.client().ask(&push(&key, &strings));
+        let pushed = near.node.client().ask(&push(&key, &strings));
         assert_eq!(pushed, Reply::Number(3000));
         let stored = far.store.client().ask(&["LRANGE", &key, "0", "-1"]);
         assert!(stored.texts() == strings, "{key}");
@@ -87,7 +88,7 @@ pub fn answers_of_many_strings(near: &Member, far: &Member) {
     for round in 0..8 {
         let (key, strings) = (format!("read{round}"), many_strings(round));
         far.store.client().ask(&push(&key, &strings));
-        let read = near.client().ask(&["LRANGE", &key, "0", "-1"]);
+        let read = near.node.client().ask(&["LRANGE", &key, "0", "-1"]);
         assert!(read.texts() == strings, "{key}");
     }
 }

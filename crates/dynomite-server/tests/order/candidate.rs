@@ -7,15 +7,14 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::rc::Rc;
 
+use dynomite_rig::{
+    Addresses, Connection, Dir, Engine, NodeConfig, Reply, Ring, Shape, Store, TOKEN, eventually,
+    free_port,
+};
 use rustix::process::Pid;
 
-use crate::client::Caller;
-use crate::connection::{Connection, Reply};
-use crate::rig::{Node, Provider, eventually, ports, socket_dir};
-use crate::ring::{Ring, Shape, TOKEN, free_port};
-use crate::server::Server;
-use crate::tls::Credentials;
-use crate::uniform_load::Protocol;
+use crate::order::tls::Credentials;
+use crate::order::uniform_load::Protocol;
 
 #[derive(Clone)]
 pub struct Candidate {
@@ -35,8 +34,8 @@ pub struct Candidate {
 impl Candidate {
     /// A store without a proxy.
     pub fn bare(store: &Path) -> Self {
-        let dir = socket_dir("bare");
-        let store = Server::start(store, &dir, "store", free_port());
+        let dir = Dir::fresh();
+        let store = Store::start(store, &dir, "store");
         let address = SocketAddr::from(([127, 0, 0, 1], store.port));
         Self::ready("bare", address, Vec::new(), store.pid(), (store, dir))
     }
@@ -45,7 +44,7 @@ impl Candidate {
     pub fn primary(program: &Path, credentials: Option<Rc<Credentials>>) -> Self {
         let ports = [(); 3].map(|()| free_port());
         let stores = ports.map(|port| {
-            let dir = socket_dir(&format!("store{port}"));
+            let dir = Dir::fresh();
             // Redis' default, because nothing slows the primary down for its slower replica.
             let mut settings = vec!["client-output-buffer-limit replica 256mb 64mb 60".to_owned()];
             if port != ports[0] {
@@ -56,7 +55,7 @@ impl Candidate {
             }
             let settings = settings.join("\n") + "\n";
             (
-                Server::start_with(program, &dir, "store", port, &settings),
+                Store::start_with(program, &dir, "store", port, &settings),
                 dir,
             )
         });
@@ -71,15 +70,18 @@ impl Candidate {
         };
         let mut caller = primary.caller();
         eventually("both replicas confirm a write", || {
-            caller.ask(&["SET", "ready", "yes"]) == "+OK"
-                && caller.ask(&["WAIT", "2", "100"]) == ":2"
+            caller.ask_text("SET ready yes") == "+OK" && caller.ask_text("WAIT 2 100") == ":2"
         });
         primary
     }
 
     /// Our engine.
-    pub fn ring(name: &'static str, store: &Path, shape: Shape) -> Self {
-        Self::at_follower(name, &Rc::new(Ring::start_with(store, shape))).once_writable()
+    pub fn ring(name: &'static str, engine: &str, store: &Path, shape: Shape) -> Self {
+        Self::at_follower(
+            name,
+            &Rc::new(Ring::start(&Engine::new(engine), store, shape)),
+        )
+        .once_writable()
     }
 
     /// With several racks, clients connect to a follower, which is the slower case.
@@ -114,9 +116,9 @@ impl Candidate {
 
     /// One node of Netflix's engine. `Ring` needs settings and reports that only our engine has.
     pub fn netflix(store: &Path, engine: &str) -> Self {
-        let dir = socket_dir("netflix");
-        let store = Server::start(store, &dir, "r0", free_port());
-        let node = Node::start_program(engine, &dir, "r0", TOKEN, "", &Provider::start());
+        let dir = Dir::fresh();
+        let store = Store::start(store, &dir, "r0");
+        let node = NodeConfig::new(&dir, "r0", "r0", "").start(Command::new(engine));
         Self::ready(
             "netflix",
             node.clients,
@@ -128,8 +130,8 @@ impl Candidate {
 
     /// twemproxy with its default settings. `library` is its libyaml, which this machine may lack.
     pub fn nutcracker(store: &Path, program: &str, library: &str) -> Self {
-        let dir = socket_dir("nutcracker");
-        let store = Server::start(store, &dir, "store", free_port());
+        let dir = Dir::fresh();
+        let store = Store::start(store, &dir, "store");
         let (proxy, clients) = start_nutcracker(program, library, &dir, Protocol::Redis);
         let pid = Pid::from_child(&proxy.0);
         Self::ready(
@@ -142,13 +144,13 @@ impl Candidate {
     }
 
     pub fn bare_memcached(program: &Path) -> Self {
-        let [address, ..] = ports();
+        let address = Addresses::unused().clients;
         let store = start_memcached(program, &format!("--listen={address}"));
         Self::cache("bare", address, Vec::new(), vec![store], ())
     }
 
     pub fn nutcracker_with_memcached(store: &Path, program: &str, library: &str) -> Self {
-        let dir = socket_dir("nutcracker");
+        let dir = Dir::fresh();
         let store = memcached_in(store, &dir, "store");
         let (proxy, clients) = start_nutcracker(program, library, &dir, Protocol::Memcached);
         let pid = Pid::from_child(&proxy.0);
@@ -157,31 +159,12 @@ impl Candidate {
 
     /// A ring at `DC_ONE`. `Ring` needs stores that speak Redis' protocol.
     pub fn memcached_ring(name: &'static str, store: &Path, engine: &str, racks: usize) -> Self {
-        const SETTINGS: &str =
-            "  data_store: 1\n  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
-        let (dir, provider) = (socket_dir(&format!("cache{racks}")), Provider::start());
-        let start = |rack: String| {
-            (
-                memcached_in(store, &dir, &rack),
-                Node::start_program(engine, &dir, &rack, TOKEN, SETTINGS, &provider),
-            )
-        };
-        let (stores, nodes): (_, Vec<_>) = (0..racks).map(|it| start(format!("r{it}"))).unzip();
-        let seeds: Vec<_> = nodes.iter().map(Node::seed).collect();
-        provider.set_with_headers(&[], &seeds.join("|"));
-        for node in &nodes {
-            eventually("the node has its peers", || {
-                node.get("/info").is_some() && node.info()["peers_connected"] == racks - 1
-            });
+        let ring = Ring::start(&Engine::new(engine), store, Shape::new(racks, &[TOKEN]));
+        let ring = Self::at_rack(name, &Rc::new(ring), 0);
+        Self {
+            protocol: Protocol::Memcached,
+            ..ring
         }
-        let engines = nodes.iter().map(Node::pid).collect();
-        Self::cache(
-            name,
-            nodes[0].clients,
-            engines,
-            stores,
-            (nodes, provider, dir),
-        )
     }
 
     fn cache(
@@ -226,7 +209,7 @@ impl Candidate {
 
     fn once_writable(self) -> Self {
         eventually(&format!("{} accepts a write", self.name), || {
-            Connection::to_node(self.address)
+            Connection::to(self.address)
                 .and_then(|mut client| client.pipeline(&[&["SET", "ready", "yes"]]))
                 .is_ok_and(|replies| replies == [Reply::of("OK")])
         });
@@ -234,15 +217,15 @@ impl Candidate {
     }
 
     /// A client with TLS and a password, if the candidate requires them.
-    pub fn caller(&self) -> Caller {
+    pub fn caller(&self) -> Connection {
         match &self.credentials {
             Some(credentials) => credentials.log_in(self.address),
-            None => Caller::clear(self.address),
+            None => Connection::to(self.address).unwrap(),
         }
     }
 
     pub fn client(&self) -> Connection {
-        Connection::to_node(self.address).unwrap()
+        Connection::to(self.address).unwrap()
     }
 }
 
@@ -253,7 +236,11 @@ fn start_nutcracker(
     dir: &Path,
     protocol: Protocol,
 ) -> (KilledOnDrop, SocketAddr) {
-    let [clients, _, statistics] = ports();
+    let Addresses {
+        clients,
+        admin: statistics,
+        ..
+    } = Addresses::unused();
     let settings = format!(
         "pool:\n  listen: {clients}\n  redis: {}\n  servers:\n  - {}:1 store\n",
         protocol == Protocol::Redis,

@@ -1,15 +1,14 @@
 //! The parts of the order that depend on how a store replicates, with every store.
 
-use crate::connection::Reply;
-use crate::race::Race;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
+use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
+
+use crate::order::race::Race;
+use crate::order::{start_ring, start_ring_with};
 
 #[test]
 fn every_store_leads_follows_and_is_repaired() {
-    for program in programs() {
-        let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.relayed());
+    for program in stores::all() {
+        let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.relayed());
         println!("store: {}", program.display());
         clients_see_a_primary_at_every_node(&ring);
         a_key_expires_in_all_racks(&ring);
@@ -32,7 +31,7 @@ fn every_store_leads_follows_and_is_repaired() {
 
 #[test]
 fn a_leader_counts_the_writes_of_its_store() {
-    let Some(ring) = Ring::start(Shape::ONE_NODE) else {
+    let Some(ring) = start_ring(Shape::ONE_NODE) else {
         return;
     };
     let leader = ring.leader();
@@ -47,7 +46,7 @@ fn a_leader_counts_the_writes_of_its_store() {
 #[test]
 fn a_repair_keeps_a_flush_that_came_together_with_a_damaged_key() {
     const SCRIPT: &str = "redis.call('FLUSHDB') redis.call('SET', KEYS[1], 'majority')";
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.relayed()) else {
         return;
     };
     let deposed = ring.leader();
@@ -72,8 +71,8 @@ fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
         INCREX k EX 300; HEXPIRE h 300 FIELDS 1 f; HEXPIREAT h @ FIELDS 1 f; \
         HGETEX h EX 300 FIELDS 1 f; HSETEX h EX 300 FIELDS 1 f v; HSETEX h EXAT @ FIELDS 1 f v; \
         HSETEX h FIELDS 1 f v EX 300";
-    for program in programs() {
-        let ring = Ring::start_with(&program, Shape::TWO_AT_ONE.skewed(100_000));
+    for program in stores::all() {
+        let ring = start_ring_with(&program, Shape::TWO_AT_ONE.skewed(100_000));
         let mut tried = 0;
         for form in FORMS.split("; ") {
             let now: u64 = ring.store(ring.leader()).ask(&["TIME"]).texts()[0]
@@ -196,7 +195,7 @@ fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
 /// The steps of a sidecar's warm-up. Nobody writes during the copy, so the store needs no help to
 /// stop at the cut. The writes after the cut must come from the leader's log.
 pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
-    copy(ring, newcomer, ring, donor);
+    ring.copy(newcomer, ring, donor);
     ring.leader();
     ring.set_level("dc_quorum");
     write(ring, newcomer, &[&["INCR", "after-the-cut"]]);
@@ -204,37 +203,6 @@ pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize)
     ring.wait_until_equal();
     let base = |rack| ring.facts(rack).position.unwrap().base;
     assert_eq!(base(newcomer), base(donor));
-}
-
-/// Copies a store with an exact cut, and lets the newcomer serve.
-pub fn copy(ring: &Ring, newcomer: usize, donors: &Ring, donor: usize) {
-    let (node, mut store) = (ring.node(newcomer), ring.store(newcomer));
-    let [donor_port, _] = donors.store_and_feed_ports(donor);
-    let [_, feed_port] = ring.store_and_feed_ports(newcomer);
-    let ok = Reply::of("OK");
-    assert_eq!(store.ask(&["REPLICAOF", "127.0.0.1", &donor_port]), ok);
-    eventually("the copy is loaded", || {
-        store.info("master_link_status") == "up"
-    });
-    node.get("/state/writes_only").unwrap();
-    let (status, cut) = donors.node(donor).try_get("/cut");
-    assert_eq!(status, 200, "{cut}");
-    let cut: serde_json::Value = serde_json::from_str(&cut).unwrap();
-    assert_eq!(cut["replicationId"], store.info("master_replid"));
-    let received = cut["received"].to_string();
-    let capture = |path| {
-        let (status, body) = node.post(path, &received);
-        assert_eq!(status, 200, "{path}: {body}");
-    };
-    capture("/capture/check");
-    eventually("the store has reached the cut", || {
-        store.info("master_repl_offset").parse().ok() >= cut["offset"].as_u64()
-    });
-    assert_eq!(store.ask(&["REPLICAOF", "127.0.0.1", &feed_port]), ok);
-
-    write(donors, donor, &[&["INCR", "after-the-cut"]]);
-    capture("/capture/commit");
-    node.get("/state/normal").unwrap();
 }
 
 fn a_leader_on_standby_hands_over(ring: &Ring) {

@@ -5,17 +5,15 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{TryRecvError, channel};
 use std::time::Duration;
 
-use crate::connection::{Connection, Reply};
-use crate::datacenters::Datacenters;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
+use dynomite_rig::{Connection, Datacenters, Reply, Ring, Shape, eventually, stores};
+
+use crate::order::start_datacenters;
 
 pub const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/applications/app");
 const DELAY: Duration = Duration::from_millis(2);
 
 fn start(shape: Shape) -> Option<Datacenters> {
-    Some(Datacenters::start(programs().first()?, shape, DELAY))
+    Some(start_datacenters(&stores::first()?, shape, DELAY))
 }
 
 /// A reply as words, without its nesting.
@@ -83,9 +81,9 @@ fn every_kind_of_command_works_before_and_after_a_switchover() {
         Shape::TWO_AT_ONE.on_volumes(),
         Shape::ONE_NODE,
     ];
-    for (program, shape) in programs().iter().zip(shapes.into_iter().cycle()) {
+    for (program, shape) in stores::all().iter().zip(shapes.into_iter().cycle()) {
         println!("{}", program.display());
-        let mut both = Datacenters::start(program, shape, DELAY);
+        let mut both = start_datacenters(program, shape, DELAY);
         use_every_kind_of_command(&both);
         both.switch_over();
         use_every_kind_of_command(&both);

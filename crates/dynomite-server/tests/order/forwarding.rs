@@ -2,29 +2,25 @@
 
 use std::path::Path;
 
+use dynomite_rig::{Engine, Reply, Ring, Shape, eventually, stores};
 use rustix::process::Signal;
 
-use crate::connection::Reply;
-use crate::restarts::resume;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
+use crate::engine;
+use crate::order::restarts::resume;
+use crate::order::start_ring_with;
 
 /// The far ring has the engine that `DYNOMITE_FAR_ENGINE` names, if that is set.
 fn rings(program: &Path, shape: Shape) -> (Ring, Ring) {
-    let far_shape = match std::env::var("DYNOMITE_FAR_ENGINE") {
-        Ok(engine) => Shape::TWO_AT_ONE.with_engine(engine.leak()),
-        Err(_) => Shape::TWO_AT_ONE,
-    };
-    let mut near = Ring::start_with(program, shape);
-    let mut far = near.neighbour("dc2", program, far_shape);
+    let far_engine = std::env::var_os("DYNOMITE_FAR_ENGINE").map_or_else(engine, Engine::new);
+    let mut near = start_ring_with(program, shape);
+    let mut far = Ring::start(&far_engine, program, Shape::TWO_AT_ONE.in_datacenter("dc2"));
     near.forward_to(&far);
     far.forward_to(&near);
     (near, far)
 }
 
 fn first_rings(shape: Shape) -> Option<(Ring, Ring)> {
-    Some(rings(programs().first()?, shape))
+    Some(rings(&stores::first()?, shape))
 }
 
 fn missed(ring: &Ring, rack: usize) -> u64 {
@@ -48,7 +44,7 @@ fn random_commands_and_scripts_cross_as_their_effects_in_order_and_never_return(
         redis.call('RPUSH', KEYS[1], now) redis.call('SET', 'at', now, 'EX', 900) \
         redis.call('XADD', 'events', '*', 'at', now) return {redis.call('SPOP', 'set'), 7}";
     const FAILING: &str = "redis.call('RPUSH', KEYS[1], redis.call('TIME')[2]) error('halfway')";
-    for program in programs() {
+    for program in stores::all() {
         let (near, far) = rings(&program, Shape::TWO_AT_ONE);
         for rack in near.racks() {
             let (mut client, before) = (near.client(rack), missed(&near, rack));
@@ -182,7 +178,7 @@ fn writes_during_a_roll_of_two_racks_cross_when_the_second_rack_is_back() {
             client.ask(&["INCR", "n"]).text();
             near.facts(stays).refuses_quorum && near.node(stops).get("/ping").is_none()
         });
-        near.restart(stops, &programs()[0], |_| ());
+        near.restart(stops, &stores::all()[0], |_| ());
         assert_eq!(resume(&near, stops), Ok(()));
         wait_for_copies(&near, stays, &far);
         assert_eq!(far.client(0).ask(&["GET", "n"]), client.ask(&["GET", "n"]));

@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dynomite_rig::{
+    REPLICA_BUFFER, Reply, Ring, Shape, StopOnDrop, alone, eventually, stores, usage,
+};
 use rustix::process::Signal;
 
-use crate::connection::Reply;
-use crate::load::StopOnDrop;
-use crate::repertoire::{self, REPERTOIRES};
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::{REPLICA_BUFFER, programs};
-use crate::usage;
+use crate::is_long;
+use crate::order::repertoire::{self, REPERTOIRES};
+use crate::order::{start_ring, start_ring_with};
 
 /// The pace of the counting clients, which must leave the processors to the heavy requests.
 const PACE: Duration = Duration::from_millis(5);
@@ -76,19 +75,17 @@ fn slow_executions(ring: &Ring, name: &str) -> usize {
 
 fn set_timeout(ring: &Ring, millis: u64) {
     for rack in ring.racks() {
-        ring.node(rack)
-            .get(&format!("/set_timeout/{millis}"))
-            .unwrap();
+        ring.node(rack).set_timeout(Duration::from_millis(millis));
     }
 }
 
 /// `DYNOMITE_TEST_SEED` chooses the sizes, the nodes, and the cases of a short run.
 #[test]
 fn no_command_on_a_large_key_harms_the_ring() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
-    let is_long = env::var_os("DYNOMITE_TEST_LONG").is_some();
     let mut state: usize = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().unwrap());
     let mut below = |end: usize| {
         state = state
@@ -96,13 +93,13 @@ fn no_command_on_a_large_key_harms_the_ring() {
             .wrapping_add(1);
         (state >> 33) % end
     };
-    if is_long {
+    if is_long() {
         set_timeout(&ring, 5000);
     }
     ring.configure_stores("slowlog-log-slower-than", "1000");
     let mut seen = 0;
     for repertoire in &REPERTOIRES {
-        let size = 100_000 * if is_long { 1 + below(10) } else { 1 };
+        let size = 100_000 * if is_long() { 1 + below(10) } else { 1 };
         // There is room for the keys of a case, and little more.
         ring.client(0).ask(&["DEL", "original", "a", "b"]).text();
         ring.configure_stores("maxmemory", &((16 << 20) + 400 * size).to_string());
@@ -110,7 +107,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
             repertoire.fill(&mut ring.client(0), size);
         });
         for (at, case) in repertoire.cases().enumerate() {
-            if !is_long && at > 0 && below(12) > 0 {
+            if !is_long() && at > 0 && below(12) > 0 {
                 continue;
             }
             let mut client = ring.client(below(3));
@@ -147,8 +144,9 @@ fn no_command_on_a_large_key_harms_the_ring() {
 #[test]
 fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
     const FILL: &str = "for i = 1, 20000 do redis.call('XADD', KEYS[1], '*', 'f', 'v') end";
-    for program in programs() {
-        let ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM);
+    let _alone = alone();
+    for program in stores::all() {
+        let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
         let mut client = ring.client(ring.racks_without(ring.leader())[0]);
         for _ in 0..6 {
             assert_eq!(client.ask(&["EVAL", FILL, "1", "jobs"]), Reply::Nil);
@@ -186,7 +184,7 @@ fn a_backlog_that_is_read_in_pieces_has_the_answer_of_a_bare_store() {
         XREADGROUP GROUP g w COUNT 5000 STREAMS b a > >; \
         XADD b 2 f v; XREADGROUP GROUP g x COUNT 0 STREAMS a b > >; XREADGROUP GROUP g w STREAMS a >; \
         XREADGROUP GROUP g w STREAMS a 0; XPENDING a g; XINFO GROUPS a";
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let requests: Vec<Vec<&str>> = REQUESTS
@@ -195,7 +193,7 @@ fn a_backlog_that_is_read_in_pieces_has_the_answer_of_a_bare_store() {
         .collect();
     let requests: Vec<&[&str]> = requests.iter().map(Vec::as_slice).collect();
     let expected = ring
-        .bare_store(&programs()[0])
+        .bare_store(&stores::all()[0], "bare")
         .client()
         .pipeline(&requests)
         .unwrap();
@@ -210,7 +208,8 @@ fn a_slow_script_runs_once_and_outlasts_the_timeout() {
     const SCRIPT: &str = "local stop = redis.call('TIME')[1] + 7 \
         while redis.call('TIME')[1] + 0 < stop do end \
         for i = 1, 120000 do redis.call('SET', i, i) end return redis.call('INCR', KEYS[1])";
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     set_timeout(&ring, 5000);
@@ -224,7 +223,8 @@ fn a_slow_script_runs_once_and_outlasts_the_timeout() {
 #[test]
 fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_log() {
     const SCRIPT: &str = "for i = 1, 80 do redis.call('SET', KEYS[1], ARGV[1]) end";
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let paused = ring.leader();
@@ -252,13 +252,14 @@ fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_l
 /// The times beside those of a bare store are only printed.
 #[test]
 fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let leader = ring.leader();
     let followers = ring.racks_without(leader);
     let mut client = ring.client(followers[0]);
-    let bare = ring.bare_store(&programs()[0]);
+    let bare = ring.bare_store(&stores::all()[0], "bare");
     let mut compare = |request: &[&str]| {
         let start = Instant::now();
         let expected = bare.client().ask(request);
@@ -280,7 +281,8 @@ fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks()
 
 #[test]
 fn a_write_that_the_stores_have_no_memory_to_replicate_is_refused() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.classical()) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.classical()) else {
         return;
     };
     ring.configure_stores("maxmemory", "42mb");
@@ -298,7 +300,7 @@ fn a_write_that_the_stores_have_no_memory_to_replicate_is_refused() {
 
 #[test]
 fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE) else {
         return;
     };
     let leader = ring.leader();

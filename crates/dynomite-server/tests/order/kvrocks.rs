@@ -1,15 +1,11 @@
 //! Kvrocks under one order: its write batches, the repair of a deposed leader, and compactions.
 
-use std::collections::BTreeMap;
-
+use dynomite_rig::{Connection, Reply, Ring, Shape, digest, eventually, stores};
 use rustix::process::Signal;
 
-use crate::connection::{Connection, Reply};
-use crate::race::Race;
-use crate::restarts::resume;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::kvrocks;
+use crate::order::race::Race;
+use crate::order::restarts::resume;
+use crate::order::start_ring_with;
 
 /// A write to a key of each type. `#` stands for a number, and `@` for the beginning of the key.
 const WRITES: &str = "INCRBY @n #; HSET @h # #; RPUSH @l #; SADD @s #; ZADD @z # #; SETBIT @b # 1; PFADD @p #; \
@@ -34,28 +30,8 @@ fn write_each_type(ring: &Ring, rack: usize, prefix: &str, number: u32) {
     );
 }
 
-/// All keys with their values, read both from the metadata and from the elements.
-pub fn contents(store: &mut Connection) -> BTreeMap<String, Vec<Reply>> {
-    let keys = store.ask(&["KEYS", "*"]).texts();
-    let read = |key: String| {
-        let reads = match store.ask(&["TYPE", &key]).text().as_str() {
-            "hash" => "HLEN @; HGETALL @",
-            "list" => "LLEN @; LRANGE @ 0 -1",
-            "set" => "SCARD @; SMEMBERS @",
-            "zset" => "ZCARD @; ZRANGE @ 0 -1 WITHSCORES; ZRANGEBYLEX @ - +",
-            "stream" => "XLEN @; XRANGE @ - +; XINFO GROUPS @",
-            "hyperloglog" => "PFCOUNT @",
-            "ReJSON-RL" => "JSON.GET @",
-            _ => "GET @",
-        };
-        let values = run(store, &reads.replace('@', &key));
-        (key, values)
-    };
-    keys.into_iter().map(read).collect()
-}
-
 fn start(shape: Shape) -> Option<Ring> {
-    Some(Ring::start_with(&kvrocks()?, shape))
+    Some(start_ring_with(&stores::kvrocks()?, shape))
 }
 
 fn settle(ring: &Ring) {
@@ -150,7 +126,7 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
             .collect::<Vec<_>>(),
         ["134", "124", "134", "34"]
     );
-    assert_eq!(contents(&mut ring.store(leader)).len(), 4 * 9);
+    assert_eq!(digest::contents(&mut ring.store(leader)).len(), 4 * 9);
 
     let write_on_both_sides = |write: &str| {
         let deposed = ring.leader();
@@ -172,8 +148,10 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
 
 #[test]
 fn a_store_resumes_from_its_files_unless_it_has_crashed_as_a_leader() {
-    let Some(program) = kvrocks() else { return };
-    let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    let Some(program) = stores::kvrocks() else {
+        return;
+    };
+    let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
     let rack = ring.leader();
     write_each_type(&ring, rack, "", 1);
     ring.end(rack, Signal::TERM);
@@ -218,8 +196,10 @@ fn a_store_resumes_from_its_files_unless_it_has_crashed_as_a_leader() {
 
 #[test]
 fn a_hash_that_was_renewed_meanwhile_keeps_its_fields_or_costs_a_copy() {
-    let Some(program) = kvrocks() else { return };
-    let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    let Some(program) = stores::kvrocks() else {
+        return;
+    };
+    let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
     for compacts in [false, true] {
         let leader = ring.leader();
         let (rack, mut client) = (ring.racks_without(leader)[0], ring.client(leader));

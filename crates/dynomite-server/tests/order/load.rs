@@ -4,12 +4,10 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
+use dynomite_rig::{Connection, REPLICA_BUFFER, Reply, Ring, Shape, StopOnDrop, alone, eventually};
 use rustix::process::Signal;
 
-use crate::connection::{Connection, Reply};
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::REPLICA_BUFFER;
+use crate::order::start_ring;
 
 /// Clients at all nodes each set a value at the same moment. Every store must get every value.
 fn set_at_once(ring: &Ring, clients: usize, bytes: usize) {
@@ -43,7 +41,8 @@ fn set_at_once(ring: &Ring, clients: usize, bytes: usize) {
 
 #[test]
 fn many_clients_with_large_values_lose_nothing() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE) else {
         return;
     };
     set_at_once(&ring, 1000, 1 << 10);
@@ -52,7 +51,8 @@ fn many_clients_with_large_values_lose_nothing() {
 
 #[test]
 fn a_value_above_the_stores_buffer_for_replicas_reaches_every_rack() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE) else {
         return;
     };
     set_at_once(&ring, 2, REPLICA_BUFFER * 3 / 2);
@@ -62,7 +62,8 @@ fn a_value_above_the_stores_buffer_for_replicas_reaches_every_rack() {
 #[test]
 fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
     const CLIENTS: usize = 600;
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let value = Reply::Text("x".repeat(1 << 20));
@@ -93,7 +94,8 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
 /// The simulation judges the time; here it depends on the machine, and is only printed.
 #[test]
 fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.relayed()) else {
         return;
     };
     let leader = ring.leader();
@@ -117,7 +119,7 @@ fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
 
 #[test]
 fn writes_of_a_partition_that_a_full_leader_refuses_are_counted() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE.relayed()) else {
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE.relayed()) else {
         return;
     };
     let leader = ring.leader();
@@ -140,7 +142,7 @@ fn writes_of_a_partition_that_a_full_leader_refuses_are_counted() {
 #[test]
 fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
     for shape in [Shape::TWO_AT_ONE, Shape::THREE_AT_QUORUM] {
-        let Some(ring) = Ring::start(shape) else {
+        let Some(ring) = start_ring(shape) else {
             return;
         };
         let racks = ring.racks();
@@ -186,15 +188,6 @@ fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
     }
 }
 
-/// Ends the writers also when the test fails.
-pub struct StopOnDrop<'a>(pub &'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Increments a key that no other client writes, which is exact in a classical ring too.
 fn count_up(mut client: Connection, key: &str, count: &AtomicUsize, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
@@ -208,7 +201,7 @@ fn count_up(mut client: Connection, key: &str, count: &AtomicUsize, stop: &Atomi
 #[test]
 fn the_order_is_turned_on_and_off_under_load() {
     for shape in [Shape::TWO_AT_ONE, Shape::THREE_AT_QUORUM] {
-        let Some(ring) = Ring::start(shape.classical()) else {
+        let Some(ring) = start_ring(shape.classical()) else {
             return;
         };
         let writer = |rack| (rack, format!("count:{rack}"), AtomicUsize::new(0));

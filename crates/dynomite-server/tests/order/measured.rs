@@ -4,11 +4,10 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use dynomite_rig::{Engine, Reply, Ring, Shape, alone, stores, usage};
 use serde_json::{Value, json};
 
-use crate::connection::Reply;
-use crate::ring::{Ring, Shape};
-use crate::usage;
+use crate::order::start_ring;
 
 /// The variable with the parameters: `benchmark`, `engine` and `earlier` (programs), `earlier_has_order`,
 /// `requests` and `rounds`.
@@ -25,7 +24,7 @@ fn a_client_counts_on_through_a_failover() {
     let rounds = wanted.as_ref().and_then(|it| it["rounds"].as_u64());
     for _ in 0..rounds.unwrap_or(1) {
         let loads = wanted.as_ref().map(loads);
-        let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
             return;
         };
         let round = json!({"loads": loads, "failover": failover(&ring).as_secs_f64()});
@@ -48,27 +47,23 @@ fn failover(ring: &Ring) -> Duration {
 fn loads(wanted: &Value) -> Vec<Value> {
     let [engine, earlier] =
         ["engine", "earlier"].map(|it| wanted[it].as_str().unwrap().to_owned().leak());
-    let three = Shape::THREE_AT_QUORUM.on_volumes().with_engine(engine);
+    let three = Shape::THREE_AT_QUORUM.on_volumes();
     let modes = [
-        (
-            "earlier",
-            three.with_engine(earlier),
-            wanted["earlier_has_order"] == true,
-        ),
-        ("classical", three, false),
-        ("ordered", three, true),
+        ("earlier", &*earlier, wanted["earlier_has_order"] == true),
+        ("classical", &*engine, false),
+        ("ordered", &*engine, true),
     ];
     let mut measured = Vec::new();
     for level in ["DC_ONE", "DC_QUORUM"] {
         for is_far in [false, true] {
-            for (mode, shape, has_order) in modes {
-                let shape = if has_order { shape } else { shape.classical() };
+            for (mode, engine, has_order) in modes {
+                let shape = if has_order { three } else { three.classical() };
                 let shape = if is_far {
                     shape.delayed(BETWEEN_RACKS)
                 } else {
                     shape
                 };
-                let ring = Ring::start(shape).unwrap();
+                let ring = Ring::start(&Engine::new(engine), &stores::all()[0], shape);
                 // The stores' own files would hide what the engines' logs cost.
                 ring.configure_stores("appendonly", "no");
                 ring.set_level(&level.to_lowercase());
@@ -205,7 +200,8 @@ pub fn processor_seconds(ring: &Ring) -> f64 {
 #[test]
 fn a_request_at_a_follower_takes_one_round_trip_between_racks() {
     const HOP: Duration = Duration::from_millis(100);
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.delayed(HOP)) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.delayed(HOP)) else {
         return;
     };
     let follower = ring.racks_without(ring.leader())[0];

@@ -4,18 +4,16 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dynomite_rig::{
+    CLOCK, Connection, Datacenters, Load, Ring, Shape, Writes, eventually, stores, usage,
+};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::datacenters::Datacenters;
-use crate::measured::processor_seconds;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
-use crate::steady_load::{CLOCK, Load, Writes, percentiles};
-use crate::threads::set_of;
-use crate::usage;
+use crate::order::measured::processor_seconds;
+use crate::order::steady_load::percentiles;
+use crate::order::threads::set_of;
+use crate::order::{start_datacenters, start_ring_with};
 
 /// The variable with the parameters: `rate`, `delay_ms`, `load_ms` and `rounds`.
 pub const WANTED: &str = "DYNOMITE_BENCH_DATACENTERS";
@@ -23,7 +21,7 @@ const LAG_INTERVAL: Duration = Duration::from_millis(5);
 
 #[test]
 fn no_write_fails_on_either_side_or_during_a_switchover() {
-    let Some(program) = programs().into_iter().next() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let wanted = Parameters::take();
@@ -96,14 +94,14 @@ fn round(program: &Path, wanted: &Parameters) -> Value {
     let (rate, time, of_home) = (wanted.rate, wanted.time, &wanted.reserved);
     let shape = Shape::THREE_AT_QUORUM.on_volumes();
     let wait = |_| thread::sleep(time);
-    let single = Ring::start_with(program, shape);
+    let single = start_ring_with(program, shape);
     // The stores' own files would hide what the engines cost.
     single.configure_stores("appendonly", "no");
     move_to(of_home, &single);
     let alone = measure(&single, &single, rate, Writes::Sets, wait);
     drop(single);
 
-    let mut both = Datacenters::start(program, shape, wanted.delay);
+    let mut both = start_datacenters(program, shape, wanted.delay);
     both.home.configure_stores("appendonly", "no");
     both.following.configure_stores("appendonly", "no");
     move_to(of_home, &both.home);

@@ -2,14 +2,12 @@
 
 use std::path::Path;
 
+use dynomite_rig::{Shape, stores, usage};
 use serde_json::{Value, json};
 
-use crate::candidate::Candidate;
-use crate::ring::Shape;
-use crate::server::programs;
-use crate::side_by_side::processor_seconds;
-use crate::uniform_load::{UniformLoad, Workload};
-use crate::usage;
+use crate::order::candidate::Candidate;
+use crate::order::side_by_side::processor_seconds;
+use crate::order::uniform_load::{UniformLoad, Workload};
 
 /// The variable with the parameters: `engine`, `kvrocks`, `memcached`, `nutcracker` and `libyaml`
 /// (paths), `millis` and `rounds`.
@@ -17,7 +15,7 @@ const WANTED: &str = "DYNOMITE_BENCH_STORES";
 
 #[test]
 fn a_load_counts_the_requests_that_its_store_has_served() {
-    let Some(redis) = programs().into_iter().next() else {
+    let Some(redis) = stores::first() else {
         return;
     };
     if let Ok(wanted) = std::env::var(WANTED) {
@@ -37,7 +35,7 @@ fn measure(redis: &Path, wanted: &Value) {
     let (memcached, millis) = (Path::new(path("memcached")), number("millis"));
     for _ in 0..number("rounds") {
         for (kind, store) in [("Redis", redis), ("Kvrocks", Path::new(path("kvrocks")))] {
-            let ring = |name, shape: Shape| Candidate::ring(name, store, shape.with_engine(engine));
+            let ring = |name, shape: Shape| Candidate::ring(name, engine, store, shape);
             let run = |candidates: &[_]| run_loads(kind, candidates, millis);
             // Only one ring runs at a time.
             run(&[Candidate::bare(store), ring("one node", Shape::ONE_NODE)]);

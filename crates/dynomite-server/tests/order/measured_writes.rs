@@ -6,18 +6,16 @@ use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dynomite_rig::{Engine, Ring, Shape, stores, usage};
 use rustix::process::Pid;
 use rustix::thread::gettid;
 use serde_json::{Value, json};
 
-use crate::candidate::Candidate;
-use crate::measured::BETWEEN_RACKS;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
-use crate::steady_load::{percentiles, write_through_pool};
-use crate::tls::Credentials;
-use crate::uniform_load::{UniformLoad, Workload};
-use crate::usage;
+use crate::order::candidate::Candidate;
+use crate::order::measured::BETWEEN_RACKS;
+use crate::order::steady_load::{percentiles, write_through_pool};
+use crate::order::tls::Credentials;
+use crate::order::uniform_load::{UniformLoad, Workload};
 
 /// The variable with the parameters: `engine` and optionally `earlier` (paths), `workloads` (each with
 /// the fields of [`Workload`]), `steady_rate`, `far_rate`, `millis` and `rounds`.
@@ -25,7 +23,7 @@ const WANTED: &str = "DYNOMITE_BENCH_WRITES";
 
 #[test]
 fn the_baseline_waits_once_for_each_pipeline_of_writes() {
-    let Some(store) = programs().into_iter().next() else {
+    let Some(store) = stores::first() else {
         return;
     };
     if let Ok(wanted) = std::env::var(WANTED) {
@@ -47,6 +45,8 @@ fn the_baseline_waits_once_for_each_pipeline_of_writes() {
         assert!(counted.contains(&line), "no {line} in {counted}");
     }
 }
+
+const SHAPE: Shape = Shape::THREE_AT_QUORUM.polling_every(Duration::from_secs(1));
 
 /// A primary with replicas, and a ring for each engine.
 struct Contest {
@@ -95,27 +95,22 @@ impl WritesBench<'_> {
         number(&self.wanted["millis"])
     }
 
-    fn shape(&self, engine: &str) -> Option<Shape> {
-        let engine = self.wanted[engine].as_str()?.to_owned().leak();
-        Some(
-            Shape::THREE_AT_QUORUM
-                .polling_as_in_pods()
-                .with_engine(engine),
-        )
+    fn engine(&self, name: &str) -> Option<Engine> {
+        self.wanted[name].as_str().map(Engine::new)
     }
 
     fn start(&self, credentials: Option<Rc<Credentials>>) -> Contest {
-        let start = |shape: Shape| match &credentials {
-            None => Ring::start_with(self.store, shape),
+        let start = |engine| match &credentials {
+            None => Ring::start(&engine, self.store, SHAPE),
             Some(credentials) => {
-                let ring = Ring::start_with(self.store, shape.on_volumes());
+                let ring = Ring::start(&engine, self.store, SHAPE.on_volumes());
                 credentials.require_at(&ring);
                 ring
             }
         };
         let rings = [("ring", "engine"), ("earlier", "earlier")]
             .into_iter()
-            .filter_map(|(name, engine)| Some((name, Rc::new(start(self.shape(engine)?)))));
+            .filter_map(|(name, engine)| Some((name, Rc::new(start(self.engine(engine)?)))));
         Contest {
             primary: Candidate::primary(self.store, credentials.clone()),
             rings: rings.collect(),
@@ -199,10 +194,12 @@ impl WritesBench<'_> {
     }
 
     fn far(&self) -> Value {
-        let start = |it: Shape| Rc::new(Ring::start_with(self.store, it.delayed(BETWEEN_RACKS)));
-        let shape = self.shape("engine").unwrap();
-        let (ring, classical) = (start(shape), start(shape.classical()));
-        let earlier = self.shape("earlier").map(start);
+        let start = |engine: &Engine, it: Shape| {
+            Rc::new(Ring::start(engine, self.store, it.delayed(BETWEEN_RACKS)))
+        };
+        let own = self.engine("engine").unwrap();
+        let (ring, classical) = (start(&own, SHAPE), start(&own, SHAPE.classical()));
+        let earlier = self.engine("earlier").map(|it| start(&it, SHAPE));
         self.latencies(number(&self.wanted["far_rate"]), self.millis(), || {
             let leader = ring.leader();
             let followers = ring.racks_without(leader);

@@ -1,10 +1,8 @@
 //! A relay before Redis and Kvrocks drops or doubles one answer.
 
-use crate::connection::{Connection, Reply};
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::{is_redis_6, kvrocks, programs};
-use crate::store_relay::{FAULTS, closed_connections};
+use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores};
+
+use crate::order::{closed_connections, start_ring_with};
 
 const CLIENTS: usize = 6;
 
@@ -76,10 +74,10 @@ fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
 
 #[test]
 fn a_request_with_a_marker_gets_no_foreign_answer_and_no_write_counts_twice() {
-    let redis = programs().into_iter().find(|it| !is_redis_6(it));
-    for program in redis.into_iter().chain(kvrocks()) {
-        for copies in FAULTS {
-            let ring = Ring::start_with(&program, Shape::THREE_AT_ONE.with_store_relays());
+    let redis = stores::all().into_iter().find(|it| !stores::is_redis_6(it));
+    for program in redis.into_iter().chain(stores::kvrocks()) {
+        for copies in [0, 2] {
+            let ring = start_ring_with(&program, Shape::THREE_AT_ONE.with_store_relays());
             let leader = ring.leader();
             for index in 0..CLIENTS {
                 let (key, value) = (format!("key{index}"), value(index, 0));

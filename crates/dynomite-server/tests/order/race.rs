@@ -7,9 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use crate::connection::{Connection, Reply};
-use crate::rig::eventually;
-use crate::ring::Ring;
+use dynomite_rig::{Connection, Reply, Ring, eventually};
 
 /// Increments a version if it is the expected one. Returns whether it did, and the version.
 const CHECK_AND_SET: &str = "local version = tonumber(redis.call('GET', KEYS[1]) or '0') \

@@ -2,11 +2,11 @@
 
 use std::thread;
 
+use dynomite_rig::{Reply, Shape};
 use rustix::process::Signal;
 
-use crate::connection::Reply;
-use crate::race::Race;
-use crate::ring::{Ring, Shape};
+use crate::order::race::Race;
+use crate::order::start_ring;
 
 #[test]
 fn races_are_fair_while_nothing_fails() {
@@ -15,7 +15,7 @@ fn races_are_fair_while_nothing_fails() {
         Shape::THREE_AT_ONE,
         Shape::THREE_AT_QUORUM,
     ] {
-        let Some(ring) = Ring::start(shape) else {
+        let Some(ring) = start_ring(shape) else {
             return;
         };
         for clients in [2, 3, 8] {
@@ -28,7 +28,7 @@ fn races_are_fair_while_nothing_fails() {
 /// Shows that the other tests can fail.
 #[test]
 fn the_same_races_have_faults_in_a_classical_ring() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE.classical()) else {
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE.classical()) else {
         return;
     };
     let outcome = Race::new(&ring, "classical", &ring.racks(), 8).run();
@@ -39,7 +39,7 @@ fn the_same_races_have_faults_in_a_classical_ring() {
 /// Shows that the judge blames nothing but the ring.
 #[test]
 fn the_same_races_have_no_fault_in_one_store() {
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE.classical()) else {
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE.classical()) else {
         return;
     };
     let outcome = Race::new(&ring, "single", &[0], 8).run();
@@ -49,7 +49,7 @@ fn the_same_races_have_no_fault_in_one_store() {
 
 #[test]
 fn races_are_fair_with_a_rack_down() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let follower = ring.racks_without(ring.leader())[0];
@@ -60,7 +60,7 @@ fn races_are_fair_with_a_rack_down() {
 
 #[test]
 fn races_are_fair_when_the_leader_is_killed() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let leader = ring.leader();
@@ -70,7 +70,7 @@ fn races_are_fair_when_the_leader_is_killed() {
 
 #[test]
 fn races_are_fair_when_the_leader_shuts_down() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let leader = ring.leader();
@@ -80,7 +80,7 @@ fn races_are_fair_when_the_leader_shuts_down() {
 
 #[test]
 fn races_are_fair_when_the_leader_is_stopped_and_continued() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let leader = ring.leader();
@@ -94,7 +94,7 @@ fn races_are_fair_when_the_leader_is_stopped_and_continued() {
 
 #[test]
 fn races_are_fair_when_racks_are_cut_apart() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.relayed()) else {
         return;
     };
     let mend = || ring.mend();
@@ -115,7 +115,7 @@ fn races_are_fair_when_racks_are_cut_apart() {
 
 #[test]
 fn races_are_fair_and_locks_last_with_clocks_ten_minutes_apart() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.skewed(600)) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.skewed(600)) else {
         return;
     };
     let clock = |rack| {
@@ -156,7 +156,7 @@ fn races_are_fair_and_locks_last_with_clocks_ten_minutes_apart() {
 fn ten_thousand_races_of_plain_sets_leave_no_difference() {
     const KEYS: usize = 10_000;
     const BATCH: usize = 50;
-    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+    let Some(ring) = start_ring(Shape::TWO_AT_ONE) else {
         return;
     };
     let keys: Vec<String> = (0..KEYS).map(|key| format!("key:{key}")).collect();

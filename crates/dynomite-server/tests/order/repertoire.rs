@@ -1,6 +1,6 @@
 //! Every write command, and the reads with large answers, for keys of any size.
 
-use crate::connection::{Connection, Reply};
+use dynomite_rig::{Connection, Reply};
 
 /// The requests for one type of key.
 pub struct Repertoire {

@@ -4,12 +4,10 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use dynomite_protocol::order::{BOOKMARK_KEY, Resumption};
+use dynomite_rig::{Reply, Ring, Shape, alone, eventually, stores};
 use rustix::process::Signal;
 
-use crate::connection::Reply;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
+use crate::order::{start_ring, start_ring_with};
 
 /// Writes that show when they are repeated or missed, with transactions of their own.
 fn write(ring: &Ring, rack: usize, rounds: usize) {
@@ -72,8 +70,8 @@ fn open_file(store: &Path) -> PathBuf {
 
 #[test]
 fn a_follower_resumes_wherever_its_append_only_file_ends() {
-    for program in programs() {
-        let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    for program in stores::all() {
+        let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         for lost in [0, 5, 100, 333, 2001] {
             let leader = ring.leader();
             let rack = ring.racks_without(leader)[0];
@@ -101,10 +99,11 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
 
 #[test]
 fn a_long_absence_with_evictions_is_made_up_from_the_backlog() {
-    let Some(program) = programs().into_iter().next() else {
+    let _alone = alone();
+    let Some(program) = stores::first() else {
         return;
     };
-    let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
     ring.configure_stores("maxmemory-policy", "allkeys-random");
     ring.configure_stores("maxmemory", "64mb");
     let rack = ring.leader();
@@ -130,7 +129,8 @@ fn a_long_absence_with_evictions_is_made_up_from_the_backlog() {
 
 #[test]
 fn a_write_above_the_limit_of_the_queue_leaves_no_gap_in_the_backlog() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.on_volumes()) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.on_volumes()) else {
         return;
     };
     let leader = ring.leader();
@@ -148,8 +148,8 @@ fn a_write_above_the_limit_of_the_queue_leaves_no_gap_in_the_backlog() {
 
 #[test]
 fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
-    for program in programs() {
-        let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    for program in stores::all() {
+        let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         let leader = ring.leader();
         let (rack, mut client) = (ring.racks_without(leader)[0], ring.client(leader));
         eventually("the ballot is saved", || ring.facts(rack).resumable);
@@ -169,7 +169,7 @@ fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
 
 #[test]
 fn a_client_that_tracks_all_keys_never_hears_of_the_position() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.on_volumes()) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.on_volumes()) else {
         return;
     };
     let rack = ring.racks_without(ring.leader())[0];

@@ -2,15 +2,13 @@
 
 use std::path::Path;
 
+use dynomite_rig::{Connection, Reply, Shape, stores, usage};
 use rustix::process::{Pid, Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use crate::candidate::Candidate;
-use crate::connection::{Connection, Reply};
-use crate::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
-use crate::ring::Shape;
-use crate::server::programs;
-use crate::{threads, tls, usage};
+use crate::order::candidate::Candidate;
+use crate::order::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
+use crate::order::{threads, tls};
 
 /// The variable with the parameters: `benchmark`, `engine`, `nutcracker`, `libyaml` and `netflix`
 /// (paths), `requests`, `clients`, `rounds`, and `threads` (whether to measure them).
@@ -22,13 +20,13 @@ pub const KEYS: u32 = 1000;
 fn an_idle_client_takes_little_memory() {
     const CLIENTS: usize = 500;
     const KIBIBYTES_EACH: usize = 32;
-    let Some(store) = programs().into_iter().next() else {
+    let Some(store) = stores::first() else {
         return;
     };
     if let Ok(wanted) = std::env::var(WANTED) {
         return measure(&store, &serde_json::from_str(&wanted).unwrap());
     }
-    let node = Candidate::ring("one node", &store, Shape::ONE_NODE);
+    let node = Candidate::ring("one node", crate::PROGRAM, &store, Shape::ONE_NODE);
     assert!(processor_seconds(&node) > 0.0);
     let [before, after] = resident_with_idle_clients(node, CLIENTS);
     assert!(
@@ -42,7 +40,7 @@ fn measure(store: &Path, wanted: &Value) {
     let path = |name: &str| wanted[name].as_str().unwrap();
     let number = |name: &str| u32::try_from(wanted[name].as_u64().unwrap()).unwrap();
     let engine: &str = path("engine").to_owned().leak();
-    let ring = |name, shape: Shape| Candidate::ring(name, store, shape.with_engine(engine));
+    let ring = |name, shape: Shape| Candidate::ring(name, engine, store, shape);
     let one_node = || ring("one node", Shape::ONE_NODE);
     let nutcracker = || Candidate::nutcracker(store, path("nutcracker"), path("libyaml"));
     let clients = number("clients") as usize;

@@ -1,24 +1,14 @@
 //! Writes at a fixed rate, and their latencies.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::sync::mpsc::channel;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use dynomite_protocol::resp::Request;
+use dynomite_rig::Connection;
 use serde_json::{Value, json};
 
-use crate::candidate::Candidate;
-use crate::client::Caller;
-use crate::measured::CONNECTIONS;
-use crate::rig::PATIENCE;
-use crate::ring::Ring;
-use crate::uniform_load::{Protocol, WAIT};
-
-/// Every fifth write of one connection sets this key to the microseconds since the start of the load.
-pub const CLOCK: &str = "clock";
+use crate::order::candidate::Candidate;
+use crate::order::measured::CONNECTIONS;
+use crate::order::uniform_load::{Protocol, WAIT};
 
 /// The times are in milliseconds.
 pub fn percentiles(mut times: Vec<Duration>) -> Value {
@@ -35,7 +25,7 @@ pub fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> V
     let (protocol, interval) = (candidate.protocol, Duration::from_secs(1) / rate);
     let mut callers: Vec<_> = (0..CONNECTIONS).map(|_| candidate.caller()).collect();
     let start = Instant::now() + LEAD;
-    let write_share = |caller: &mut Caller, first: u32| {
+    let write_share = |caller: &mut Connection, first: u32| {
         let counts = (first..).step_by(CONNECTIONS as usize);
         let latencies = counts.take_while(|it| interval * *it < time).map(|count| {
             let due = start + interval * count;
@@ -54,137 +44,14 @@ pub fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> V
     })
 }
 
-fn set_at(due: Instant, caller: &mut Caller, protocol: Protocol, key: u32) {
+fn set_at(due: Instant, caller: &mut Connection, protocol: Protocol, key: u32) {
     let waits = protocol == Protocol::RedisWithWait;
     let request = protocol.exchange("SET", key, 100).0 + if waits { WAIT } else { "" };
     thread::sleep(due.saturating_duration_since(Instant::now()));
     caller.write(&request).unwrap();
-    assert_eq!(caller.answer().unwrap(), "+OK");
+    assert_eq!(caller.answer(), "+OK");
     if waits {
-        let replicas = caller.answer().unwrap();
+        let replicas = caller.answer();
         assert!(matches!(&*replicas, ":1" | ":2"), "{replicas}");
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Writes {
-    Sets,
-    Increments {
-        keys: u32,
-    },
-    /// Of the keys of `Sets`.
-    Extensions,
-}
-
-impl Writes {
-    pub fn key(self, count: u32) -> String {
-        match self {
-            Self::Sets | Self::Extensions => format!("key:{}", count % 1000),
-            Self::Increments { keys } => format!("counter:{}", count % keys),
-        }
-    }
-
-    pub fn words<'a>(self, key: &'a str, value: &'a str) -> Vec<&'a str> {
-        match self {
-            Self::Sets => vec!["SET", key, value],
-            Self::Increments { .. } => vec!["INCR", key],
-            Self::Extensions => vec!["EXPIRE", key, "900"],
-        }
-    }
-}
-
-/// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a
-/// slow ring does not lower the load.
-pub struct Load {
-    /// The writers stop when this is dropped.
-    start: Arc<Instant>,
-    connections: Vec<JoinHandle<Vec<Duration>>>,
-}
-
-impl Load {
-    pub fn of(ring: &Ring, rate: u32, writes: Writes) -> Self {
-        let nodes = ring.racks().into_iter().map(|it| ring.node(it).clients);
-        Self::start(&nodes.collect::<Vec<_>>(), rate, writes, "")
-    }
-
-    /// All keys begin with `prefix`.
-    pub fn with_prefix(nodes: &[SocketAddr], rate: u32, prefix: &str) -> Self {
-        Self::start(nodes, rate, Writes::Sets, prefix)
-    }
-
-    fn start(nodes: &[SocketAddr], rate: u32, writes: Writes, prefix: &str) -> Self {
-        let start = Arc::new(Instant::now());
-        let interval = Duration::from_secs(nodes.len() as u64) / rate;
-        let connect = |&node| {
-            write(
-                node,
-                &start,
-                interval,
-                writes,
-                prefix.to_owned(),
-                writes == Writes::Sets && node == nodes[0],
-            )
-        };
-        Self {
-            connections: nodes.iter().map(connect).collect(),
-            start,
-        }
-    }
-
-    pub fn started(&self) -> Instant {
-        *self.start
-    }
-
-    /// The latency of each write, from the time at which it was due.
-    pub fn finish(self) -> Vec<Duration> {
-        drop(self.start);
-        self.connections
-            .into_iter()
-            .flat_map(|it| it.join().unwrap())
-            .collect()
-    }
-}
-
-fn write(
-    node: SocketAddr,
-    start: &Arc<Instant>,
-    interval: Duration,
-    writes: Writes,
-    prefix: String,
-    sets_clock: bool,
-) -> JoinHandle<Vec<Duration>> {
-    let mut stream = TcpStream::connect(node).unwrap();
-    stream.set_nodelay(true).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let answers = BufReader::new(stream.try_clone().unwrap()).lines();
-    let (running, start, (sent, due_times)) = (Arc::downgrade(start), **start, channel());
-    thread::spawn(move || {
-        for count in (0..u32::MAX).take_while(|it| *it == 0 || running.strong_count() > 0) {
-            let due = interval * count;
-            thread::sleep(due.saturating_sub(start.elapsed()));
-            let key = if sets_clock && count % 5 == 0 {
-                format!("{prefix}{CLOCK}")
-            } else {
-                format!("{prefix}{}", writes.key(count))
-            };
-            let value = format!("{:0100}", due.as_micros());
-            sent.send(start + due).unwrap();
-            stream
-                .write_all(Request::from_args(&writes.words(&key, &value)).raw())
-                .unwrap();
-        }
-    });
-    thread::spawn(move || {
-        let latencies = due_times.into_iter().zip(answers).map(|(due, answer)| {
-            let answer = answer.unwrap();
-            match writes {
-                Writes::Sets => assert_eq!(answer, "+OK"),
-                Writes::Increments { .. } | Writes::Extensions => {
-                    assert!(answer.starts_with(':'), "{answer}");
-                }
-            }
-            due.elapsed()
-        });
-        latencies.collect()
-    })
 }

@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
-use crate::connection::Reply;
-use crate::each_store::a_newcomer_copies_and_follows;
-use crate::heavy::beside_counters;
-use crate::repertoire::{self, REPERTOIRES};
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::programs;
+use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
+
+use crate::order::each_store::a_newcomer_copies_and_follows;
+use crate::order::heavy::beside_counters;
+use crate::order::repertoire::{self, REPERTOIRES};
+use crate::order::start_ring_with;
 
 const SIZE: usize = 300;
 
@@ -17,12 +16,12 @@ fn older_ring(shape: Shape) -> Option<Ring> {
         println!("no older store: set DYNOMITE_OLDER_STORE to Redis 7.2");
         return None;
     };
-    Some(Ring::start_with(&PathBuf::from(older), shape))
+    Some(start_ring_with(&PathBuf::from(older), shape))
 }
 
 /// No client writes during the copy, because no sidecar stops it at the cut.
 fn upgrade(ring: &mut Ring, rack: usize) {
-    ring.replace(rack, &programs()[0]);
+    ring.replace(rack, &stores::all()[0]);
     let donor = ring.leader_among(&ring.racks_without(rack));
     a_newcomer_copies_and_follows(ring, rack, donor);
 }
@@ -118,8 +117,8 @@ fn an_older_store_that_cannot_repeat_an_effect_leaves_the_order() {
 
 #[test]
 fn no_store_confirms_an_entry_that_it_has_rejected() {
-    for program in programs() {
-        let ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM);
+    for program in stores::all() {
+        let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
         let leader = ring.leader();
         ring.configure_stores("replica-read-only", "no");
         for rack in ring.racks_without(leader) {

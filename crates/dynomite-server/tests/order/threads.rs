@@ -4,16 +4,14 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
+use dynomite_rig::{Reply, Shape, THREADS, alone, usage};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::{Value, json};
 
-use crate::candidate::Candidate;
-use crate::connection::Reply;
-use crate::measured::{BenchmarkLoad, figures_of};
-use crate::rig::THREADS;
-use crate::ring::{Ring, Shape};
-use crate::side_by_side::{KEYS, fill};
-use crate::usage;
+use crate::order::candidate::Candidate;
+use crate::order::measured::{BenchmarkLoad, figures_of};
+use crate::order::side_by_side::{KEYS, fill};
+use crate::order::start_ring;
 
 /// Measures `GET` at a node that may use one processor, and then two. Store and clients get the
 /// other processors. Returns the requests per second, for each length of a pipeline.
@@ -27,7 +25,7 @@ pub fn rates(store: &Path, engine: &'static str, program: &str, requests: u32) -
     // One `redis-benchmark` is slower than the engine. Programs inherit the processors.
     let clients = u32::try_from(others.len().min(4)).unwrap();
     sched_setaffinity(None, &set_of(others)).unwrap();
-    let node = Candidate::ring("one node", store, Shape::ONE_NODE.with_engine(engine));
+    let node = Candidate::ring("one node", engine, store, Shape::ONE_NODE);
     fill(node.client(), BYTES);
     let measure = |(pipeline, requests): (u32, u32)| {
         let connections = 48 * clients;
@@ -73,7 +71,8 @@ pub fn set_of(processors: &[usize]) -> CpuSet {
 #[test]
 fn threads_share_the_work_and_every_client_gets_its_answers_in_order() {
     const CLIENTS: usize = 40;
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let node = ring.node(ring.leader()).pid();

@@ -7,18 +7,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 
 use dynomite_protocol::access::AccessFile;
+use dynomite_rig::{
+    Authority, Connection, Dir, Engine, PEER, Reply, Ring, Shape, StopOnDrop, Store, eventually,
+    free_port, usage,
+};
 use rustix::process::Pid;
 use serde_json::{Value, json};
 
-use crate::authority::{Authority, PEER};
-use crate::client::Caller;
-use crate::connection::Reply;
-use crate::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
-use crate::rig::{eventually, socket_dir};
-use crate::ring::{Ring, Shape, free_port};
-use crate::server::Server;
-use crate::side_by_side::{KEYS, fill};
-use crate::usage;
+use crate::order::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
+use crate::order::side_by_side::{KEYS, fill};
+use crate::order::start_ring;
 
 const PASSWORD: &str = "secret";
 const BYTES: usize = 512;
@@ -71,9 +69,9 @@ impl Credentials {
         )
     }
 
-    pub fn log_in(&self, address: SocketAddr) -> Caller {
-        let mut caller = Caller::tls(address, &self.0, None);
-        assert_eq!(caller.ask(&["AUTH", PASSWORD]), "+OK");
+    pub fn log_in(&self, address: SocketAddr) -> Connection {
+        let mut caller = Connection::tls(address, &self.0, None);
+        assert_eq!(caller.ask_text(&format!("AUTH {PASSWORD}")), "+OK");
         caller
     }
 }
@@ -81,7 +79,7 @@ impl Credentials {
 #[test]
 fn links_move_to_tls_without_a_failed_or_repeated_write() {
     for shape in [Shape::THREE_AT_QUORUM, Shape::TWO_AT_ONE] {
-        let Some(ring) = Ring::start(shape) else {
+        let Some(ring) = start_ring(shape) else {
             return;
         };
         let ca = Authority::new("ca");
@@ -98,12 +96,9 @@ fn links_move_to_tls_without_a_failed_or_repeated_write() {
                     }
                 });
             }
-            let moved = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-                ring.secure(&file("optional", &ca, false));
-                ring.secure(&file("required", &ca, true));
-            }));
-            stop.store(true, Ordering::Relaxed);
-            moved.unwrap();
+            let _stop = StopOnDrop(stop);
+            ring.secure(&file("optional", &ca, false));
+            ring.secure(&file("required", &ca, true));
         });
         ring.wait_until_level();
         let count = Reply::Text(count.load(Ordering::Relaxed).to_string());
@@ -116,7 +111,7 @@ fn links_move_to_tls_without_a_failed_or_repeated_write() {
 
 #[test]
 fn an_idle_tls_client_takes_little_memory() {
-    let Some(ring) = Ring::start(Shape::ONE_NODE) else {
+    let Some(ring) = start_ring(Shape::ONE_NODE) else {
         return;
     };
     let ca = Authority::new("ca");
@@ -132,11 +127,11 @@ fn an_idle_tls_client_takes_little_memory() {
 fn idle_kibibytes(process: Pid, address: SocketAddr, ca: &Authority, clients: usize) -> f64 {
     let before = usage::kibibytes(process, "VmRSS");
     let connect = |_| {
-        let mut client = Caller::tls(address, ca, None);
-        assert_eq!(client.ask(&["GET", "absent"]), "$-1");
+        let mut client = Connection::tls(address, ca, None);
+        client.expect("GET absent", "$-1");
         client
     };
-    let idle: Vec<Caller> = (0..clients).map(connect).collect();
+    let idle: Vec<Connection> = (0..clients).map(connect).collect();
     let grown = usage::kibibytes(process, "VmRSS").saturating_sub(before);
     let number = |count: usize| f64::from(u32::try_from(count).unwrap());
     number(grown) / number(idle.len())
@@ -192,10 +187,10 @@ pub fn costs(
         requests,
     };
     let (ca, clients) = (Authority::new("ca"), clients.min(MAX_IDLE));
-    let dir = socket_dir("tls");
+    let dir = Dir::fresh();
     let port = free_port();
     let settings = tls_settings(&ca, &dir, port);
-    let bare = Server::start_with(store, &dir, "store", free_port(), &settings);
+    let bare = Store::start_with(store, &dir, "store", free_port(), &settings);
     let pid = Pid::from_raw(bare.client().info("process_id").parse().unwrap()).unwrap();
     let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
     let idle = idle_kibibytes(pid, at(port), &ca, clients);
@@ -210,7 +205,7 @@ pub fn costs(
         ("one node", Shape::ONE_NODE),
         ("three racks", Shape::THREE_AT_QUORUM),
     ] {
-        let ring = Ring::start_with(store, shape.with_engine(engine));
+        let ring = Ring::start(&Engine::new(engine), store, shape);
         let leader = ring.leader();
         let rack = ring.racks_without(leader).pop().unwrap_or(leader);
         let engines: Vec<Pid> = ring.racks().iter().map(|it| ring.node(*it).pid()).collect();
@@ -224,7 +219,7 @@ pub fn costs(
         all.push(json!({"candidate": name, "clear": clear, "tls": tls}));
     }
     // A new process, because a process reuses the buffers of earlier loads.
-    let ring = Ring::start_with(store, Shape::ONE_NODE.with_engine(engine));
+    let ring = Ring::start(&Engine::new(engine), store, Shape::ONE_NODE);
     ring.secure(&file("optional", &ca, false));
     let node = ring.node(0);
     all[1]["idle"] = json!(idle_kibibytes(node.pid(), node.clients, &ca, clients));

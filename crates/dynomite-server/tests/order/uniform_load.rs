@@ -6,9 +6,10 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use crate::candidate::Candidate;
-use crate::measured::CONNECTIONS;
-use crate::rig::PATIENCE;
+use dynomite_rig::PATIENCE;
+
+use crate::order::candidate::Candidate;
+use crate::order::measured::CONNECTIONS;
 
 /// It has no timeout, so its reply counts one replica or both.
 pub const WAIT: &str = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";

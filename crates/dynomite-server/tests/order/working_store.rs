@@ -1,14 +1,14 @@
 //! The driver tells a silent store that works from a silent store that does nothing.
 
+use dynomite_rig::{Reply, Shape, alone, eventually};
 use rustix::process::{Signal, kill_process};
 
-use crate::connection::Reply;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
+use crate::order::start_ring;
 
 #[test]
 fn a_store_keeps_its_lead_while_it_computes_and_loses_it_when_it_is_stopped() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     // A new leader keeps its lead for one timeout, whatever its store does.
@@ -37,7 +37,8 @@ fn a_store_keeps_its_lead_while_it_computes_and_loses_it_when_it_is_stopped() {
 
 #[test]
 fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_large_write() {
-    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+    let _alone = alone();
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
     let leader = ring.leader();

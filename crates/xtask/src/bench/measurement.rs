@@ -51,7 +51,7 @@ impl Measurement {
         } else {
             process::development_cargo("test")
         };
-        command.args(["--test", "order", self.test]);
+        command.args(["--test", "server", self.test]);
         command
     }
 }

@@ -230,7 +230,7 @@ mod tests {
             ("tests/e2e", "test", "cluster", Level::Cluster),
             ("tests/e2e", "lib", "dynomite_e2e", Level::Io),
             ("crates/dynomite-api", "test", "cluster", Level::Pure),
-            ("crates/dynomite-server", "test", "order", Level::Rings),
+            ("crates/dynomite-server", "test", "server", Level::Rings),
             (
                 "crates/dynomite-bucket",
                 "test",

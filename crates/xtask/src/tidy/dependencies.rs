@@ -104,6 +104,7 @@ const TABLE: &[Allowed] = &[
     ),
     with_io("kubectl-dynomite", &["dynomite-api", "dynomite-protocol"]),
     with_io("dynomite-server", &["dynomite-engine", "dynomite-protocol"]),
+    with_io("dynomite-rig", &["dynomite-protocol"]),
     with_io(
         "dynomite-sim",
         &[

@@ -5,11 +5,9 @@
 //! - `commands`: the syntax of each command, and how alike its answers must be
 //! - `kvrocks`: the same for Kvrocks
 //! - `syntax`, `words`: random requests from a syntax
-//! - `answer`: answers with their exact types
 //! - `pair`: sends one case to both servers, and compares answers and data
 //! - `rules`: whether users may send the same requests
 
-mod answer;
 mod commands;
 mod kvrocks;
 mod pair;
@@ -20,12 +18,13 @@ mod words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use dynomite_rig::{stores, strings};
+
 use self::commands::{GROUPS, Group, NOT_COMPARED, name_of};
 use self::pair::Pair;
 use self::syntax::Generator;
-use crate::client::strings;
-use crate::grid::{BOTH_KINDS, Grid};
-use crate::server::{kvrocks, programs};
+use crate::clients::grid::{BOTH_KINDS, Grid};
+use crate::is_long;
 
 /// A round is one case for each syntax and protocol. The cases of every third round are damaged.
 #[derive(Clone, Copy)]
@@ -36,7 +35,7 @@ struct Rounds {
 
 #[test]
 fn every_command_of_the_table_has_a_syntax_or_a_reason() {
-    for program in programs().into_iter().take(1).chain(kvrocks()) {
+    for program in stores::all().into_iter().take(1).chain(stores::kvrocks()) {
         let grid = Grid::start(&program, (1, 1));
         let syntaxes = GROUPS
             .iter()
@@ -55,7 +54,7 @@ fn every_command_of_the_table_has_a_syntax_or_a_reason() {
 
 /// The commands that the ring does not refuse.
 fn table(grid: &Grid) -> Vec<String> {
-    let names = strings(&grid.client(0).ask("COMMAND LIST"));
+    let names = strings(&grid.client(0).ask_text("COMMAND LIST"));
     assert!(names.len() > 200, "{names:?}");
     names
 }
@@ -67,7 +66,7 @@ fn random_requests_get_the_answers_of_a_bare_store() {
         long: 18,
     };
     compare_with(
-        &programs(),
+        &stores::all(),
         rounds,
         &commands::all(GROUPS).collect::<Vec<_>>(),
     );
@@ -79,19 +78,18 @@ fn random_requests_get_the_answers_of_a_bare_kvrocks() {
         first_ring: 1,
         long: 9,
     };
-    compare_with(kvrocks().as_slice(), rounds, &kvrocks::syntaxes());
+    compare_with(stores::kvrocks().as_slice(), rounds, &kvrocks::syntaxes());
 }
 
 fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'static str)]) {
-    let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
     // The shortest example for each command.
     let mut differences: BTreeMap<&str, String> = BTreeMap::new();
     let mut seed = 0;
     for (index, program) in programs.iter().enumerate() {
         // Stores differ in their answers, and rings in their paths. An election takes seconds.
-        let kinds = if is_long || index == 0 { 2 } else { 1 };
+        let kinds = if is_long() || index == 0 { 2 } else { 1 };
         for &shape in &BOTH_KINDS[..kinds] {
-            let rounds = match (is_long, seed) {
+            let rounds = match (is_long(), seed) {
                 (true, _) => rounds.long,
                 (false, 0) => rounds.first_ring,
                 (false, _) => 1,

@@ -1,15 +1,14 @@
 //! A ring and a bare store that get the same cases.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use super::answer::{Answer, Wire};
+use dynomite_rig::{Answer, Connection, Store, digest};
+
 use super::commands::{Group, Likeness};
 use super::syntax::Case;
 use super::words::GARBAGE;
-use crate::connection::Connection;
-use crate::digest;
-use crate::grid::Grid;
-use crate::server::Server;
+use crate::clients::grid::Grid;
 
 /// The refusals that a ring gives by design. A damaged request may get one.
 const REFUSALS: &[&str] = &[
@@ -24,7 +23,7 @@ const REFUSALS: &[&str] = &[
 /// One of the two servers.
 struct Side {
     address: SocketAddr,
-    wire: Wire,
+    wire: Connection,
     /// The stores that execute the writes.
     stores: Vec<Connection>,
 }
@@ -41,12 +40,12 @@ impl<'a> Pair<'a> {
     pub(super) fn new(
         grid: &'a Grid,
         (racks, _): (usize, usize),
-        bare: &Server,
+        bare: &Store,
         protocol: u8,
     ) -> Self {
         let side = |address, stores| Side {
             address,
-            wire: Wire::open(address, protocol),
+            wire: open(address, protocol),
             stores,
         };
         let first = if racks > 1 { grid.leader() } else { 0 };
@@ -55,7 +54,7 @@ impl<'a> Pair<'a> {
         Self {
             grid,
             ring: side(grid.node(first + usize::from(protocol) - 2).clients, stores),
-            bare: side(([127, 0, 0, 1], bare.port).into(), vec![bare.client()]),
+            bare: side(bare.address(), vec![bare.client()]),
             protocol,
         }
     }
@@ -116,7 +115,7 @@ impl<'a> Pair<'a> {
         }
         // A digest includes an expired key until a read removes it. And the leader may have changed.
         for side in [&mut self.ring, &mut self.bare] {
-            side.wire.ask(&[[&["exists".to_owned()], keys].concat()]);
+            ask_all(&mut side.wire, &[[&["exists".to_owned()], keys].concat()]);
         }
         self.grid.wait_until_equal();
         self.ring.digests(keys) == self.bare.digests(keys)
@@ -147,8 +146,8 @@ impl Side {
     /// Fills the keys of a case, and returns the answers to its requests.
     fn run(&mut self, group: &Group, case: &Case, protocol: u8) -> Vec<Answer> {
         if group.own_connection {
-            self.wire.ask(&case.setup);
-            return Wire::open(self.address, protocol).ask_and_quit(&case.requests);
+            ask_all(&mut self.wire, &case.setup);
+            return ask_and_quit(open(self.address, protocol), &case.requests);
         }
         let mut requests = case.requests.clone();
         // `EXEC` nests the answer, and only the outermost elements are sorted.
@@ -156,7 +155,7 @@ impl Side {
             requests.insert(0, vec!["multi".to_owned()]);
             requests.push(vec!["exec".to_owned()]);
         }
-        let mut answers = self.wire.ask(&[&case.setup[..], &requests].concat());
+        let mut answers = ask_all(&mut self.wire, &[&case.setup[..], &requests].concat());
         answers.split_off(case.setup.len())
     }
 
@@ -173,7 +172,41 @@ impl Side {
 
     fn delete(&mut self, keys: &[String]) {
         if !keys.is_empty() {
-            self.wire.ask(&[[&["del".to_owned()], keys].concat()]);
+            ask_all(&mut self.wire, &[[&["del".to_owned()], keys].concat()]);
         }
     }
+}
+
+fn open(address: SocketAddr, protocol: u8) -> Connection {
+    let mut wire = Connection::to(address).unwrap();
+    assert!(protocol == 2 || wire.ask_text("hello 3").starts_with('%'));
+    wire
+}
+
+/// Sends requests in one write. Each character is one byte, so that words can be binary.
+fn send_all(wire: &mut Connection, requests: &[Vec<String>]) {
+    let binary = |word: &String| word.chars().map(|it| u8::try_from(it).unwrap()).collect();
+    let words = |request: &Vec<String>| request.iter().map(binary).collect();
+    let requests: Vec<Vec<Vec<u8>>> = requests.iter().map(words).collect();
+    wire.send_words(&requests).unwrap();
+}
+
+fn next(wire: &mut Connection) -> Option<Answer> {
+    match wire.next_answer() {
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+        answer => answer.expect("an answer, or the end of the connection"),
+    }
+}
+
+/// One answer for each request.
+fn ask_all(wire: &mut Connection, requests: &[Vec<String>]) -> Vec<Answer> {
+    send_all(wire, requests);
+    let answers: Option<_> = requests.iter().map(|_| next(wire)).collect();
+    answers.unwrap_or_else(|| panic!("closed after {requests:?}"))
+}
+
+/// Every answer until `QUIT`, for requests that get several answers or no answer.
+fn ask_and_quit(mut wire: Connection, requests: &[Vec<String>]) -> Vec<Answer> {
+    send_all(&mut wire, &[requests, &[vec!["quit".to_owned()]]].concat());
+    std::iter::from_fn(|| next(&mut wire)).collect()
 }

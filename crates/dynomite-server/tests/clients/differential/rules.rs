@@ -1,9 +1,10 @@
 //! A ring and a store on its own have the same users: they must allow the same requests.
 
+use dynomite_rig::Connection;
+
 use super::commands;
 use super::syntax::Generator;
-use crate::client::Client;
-use crate::users::with_same_users;
+use crate::clients::users::with_same_users;
 
 /// A generated key has its type in its name.
 const USERS: &[&str] = &[
@@ -16,10 +17,10 @@ const USERS: &[&str] = &[
 ];
 
 /// The answer without the name of the key: with several forbidden keys, any may be named.
-fn verdict(client: &mut Client, user: &str, request: &[String]) -> String {
+fn verdict(client: &mut Connection, user: &str, request: &[String]) -> String {
     let head = ["ACL", "DRYRUN", user].map(str::as_bytes);
     let words = head.into_iter().chain(request.iter().map(String::as_bytes));
-    client.send_words(&words.collect::<Vec<_>>());
+    client.send_bytes(&words.collect::<Vec<_>>());
     let answer = client.answer();
     let is_denial = answer.contains("has no permissions");
     let what = answer.rsplit(' ').next().filter(|_| is_denial);

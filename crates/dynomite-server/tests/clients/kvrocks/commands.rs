@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use dynomite_engine::limits::TICK;
+use dynomite_rig::{eventually, strings};
 
-use crate::blocking::calls;
-use crate::client::strings;
-use crate::grid::Grid;
-use crate::rig::eventually;
+use crate::clients::blocking::calls;
+use crate::clients::grid::Grid;
 
 pub(super) const CALL: &str = "EVAL return~redis.call(unpack(ARGV)) 1 {t}app:k";
 
@@ -18,7 +17,7 @@ fn scan(grid: &Grid, command: &str) -> Vec<String> {
     for page in 0..100 {
         let answer = grid
             .client(page)
-            .ask(&format!("{command} {cursor} COUNT 30"));
+            .ask_text(&format!("{command} {cursor} COUNT 30"));
         let mut words = strings(&answer).into_iter();
         cursor = words.next().expect(&answer);
         assert!(cursor.parse::<u64>().unwrap() < 1 << 53);
@@ -39,9 +38,10 @@ pub(super) fn scans_and_counts_find_every_key(grid: &Grid) {
     assert_eq!(scan(grid, "SCAN"), keys);
     client.expect("DBSIZE SCAN", "+OK");
     eventually("all stores have counted", || {
-        grid.all().all(|it| grid.client(it).ask("DBSIZE") == ":200")
+        grid.all()
+            .all(|it| grid.client(it).ask_text("DBSIZE") == ":200")
     });
-    let info = client.ask("INFO");
+    let info = client.ask_text("INFO");
     assert!(
         info.contains("db0:keys=200,") && info.matches("db0:").count() == 1,
         "{info}"
@@ -50,7 +50,7 @@ pub(super) fn scans_and_counts_find_every_key(grid: &Grid) {
     client.expect(&format!("SADD s {}", keys.join(" ")), ":200");
     grid.wait_until_equal();
     assert_eq!(scan(grid, "SSCAN s"), keys);
-    let cursor: u64 = strings(&client.ask("SSCAN s 0 COUNT 1"))[0]
+    let cursor: u64 = strings(&client.ask_text("SSCAN s 0 COUNT 1"))[0]
         .parse()
         .unwrap();
     client.expect_error(&format!("SSCAN s {}", cursor ^ (1 << 20)), "begin again");
@@ -58,19 +58,21 @@ pub(super) fn scans_and_counts_find_every_key(grid: &Grid) {
 
 pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
     let mut client = grid.client(1);
-    let usable: BTreeSet<String> = strings(&client.ask("COMMAND LIST")).into_iter().collect();
+    let usable: BTreeSet<String> = strings(&client.ask_text("COMMAND LIST"))
+        .into_iter()
+        .collect();
     for command in grid.store(0).ask(&["COMMAND"]).list() {
         let (name, flags) = (command.list()[0].text(), command.list()[2].texts());
         if usable.contains(&name) {
             let is_write = client
-                .ask(&format!("COMMAND INFO {name}"))
+                .ask_text(&format!("COMMAND INFO {name}"))
                 .contains("+write");
             assert!(is_write || !flags.contains(&"write".to_owned()), "{name}");
             continue;
         }
         let refusal = format!("Dynomite: {} is", name.to_uppercase());
         client.expect_error(&format!("{name} x"), &refusal);
-        let queued = client.ask(&format!("MULTI; {name} x; EXEC"));
+        let queued = client.ask_text(&format!("MULTI; {name} x; EXEC"));
         assert!(
             queued.contains(&refusal) && queued.contains("EXECABORT"),
             "{queued}"
@@ -96,7 +98,7 @@ pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
 /// Each of these can end a bare Kvrocks, block its connection, or upset its answers.
 pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
     let mut client = grid.client(1);
-    client.ask("SET {t}text v; PFADD {t}hll a; XADD {t}x 1-1 f v; JSON.SET {t}j $ {}");
+    client.ask_text("SET {t}text v; PFADD {t}hll a; XADD {t}x 1-1 f v; JSON.SET {t}j $ {}");
     client.expect("PFMERGE {t}all {t}hll; PFCOUNT {t}all", "\"OK\"; :1");
     for request in [
         "PFMERGE {t}text {t}hll",
@@ -112,7 +114,7 @@ pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
         for request in [request, &format!("{CALL} {request}")] {
             client.expect_error(request, "");
             client.expect("GET {t}text", "\"v\"");
-            client.ask(&format!("MULTI; {request}; EXEC"));
+            client.ask_text(&format!("MULTI; {request}; EXEC"));
             client.expect("GET {t}text", "\"v\"");
         }
     }
@@ -151,13 +153,13 @@ pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
     ];
     for (node, (wait, write)) in waits.iter().enumerate() {
         let mut client = grid.client(node);
-        client.send(wait);
+        client.send_text(wait);
         eventually("the client waits", || {
             grid.client(node)
-                .ask("INFO clients")
+                .ask_text("INFO clients")
                 .contains("blocked_clients:1")
         });
-        grid.client(node + 1).ask(write);
+        grid.client(node + 1).ask_text(write);
         let answer = client.answer();
         assert!(answer.contains("\"job\""), "{wait}: {answer}");
     }

@@ -3,14 +3,17 @@
 mod commands;
 mod scripts;
 
-use crate::grid::{BOTH_KINDS, Grid, port_for};
-use crate::rig::{Node, eventually, socket_dir};
-use crate::server::{Server, kvrocks, programs};
+use dynomite_rig::{Dir, Store, stores};
+
+use crate::clients::grid::{BOTH_KINDS, Grid};
+use crate::start_node;
 
 /// One ring of each kind serves all checks, because an election takes seconds.
 #[test]
 fn a_ring_of_kvrocks_serves_its_clients() {
-    let Some(program) = kvrocks() else { return };
+    let Some(program) = stores::kvrocks() else {
+        return;
+    };
     for shape in BOTH_KINDS {
         let grid = Grid::start(&program, shape);
         commands::scans_and_counts_find_every_key(&grid);
@@ -33,16 +36,13 @@ fn a_ring_of_kvrocks_serves_its_clients() {
 
 #[test]
 fn an_engine_says_that_its_store_is_of_another_kind() {
-    let stores = [(kvrocks(), 0, 2), (programs().into_iter().next(), 2, 0)];
+    let stores = [(stores::kvrocks(), 0, 2), (stores::first(), 2, 0)];
     for (program, wrong, right) in stores {
         let Some(program) = program else { continue };
-        let dir = socket_dir("kind");
-        let _store = Server::start(&program, &dir, "n", port_for(&program));
-        let node = Node::start(&dir, "n", "r", 1, &format!("  data_store: {wrong}\n"), None);
-        eventually("the log names the right setting", || {
-            let log = std::fs::read_to_string(dir.join("n.log")).unwrap_or_default();
-            log.contains(&format!("set data_store to {right}"))
-        });
+        let dir = Dir::fresh();
+        let _store = Store::start(&program, &dir, "n");
+        let node = start_node(&dir, "n", "r", &format!("  data_store: {wrong}\n"));
+        node.wait_for_log(&format!("set data_store to {right}"));
         assert_eq!(node.info()["store_connected"], false);
     }
 }

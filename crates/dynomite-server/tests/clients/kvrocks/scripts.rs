@@ -1,8 +1,9 @@
 //! Scripts run in an enclosure, because Kvrocks lets them change its Lua state and call any command.
 
+use dynomite_rig::strings;
+
 use super::commands::CALL;
-use crate::client::strings;
-use crate::grid::Grid;
+use crate::clients::grid::Grid;
 
 /// Any replica may execute a read, so a write within it would make the replicas differ.
 pub(super) fn reads_write_nothing(grid: &Grid) {
@@ -19,7 +20,7 @@ pub(super) fn reads_write_nothing(grid: &Grid) {
             );
         }
     }
-    let digest = strings(&client.ask("SCRIPT LOAD return~7")).remove(0);
+    let digest = strings(&client.ask_text("SCRIPT LOAD return~7")).remove(0);
     for node in grid.all() {
         grid.client(node)
             .expect(&format!("EVALSHA {digest} 0"), ":7");
@@ -55,7 +56,7 @@ pub(super) fn scripts_do_not_affect_each_other(grid: &Grid) {
             "[1,0,2]",
         ),
     ] {
-        let answer = client.ask(&format!("EVAL {script} 1 {{t}}k"));
+        let answer = client.ask_text(&format!("EVAL {script} 1 {{t}}k"));
         assert!(answer.contains(expected), "{script}: {answer}");
         client.expect(&format!("{CALL} ECHO e"), "\"e\"");
     }
@@ -63,9 +64,9 @@ pub(super) fn scripts_do_not_affect_each_other(grid: &Grid) {
 
 pub(super) fn messages_reach_subscribers(grid: &Grid) {
     let (mut subscriber, mut client) = (grid.client(0), grid.client(1));
-    subscriber.ask("SUBSCRIBE c");
+    subscriber.ask_text("SUBSCRIBE c");
     for (request, text) in [(&*format!("{CALL} PUBLISH c 1"), 1), ("PUBLISH c 2", 2)] {
-        client.ask(request);
+        client.ask_text(request);
         assert_eq!(
             subscriber.answer(),
             format!("*[\"message\" \"c\" \"{text}\"]")
@@ -96,7 +97,7 @@ pub(super) fn scripts_have_the_rights_of_their_user(grid: &Grid) {
         let forbidden = call.replace('@', "{t}secret");
         client.expect_error(&forbidden, "NOPERM");
         client.expect_error(&format!("{CALL} {forbidden}"), "ACL failure");
-        let allowed = client.ask(&format!("{CALL} {}", call.replace('@', "{t}app:b")));
+        let allowed = client.ask_text(&format!("{CALL} {}", call.replace('@', "{t}app:b")));
         assert!(!allowed.contains("ACL failure"), "{call}: {allowed}");
     }
     client.expect(&format!("{CALL} GET {{t}}shared"), "$-1");

@@ -3,9 +3,10 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use dynomite_rig::Datacenters;
+
 use super::{settle, start_in_long_runs, wait_for_all};
-use crate::datacenters::Datacenters;
-use crate::following::APP;
+use crate::order::following::APP;
 
 struct Application {
     child: Child,

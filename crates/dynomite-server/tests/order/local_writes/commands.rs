@@ -1,13 +1,12 @@
 //! What clients see of each kind of command.
 
+use dynomite_rig::{Connection, Datacenters, Reply, Shape};
+
 use super::{
-    assert_everywhere, clients, is_long, settle, start, start_with, stores,
-    wait_until_drafts_are_gone,
+    assert_everywhere, clients, settle, start, start_with, stores, wait_until_drafts_are_gone,
 };
-use crate::connection::{Connection, Reply};
-use crate::datacenters::Datacenters;
-use crate::following::{all_get, ask, blocked, next, subscribers};
-use crate::ring::Shape;
+use crate::is_long;
+use crate::order::following::{all_get, ask, blocked, next, subscribers};
 
 /// The values that a key `@` has before a case.
 const VALUES: [&str; 7] = [
@@ -60,7 +59,7 @@ fn each_local_command_answers_and_acts_as_in_a_bare_store() {
     for program in stores() {
         for shape in &shapes[..if is_long() { 2 } else { 1 }] {
             let both = start_with(&program, *shape);
-            let bare = both.home.bare_store(&program);
+            let bare = both.home.bare_store(&program, "bare");
             for is_cut in [true, false] {
                 compare(&both, &mut bare.client(), is_cut);
             }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use dynomite_rig::{Connection, Shape, eventually};
+
 use super::{clients, settle, start_with, stores, wait_for_all};
-use crate::connection::Connection;
-use crate::following::ask;
-use crate::rig::eventually;
-use crate::ring::Shape;
+use crate::order::following::ask;
 
 /// The state of the key `@` before the partition, the earlier write, the later write, a question, and its answer.
 type Conflict = [&'static str; 5];

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use dynomite_protocol::order::{BOOKMARK_DATABASE, JOURNAL_PREFIX, RESCUED_KEY};
+use dynomite_rig::{Datacenters, Load, Reply, Ring, Shape, Writes, alone, eventually};
 use rustix::process::Signal;
 
 use super::conflicts::ask_later;
@@ -11,14 +12,8 @@ use super::{
     JOURNAL_BYTES, assert_everywhere, clients, facts, settle, start, start_in_long_runs,
     start_with, stores, wait_for_all, wait_until_drafts_are_gone,
 };
-use crate::connection::Reply;
-use crate::datacenters::Datacenters;
-use crate::each_store::copy;
-use crate::following::ask;
-use crate::restarts::resume_alone;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::steady_load::{Load, Writes};
+use crate::order::following::ask;
+use crate::order::restarts::resume_alone;
 
 #[test]
 fn a_full_journal_refuses_writes_and_a_full_home_delays_them() {
@@ -204,7 +199,7 @@ fn a_deleted_key_stays_away_after_copies_on_both_sides_in_long_runs() {
             eventually("the replica does not lead", || {
                 ring.store(rack).info("role") == "slave"
             });
-            copy(ring, rack, &both.home, (rack + 1) % 3);
+            ring.copy(rack, &both.home, (rack + 1) % 3);
             both.home.leader();
         }
     }
@@ -299,6 +294,7 @@ fn a_damaged_record_of_rescued_writes_is_mended_and_extended_in_long_runs() {
 
 #[test]
 fn a_large_key_is_not_copied_for_each_write_in_long_runs() {
+    let _alone = alone();
     let Some(both) = start_in_long_runs() else {
         return;
     };

@@ -4,15 +4,13 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
+use dynomite_rig::{Connection, Datacenters, Load, Reply, Ring, Shape, Writes, eventually};
 use serde_json::{Value, json};
 
-use super::{is_long, settle, stores, wait_for_all};
-use crate::connection::{Connection, Reply};
-use crate::datacenters::Datacenters;
-use crate::measured_datacenters::{Parameters, WANTED, measure, move_to};
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::steady_load::{Load, Writes};
+use super::{settle, stores, wait_for_all};
+use crate::is_long;
+use crate::order::measured_datacenters::{Parameters, WANTED, measure, move_to};
+use crate::order::{start_datacenters, start_ring_with};
 
 const KEYS: u32 = 1000;
 const TURNS: usize = 3;
@@ -34,11 +32,11 @@ fn no_write_fails_and_a_key_of_both_sides_becomes_equal_in_long_runs() {
 
 fn round(program: &Path, wanted: &Parameters) -> Value {
     let shape = Shape::THREE_AT_QUORUM.on_volumes();
-    let single = Ring::start_with(program, shape);
+    let single = start_ring_with(program, shape);
     single.configure_stores("appendonly", "no");
     move_to(&wanted.reserved, &single);
 
-    let both = Datacenters::start(
+    let both = start_datacenters(
         program,
         shape.writing_locally(Some(JOURNAL_BYTES)),
         wanted.delay,

@@ -10,23 +10,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dynomite_protocol::home::LocalWriteFacts;
+use dynomite_rig::{Connection, Datacenters, Ring, Shape, eventually, stores};
 
-use crate::connection::Connection;
-use crate::datacenters::Datacenters;
-use crate::following::ask;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
-use crate::server::{is_redis_6, programs};
+use crate::is_long;
+use crate::order::following::ask;
+use crate::order::start_datacenters;
 
 const JOURNAL_BYTES: u64 = 64 << 20;
 
-fn is_long() -> bool {
-    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
-}
-
 /// The first store that can write locally, or all such stores in a long run.
 fn stores() -> impl Iterator<Item = PathBuf> {
-    let able = programs().into_iter().filter(|it| !is_redis_6(it));
+    let able = stores::all()
+        .into_iter()
+        .filter(|it| !stores::is_redis_6(it));
     able.take(if is_long() { usize::MAX } else { 1 })
 }
 
@@ -43,7 +39,7 @@ fn start_in_long_runs() -> Option<Datacenters> {
 
 fn start_with(program: &Path, shape: Shape) -> Datacenters {
     println!("{}", program.display());
-    let both = Datacenters::start(
+    let both = start_datacenters(
         program,
         shape.writing_locally(Some(JOURNAL_BYTES)),
         Duration::from_millis(2),

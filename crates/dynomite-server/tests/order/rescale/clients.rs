@@ -1,14 +1,12 @@
 //! What clients notice of a move.
 
+use dynomite_rig::{Connection, Groups, NEW, OLD, Reply, eventually, stores, tag_of};
+
 use super::content::keys;
-use super::groups::{Groups, NEW, OLD, tag_of};
-use super::{ask, ask_all, repeat};
-use crate::connection::{Connection, Reply};
-use crate::rig::eventually;
-use crate::server::programs;
+use super::{ask, ask_all, repeat, start_groups};
 
 fn start() -> Option<Groups> {
-    Some(Groups::start(&programs().pop()?, 3))
+    Some(start_groups(&stores::all().pop()?, 3))
 }
 
 #[track_caller]

@@ -1,6 +1,6 @@
 //! What a store has under a key, in a form that two stores can compare.
 
-use crate::connection::{Connection, Reply};
+use dynomite_rig::{Connection, Reply};
 
 /// Leaves out what depends on the moment of the question, or on the layout in memory.
 pub fn content(store: &mut Connection, key: &str) -> Vec<Reply> {

@@ -1,13 +1,10 @@
 //! A move that cannot succeed says why, and leaves the keys where they were.
 
 use dynomite_protocol::rescale::FailureCause;
+use dynomite_rig::{Groups, NEW, OLD, Reply, eventually, stores};
 
 use super::content::{assert_same, keys};
-use super::groups::{Groups, NEW, OLD};
-use super::{ask, repeat, some_programs};
-use crate::connection::Reply;
-use crate::rig::eventually;
-use crate::server::programs;
+use super::{ask, repeat, some_programs, start_groups};
 
 #[track_caller]
 fn assert_fails(groups: &mut Groups, cause: FailureCause, text: &str) {
@@ -36,7 +33,7 @@ fn provoke(groups: &Groups, requests: &str) {
     let (mut client, source) = (groups.client(OLD), groups.leader(OLD));
     eventually("the requests stop the move", || {
         ask(&mut client, requests);
-        let facts = source.facts();
+        let facts = source.rescale();
         facts.failure.map(|it| it.epoch) == facts.map.map(|it| it.epoch)
     });
 }
@@ -44,7 +41,7 @@ fn provoke(groups: &Groups, requests: &str) {
 #[test]
 fn a_full_target_fails_the_move_until_it_has_room() {
     for program in some_programs() {
-        let mut groups = Groups::start(&program, 1);
+        let mut groups = start_groups(&program, 1);
         let mut target = groups.store(NEW);
         repeat(&mut groups.client(OLD), 100, "SETRANGE key# 100000 x");
         let limit = target.info("used_memory").parse::<usize>().unwrap() + (2 << 20);
@@ -60,10 +57,10 @@ fn a_full_target_fails_the_move_until_it_has_room() {
 
 #[test]
 fn clients_can_stop_a_move_and_the_report_says_how() {
-    let Some(program) = programs().pop() else {
+    let Some(program) = stores::all().pop() else {
         return;
     };
-    let mut groups = Groups::start(&program, 1);
+    let mut groups = start_groups(&program, 1);
     let mut client = groups.client(OLD);
     groups.set_rate(Some(1 << 20));
 

@@ -5,15 +5,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dynomite_rig::{Connection, Groups, Load, NEW, OLD, Reply, eventually, stores, tag_of, usage};
 use serde_json::{Value, json};
 
-use super::groups::{Groups, NEW, OLD, tag_of};
-use super::{ask, dice};
-use crate::connection::{Connection, Reply};
-use crate::rig::eventually;
-use crate::server::programs;
-use crate::steady_load::{Load, percentiles};
-use crate::usage;
+use super::{ask, dice, start_groups};
+use crate::order::steady_load::percentiles;
 
 /// The variable with the parameters: a list of rounds, each like the short round below.
 const WANTED: &str = "DYNOMITE_BENCH_RESCALE";
@@ -23,7 +19,7 @@ const RACKS: usize = 3;
 
 #[test]
 fn no_write_fails_during_a_move() {
-    let Some(program) = programs().into_iter().next() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let short = json!([
@@ -42,11 +38,11 @@ fn busy_collections_keep_their_length() {
         redis.call('HSET', KEYS[3], i, i) redis.call('XADD', KEYS[4], '*', 'field', i) end";
     const EDITS: &str = "RPUSH list #; LPOP list; ZADD ranks # #; ZPOPMIN ranks; HSET hash 1 #; \
         XADD stream MAXLEN % * field #";
-    let Some(program) = programs().into_iter().next() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let elements = std::env::var(ELEMENTS).map_or(2000, |it| it.parse::<i64>().unwrap());
-    let mut groups = Groups::start(&program, RACKS);
+    let mut groups = start_groups(&program, RACKS);
     let mut client = groups.client(OLD);
     for first in (0..elements).step_by(1000).map(|it| it.to_string()) {
         let words = ["EVAL", FILL, "4", "list", "ranks", "hash", "stream", &first];
@@ -99,7 +95,7 @@ fn busy_collections_keep_their_length() {
 fn round(program: &Path, wanted: &Value) -> Value {
     let number = |name: &str| u32::try_from(wanted[name].as_u64().unwrap()).unwrap();
     let fill = |client| fill(client, number("keys"), number("value_bytes") as usize);
-    let mut groups = Groups::start(program, RACKS);
+    let mut groups = start_groups(program, RACKS);
     let nodes = groups.addresses(OLD);
     let start_loads =
         || [OLD, NEW].map(|it| Load::with_prefix(&nodes, number("writes") / 2, &tag_of(it)));
@@ -175,7 +171,7 @@ fn replicate(groups: &Groups, program: &Path, mut primary: Connection, port: u16
 }
 
 fn longest_hold(groups: &Groups) -> u64 {
-    let holds = groups.members().iter().map(|it| it.facts().last_hold_ms);
+    let holds = groups.members().iter().map(|it| it.rescale().last_hold_ms);
     holds.max().unwrap()
 }
 

@@ -1,26 +1,27 @@
 //! Moves of a range between two groups. The test takes the operator's part.
 
 mod content;
-mod groups;
 
 mod clients;
 mod failures;
 mod measured;
 mod values;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use crate::connection::{Connection, Reply};
-use crate::server::programs;
+use dynomite_rig::{Connection, Groups, Reply, stores};
 
-fn is_long() -> bool {
-    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
+use crate::{engine, is_long};
+
+fn start_groups(store: &Path, racks: usize) -> Groups {
+    println!("store: {}", store.display());
+    Groups::start(&engine(), store, racks)
 }
 
 /// All stores in a long run, and otherwise the last store.
 fn some_programs() -> impl Iterator<Item = PathBuf> {
     let count = if is_long() { usize::MAX } else { 1 };
-    programs().into_iter().rev().take(count)
+    stores::all().into_iter().rev().take(count)
 }
 
 /// Sends requests that have `; ` between them, and returns their replies.

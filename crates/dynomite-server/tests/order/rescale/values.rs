@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use dynomite_rig::{Connection, NEW, OLD, Reply, eventually, stores};
+
 use super::content::{assert_same, calls, content, keys};
-use super::groups::{Groups, NEW, OLD};
-use super::{ask, ask_all, dice, is_long, repeat, some_programs};
-use crate::connection::{Connection, Reply};
-use crate::repertoire::{REPERTOIRES, play, prepare};
-use crate::rig::eventually;
-use crate::server::programs;
+use super::{ask, ask_all, dice, repeat, some_programs, start_groups};
+use crate::is_long;
+use crate::order::repertoire::{REPERTOIRES, play, prepare};
 
 /// So many elements with [`padding`] make a key that moves in pieces.
 const LARGE: usize = 3000;
@@ -44,8 +43,8 @@ fn fill(client: &mut Connection, prefix: &str, count: usize) {
 fn all_types_and_libraries_move_with_each_store() {
     const LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua\tname=l\n\
         redis.register_function('f',function()return\t1\tend)";
-    for program in programs() {
-        let mut groups = Groups::start(&program, 1);
+    for program in stores::all() {
+        let mut groups = start_groups(&program, 1);
         let mut client = groups.client(OLD);
         fill(&mut client, "small-", 20);
         fill(&mut client, "large-", LARGE);
@@ -95,8 +94,8 @@ fn all_types_and_libraries_move_with_each_store() {
 fn a_library_from_the_time_of_one_node_gets_its_guard() {
     const LIBRARY: &str = "FUNCTION LOAD #!lua\tname=l\n\
         redis.register_function('f',function()return\tredis.call('INCR','other')end)";
-    for program in programs() {
-        let mut groups = Groups::start(&program, 1);
+    for program in stores::all() {
+        let mut groups = start_groups(&program, 1);
         assert_eq!(ask(&mut groups.client(OLD), "INCR other"), Reply::Number(1));
         // Straight at the store, because these engines have two nodes already, and would add the guard.
         if ask(&mut groups.store(OLD), LIBRARY) != Reply::of("l") {
@@ -132,7 +131,7 @@ const EDITS: &str = "APPEND string %; SETRANGE string #00 %; SETBIT string # 1; 
 #[test]
 fn large_keys_move_while_a_client_edits_them() {
     for (index, program) in some_programs().enumerate() {
-        let mut groups = Groups::start(&program, if is_long() { 3 } else { 1 });
+        let mut groups = start_groups(&program, if is_long() { 3 } else { 1 });
         let twin = groups.bare_store(&program, "twin");
         let mut both = [groups.client(NEW), twin.client()];
         for client in &mut both {
@@ -190,7 +189,7 @@ fn the_copy_of_a_large_key_follows_every_write_command() {
     const SIZE: usize = 7000;
     let step = if is_long() { 1 } else { 20 };
     for program in some_programs() {
-        let mut groups = Groups::start(&program, 1);
+        let mut groups = start_groups(&program, 1);
         let mut client = groups.client(OLD);
         let mut stores = [OLD, NEW].map(|it| groups.store(it));
         let mut wait_until_same = |after: &str| {
@@ -224,10 +223,10 @@ fn the_copy_of_a_large_key_follows_every_write_command() {
 
 #[test]
 fn a_large_key_that_the_target_loses_half_way_begins_again() {
-    let Some(program) = programs().pop() else {
+    let Some(program) = stores::all().pop() else {
         return;
     };
-    let mut groups = Groups::start(&program, 1);
+    let mut groups = start_groups(&program, 1);
     let (mut client, mut target) = (groups.client(OLD), groups.store(NEW));
     repeat(&mut client, LARGE, &format!("HSET hash # {}", padding()));
     groups.set_rate(Some(10_000));
@@ -243,10 +242,10 @@ fn a_large_key_that_the_target_loses_half_way_begins_again() {
 #[test]
 fn a_move_keeps_to_its_rate() {
     const RATE: u64 = 4 << 20;
-    let Some(program) = programs().pop() else {
+    let Some(program) = stores::all().pop() else {
         return;
     };
-    let mut groups = Groups::start(&program, 1);
+    let mut groups = start_groups(&program, 1);
     repeat(
         &mut groups.client(OLD),
         8000,

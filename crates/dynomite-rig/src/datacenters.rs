@@ -5,10 +5,7 @@ use std::time::Duration;
 
 use dynomite_protocol::home::HomeRole;
 
-use crate::each_store::copy;
-use crate::relay::Relay;
-use crate::rig::eventually;
-use crate::ring::{Ring, Shape};
+use crate::{Engine, Relay, Ring, Shape, eventually};
 
 pub struct Datacenters {
     channels: Vec<Relay>,
@@ -20,16 +17,16 @@ pub struct Datacenters {
 
 impl Datacenters {
     /// `dc1` is the home. A message between the datacenters takes `delay`.
-    pub fn start(program: &Path, shape: Shape, delay: Duration) -> Self {
+    pub fn start(engine: &Engine, store: &Path, shape: Shape, delay: Duration) -> Self {
         let shape = shape.with_home("dc1");
-        let home = Ring::start_with(program, shape);
-        let following = home.neighbour("dc2", program, shape);
+        let home = Ring::start(engine, store, shape);
+        let following = Ring::start(engine, store, shape.in_datacenter("dc2"));
         let channels = channels(&home, &following, delay);
         for rack in following.racks() {
             eventually("the engine is asked for the order", || {
                 following.facts(rack).wanted
             });
-            copy(&following, rack, &home, rack);
+            following.copy(rack, &home, rack);
         }
         let both = Self {
             channels,

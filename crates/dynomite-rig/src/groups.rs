@@ -2,89 +2,39 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dynomite_protocol::hash::Hash;
-use dynomite_protocol::order::{BacklogSize, FEED_HEADER, ORDER_HEADER, OrderFacts, OrderWish};
-use dynomite_protocol::rescale::{
-    Move, MoveFailure, RESCALE_HEADER, RescaleFacts, RescaleTask, RescaleWish,
-};
+use dynomite_protocol::rescale::{Move, MoveFailure, RescaleFacts, RescaleTask, RescaleWish};
 use dynomite_protocol::ring_map::{Owners, RingMap};
-use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use dynomite_protocol::token::Token;
 
-use crate::connection::Connection;
-use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
-use crate::ring::{ONE_RING, free_port};
-use crate::server::Server;
+use crate::patience::eventually_some;
+use crate::{Connection, Engine, Member, Ring, Shape, Store, eventually};
 
 /// The group that owns all keys at first, and the group that owns none.
 pub const OLD: Token = Token(1_000_000_000);
 pub const NEW: Token = Token(3_000_000_000);
 
-const SETTINGS: &str = "  dyn_seed_provider: florida_provider\n  gos_interval: 50\n  \
-    hash_tag: '{}'\n  allow_flush: true\n  read_consistency: dc_quorum\n  \
+const SETTINGS: &str = "  hash_tag: '{}'\n  allow_flush: true\n  read_consistency: dc_quorum\n  \
     write_consistency: dc_quorum\n";
 
-pub struct Member {
-    pub node: Node,
-    pub store: Server,
-    group: Token,
-    rack: String,
-    provider: Provider,
-    feed_port: u16,
-}
-
-impl Member {
-    fn start(program: &Path, dir: &Path, group: Token, rack: String) -> Self {
-        let (dir, provider) = (dir.join(group.to_string()), Provider::start());
-        std::fs::create_dir_all(&dir).unwrap();
-        let store = Server::start(program, &dir, &rack, free_port());
-        let node = Node::start(&dir, &rack, &rack, group.0, SETTINGS, Some(&provider));
-        let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
-        eventually("the admin port answers", || node.get(&timeout).is_some());
-        Self {
-            node,
-            store,
-            group,
-            rack,
-            provider,
-            feed_port: free_port(),
-        }
-    }
-
-    fn order(&self) -> OrderFacts {
-        serde_json::from_value(self.node.info()["order"].take()).unwrap_or_default()
-    }
-
-    pub fn facts(&self) -> RescaleFacts {
-        *self.order().rescale.unwrap_or_default()
-    }
-}
-
 pub struct Groups {
-    members: Vec<Member>,
+    ring: Ring,
     wish: RescaleWish,
-    dir: Dir,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Groups {
-    pub fn start(program: &Path, racks: usize) -> Self {
-        let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
-        println!("store: {}", program.display());
-        let dir = socket_dir("groups");
-        let places = (0..racks).flat_map(|rack| [OLD, NEW].map(|it| (it, format!("r{rack}"))));
-        let members = places.map(|(group, rack)| Member::start(program, &dir, group, rack));
+    pub fn start(engine: &Engine, store: &Path, racks: usize) -> Self {
+        let shape = Shape::new(racks, &[OLD.0, NEW.0]).with_settings(SETTINGS);
+        let shape = shape.polling_every(Duration::from_millis(50));
         let mut groups = Self {
-            members: members.collect(),
+            ring: Ring::without_seeds(engine, store, shape),
             wish: RescaleWish {
                 map: RingMap::first(owners(&[OLD])),
                 task: None,
                 bytes_per_second: None,
             },
-            dir,
-            _turn: turn,
         };
         groups.set_task(None);
         groups.wait_for_leaders();
@@ -109,21 +59,21 @@ impl Groups {
 
     fn wait_for_leaders(&self) {
         eventually("every node has its peers and a leader", || {
-            self.members.iter().all(|it| {
-                let order = it.order();
+            self.members().iter().all(|it| {
+                let order = it.node.order();
                 order.majority
                     && order.admitted
-                    && it.node.info()["peers_connected"] == self.members.len() - 1
+                    && it.node.health()["peers_connected"] == self.members().len() - 1
             })
         });
     }
 
     pub fn members(&self) -> &[Member] {
-        &self.members
+        self.ring.members()
     }
 
     pub fn of(&self, group: Token) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(move |it| it.group == group)
+        self.members().iter().filter(move |it| it.token == group.0)
     }
 
     pub fn addresses(&self, group: Token) -> Vec<SocketAddr> {
@@ -131,16 +81,12 @@ impl Groups {
     }
 
     pub fn client(&self, group: Token) -> Connection {
-        Connection::to_node(self.addresses(group)[0]).unwrap()
+        Connection::to(self.addresses(group)[0]).unwrap()
     }
 
     pub fn leader(&self, group: Token) -> &Member {
-        let mut found = None;
-        eventually("the group has a leader", || {
-            found = self.of(group).find(|it| it.facts().term.is_some());
-            found.is_some()
-        });
-        found.unwrap()
+        let find = || self.of(group).find(|it| it.rescale().term.is_some());
+        eventually_some("the group has a leader", find)
     }
 
     /// A connection to the leader's store that bypasses the engine.
@@ -148,8 +94,8 @@ impl Groups {
         self.leader(group).store.client()
     }
 
-    pub fn bare_store(&self, program: &Path, name: &str) -> Server {
-        Server::start(program, &self.dir, name, free_port())
+    pub fn bare_store(&self, program: &Path, name: &str) -> Store {
+        self.ring.bare_store(program, name)
     }
 
     pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
@@ -159,30 +105,14 @@ impl Groups {
 
     fn set_task(&mut self, task: Option<RescaleTask>) {
         self.wish.task = task;
-        let racks: Vec<_> = self.of(OLD).map(|it| it.rack.as_str()).collect();
-        let wish = serde_json::to_string(&self.wish).unwrap();
-        let order = OrderWish {
-            backlog: BacklogSize::OnVolume(256 << 20),
-            ..OrderWish::default()
-        };
-        for member in &self.members {
-            let headers = [
-                format!("{QUORUM_RACKS_HEADER}: {}", racks.join("|")),
-                format!("{FEED_HEADER}: 127.0.0.1:{}", member.feed_port),
-                format!("{ORDER_HEADER}: {order}"),
-                format!("{RESCALE_HEADER}: {wish}"),
-            ];
-            let seeds = self.members.iter().map(|it| it.node.seed());
-            let seeds: Vec<_> = seeds.filter(|it| *it != member.node.seed()).collect();
-            member.provider.set_with_headers(&headers, &seeds.join("|"));
-        }
+        self.ring.set_rescale(&self.wish);
     }
 
     pub fn sweep(&mut self) {
         self.set_task(Some(RescaleTask::Sweep));
         for group in [OLD, NEW] {
             eventually("the group has swept", || {
-                let facts = self.leader(group).facts();
+                let facts = self.leader(group).rescale();
                 facts.is_swept && facts.map.as_ref() == Some(&self.wish.map)
             });
         }
@@ -194,7 +124,7 @@ impl Groups {
         let owners = owners(after);
         let (source, target) = self.wish.map.owners.move_to(&owners).unwrap();
         let [source_term, target_term] =
-            [source, target].map(|it| self.leader(it).facts().term.unwrap());
+            [source, target].map(|it| self.leader(it).rescale().term.unwrap());
         self.set_task(Some(RescaleTask::Copy(Move {
             owners,
             source_term,
@@ -214,7 +144,7 @@ impl Groups {
     pub fn wait_for(&self, what: &str, holds: impl Fn(&RescaleFacts) -> bool) -> RescaleFacts {
         let ((_, source), mut facts) = (self.present_move(), RescaleFacts::default());
         eventually(what, || {
-            facts = source.facts();
+            facts = source.rescale();
             facts.failure.take_if(|it| it.epoch < self.wish.map.epoch);
             assert!(holds(&facts) || facts.failure.is_none(), "{facts:?}");
             holds(&facts)
@@ -235,7 +165,7 @@ impl Groups {
         let is_over = |it: &RescaleFacts| it.map.as_ref() == Some(&next) && it.holding_ms.is_none();
         self.wait_for("the move is completed", is_over);
         eventually("all nodes have the new map", || {
-            self.members.iter().all(|it| is_over(&it.facts()))
+            self.members().iter().all(|it| is_over(&it.rescale()))
         });
         self.wish.map = next;
         self.set_task(None);
@@ -247,17 +177,6 @@ impl Groups {
         self.wish.map = self.wish.map.abandoned();
         self.sweep();
         facts.failure.unwrap()
-    }
-}
-
-impl Drop for Groups {
-    /// After a failure, prints what is needed to understand it.
-    fn drop(&mut self) {
-        for it in self.members.iter().filter(|_| std::thread::panicking()) {
-            let file = format!("{}/{}.log", it.group, it.rack);
-            let log = std::fs::read_to_string(self.dir.join(&file)).unwrap_or_default();
-            println!("--- {file}: {:?}\n{log}", it.facts());
-        }
     }
 }
 

@@ -1,9 +1,15 @@
 //! Certificates and keys, made for each test.
 
+use std::sync::Arc;
+
 use dynomite_protocol::access::{ClientTls, PeerTls};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, SupportedProtocolVersion};
 
 /// The host name in every certificate.
 pub const HOST: &str = "ring.test";
@@ -59,10 +65,38 @@ impl Authority {
             key: key.serialize_pem(),
         }
     }
+
+    /// The state of a client that trusts this authority.
+    pub(crate) fn client(
+        &self,
+        version: &'static SupportedProtocolVersion,
+        own: Option<&Identity>,
+    ) -> ClientConnection {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.0.der().clone()).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(roots);
+        let config = match own {
+            None => builder.with_no_client_auth(),
+            Some(own) => {
+                let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).unwrap();
+                let chain = CertificateDer::from_pem_slice(own.certificate.as_bytes()).unwrap();
+                // Unlike `with_client_auth_cert`, this also sends a certificate of the wrong kind.
+                let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
+                let own = SingleCertAndKey::from(CertifiedKey::new(vec![chain], key));
+                builder.with_client_cert_resolver(Arc::new(own))
+            }
+        };
+        ClientConnection::new(Arc::new(config), HOST.try_into().unwrap()).unwrap()
+    }
 }
 
 impl Identity {
     /// The certificate with the version number 1, which is checked before the signature.
+    #[must_use]
     pub fn into_version_1(mut self) -> Self {
         // With a long name, the version is byte 12. In Base64, `Ag` begins with a 2, and `AA` with a 0.
         let at = self.certificate.find('\n').unwrap() + 1 + 16;

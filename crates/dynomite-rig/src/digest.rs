@@ -1,6 +1,8 @@
 //! Digests of a store's data. Kvrocks has no `DEBUG DIGEST`, so a script reads its keys.
 
-use crate::connection::{Connection, Reply};
+use std::collections::BTreeMap;
+
+use crate::{Connection, Reply};
 
 /// Like `DEBUG DIGEST-VALUE`, it covers whether a key expires, but not when.
 const SCRIPT: &str = "local reads={string={'get'},hash={'hgetall'},list={'lrange',0,-1},\
@@ -31,4 +33,32 @@ pub fn of_store(store: &mut Connection) -> String {
         }
         digest => digest.text(),
     }
+}
+
+/// All keys of a Kvrocks with their values, read both from the metadata and from the elements.
+pub fn contents(store: &mut Connection) -> BTreeMap<String, Vec<Reply>> {
+    let keys = store.ask(&["KEYS", "*"]).texts();
+    let read = |key: String| {
+        let reads = match store.ask(&["TYPE", &key]).text().as_str() {
+            "hash" => "HLEN @; HGETALL @",
+            "list" => "LLEN @; LRANGE @ 0 -1",
+            "set" => "SCARD @; SMEMBERS @",
+            "zset" => "ZCARD @; ZRANGE @ 0 -1 WITHSCORES; ZRANGEBYLEX @ - +",
+            "stream" => "XLEN @; XRANGE @ - +; XINFO GROUPS @",
+            "hyperloglog" => "PFCOUNT @",
+            "ReJSON-RL" => "JSON.GET @",
+            _ => "GET @",
+        };
+        let ask = |request: &str| {
+            let words = request
+                .split(' ')
+                .map(|it| if it == "@" { &key } else { it });
+            let reply = store.ask(&words.collect::<Vec<_>>());
+            assert!(!matches!(reply, Reply::Error(_)), "{request}: {reply:?}");
+            reply
+        };
+        let values = reads.split("; ").map(ask).collect();
+        (key, values)
+    };
+    keys.into_iter().map(read).collect()
 }

@@ -23,12 +23,12 @@ struct Shared {
 }
 
 /// Knows PING, GET, SET and INFO as Redis 6.0 does. It ends, with its connections, when it is dropped.
-pub struct Store {
+pub struct FakeStore {
     path: PathBuf,
     shared: Arc<Mutex<Shared>>,
 }
 
-impl Store {
+impl FakeStore {
     pub fn start(path: &Path) -> Self {
         let listener = UnixListener::bind(path).unwrap();
         let shared = Arc::new(Mutex::new(Shared::default()));
@@ -61,7 +61,7 @@ impl Store {
     }
 }
 
-impl Drop for Store {
+impl Drop for FakeStore {
     fn drop(&mut self) {
         let mut shared = self.shared.lock().unwrap();
         shared.stopped = true;

@@ -1,0 +1,40 @@
+//! Addresses on loopback that no other test uses.
+
+use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+
+/// Where one node listens.
+#[derive(Clone, Copy)]
+pub struct Addresses {
+    pub clients: SocketAddr,
+    pub peers: SocketAddr,
+    pub admin: SocketAddr,
+}
+
+impl Addresses {
+    /// Each node has a host of its own: on 127.0.0.1 a connection may take any port before the node does.
+    pub fn unused() -> Self {
+        static GIVEN: AtomicU16 = AtomicU16::new(256);
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let [round, host] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        let [clients, peers, admin] = [8102, 8101, 22222]
+            .map(|port| SocketAddr::from(([127, host, high, low], port + 2 * u16::from(round))));
+        Self {
+            clients,
+            peers,
+            admin,
+        }
+    }
+}
+
+/// A free port of 127.0.0.1, below the range of outgoing connections, which could take it meanwhile.
+pub fn free_port() -> u16 {
+    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    loop {
+        let next = std::process::id() % 100 * 211 + GIVEN.fetch_add(1, Ordering::Relaxed);
+        let port = u16::try_from(11_000 + next % 21_100).unwrap();
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}

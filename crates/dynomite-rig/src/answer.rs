@@ -1,0 +1,192 @@
+//! Answers in RESP2 and RESP3: with their exact types, or as plain values.
+
+use std::fmt;
+use std::io::{self, BufRead};
+
+/// The first bytes of the types.
+const KINDS: [&str; 13] = [
+    "+", "-", ":", "$", "*", "=", "~", ">", "%", "_", ",", "#", "(",
+];
+
+/// An answer with its exact types. It is shown as `+OK`, `$-1` or `*[:1 "text"]`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Answer {
+    /// The type's first byte on the wire. A null of RESP2 is `$-1` or `*-1`.
+    kind: &'static str,
+    text: Vec<u8>,
+    /// The elements of a map are pairs, which have no kind.
+    elements: Vec<Answer>,
+}
+
+impl Answer {
+    fn new(kind: &'static str, text: Vec<u8>, elements: Vec<Self>) -> Self {
+        Self {
+            kind,
+            text,
+            elements,
+        }
+    }
+
+    /// Parses without the engine's code, so that a mistake there cannot hide itself.
+    pub(crate) fn read(from: &mut impl BufRead) -> io::Result<Self> {
+        let mut line = Vec::new();
+        if from.read_until(b'\n', &mut line)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let kind = KINDS.into_iter().find(|it| it.as_bytes()[0] == line[0]);
+        let (Some(kind), Some(rest)) = (kind, line[1..].strip_suffix(b"\r\n")) else {
+            let text = format!("not an answer: {}", line.escape_ascii());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        };
+        let length = str::from_utf8(rest).ok().and_then(|it| it.parse().ok());
+        let mut next = || Self::read(from);
+        let elements: io::Result<_> = match (kind, length) {
+            ("$" | "=", Some(length)) => {
+                let mut text = vec![0; length + 2];
+                from.read_exact(&mut text)?;
+                text.truncate(length);
+                return Ok(Self::new(kind, text, Vec::new()));
+            }
+            ("*" | "~" | ">", Some(length)) => (0..length).map(|_| next()).collect(),
+            ("%", Some(length)) => {
+                let pair = |_| Ok(Self::new("", Vec::new(), vec![next()?, next()?]));
+                (0..length).map(pair).collect()
+            }
+            ("$", None) if rest == b"-1" => return Ok(Self::new("$-1", Vec::new(), Vec::new())),
+            ("*", None) if rest == b"-1" => return Ok(Self::new("*-1", Vec::new(), Vec::new())),
+            _ => return Ok(Self::new(kind, rest.to_vec(), Vec::new())),
+        };
+        Ok(Self::new(kind, Vec::new(), elements?))
+    }
+
+    /// The bytes of a bulk string.
+    #[track_caller]
+    pub fn into_bytes(self) -> Vec<u8> {
+        assert!(matches!(self.kind, "$" | "="), "not a string: {self}");
+        self.text
+    }
+
+    pub fn error(&self) -> Option<std::borrow::Cow<'_, str>> {
+        (self.kind == "-").then(|| String::from_utf8_lossy(&self.text))
+    }
+
+    /// The same answer with the elements in a fixed order.
+    #[must_use]
+    pub fn sorted(mut self) -> Self {
+        self.elements.sort();
+        self
+    }
+
+    /// The same answer with types and lengths only.
+    #[must_use]
+    pub fn shape(self) -> Self {
+        let elements = self.elements.into_iter().map(Self::shape).collect();
+        Self::new(self.kind, Vec::new(), elements)
+    }
+
+    /// The outermost type.
+    #[must_use]
+    pub fn outline(&self) -> Self {
+        Self::new(self.kind, Vec::new(), Vec::new())
+    }
+
+    /// The same answer without the texts of its errors.
+    #[must_use]
+    pub fn without_wording(self) -> Self {
+        if self.kind == "-" {
+            return self.outline();
+        }
+        let elements = self.elements.into_iter().map(Self::without_wording);
+        Self::new(self.kind, self.text, elements.collect())
+    }
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, text) = (self.kind, String::from_utf8_lossy(&self.text));
+        let elements = || {
+            self.elements
+                .iter()
+                .map(Self::to_string)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        match kind {
+            "$" | "=" => write!(out, "{}\"{text}\"", kind.trim_matches('$')),
+            "*" | "~" | ">" | "%" => write!(out, "{kind}[{}]", elements()),
+            _ => write!(out, "{kind}{text}{}", elements()),
+        }
+    }
+}
+
+/// Shows every byte.
+impl fmt::Debug for Answer {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}{}", self.kind, self.text.escape_ascii())?;
+        if !self.elements.is_empty() {
+            self.elements.fmt(out)?;
+        }
+        Ok(())
+    }
+}
+
+/// The strings in the text of an answer.
+pub fn strings(answer: &str) -> Vec<String> {
+    let quoted = answer.split('"').skip(1).step_by(2);
+    quoted.map(str::to_owned).collect()
+}
+
+/// A reply in RESP 2. A status and a bulk string are both text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Nil,
+    Text(String),
+    Number(i64),
+    List(Vec<Reply>),
+    Error(String),
+}
+
+impl Reply {
+    pub fn of(text: &str) -> Self {
+        Self::Text(text.to_owned())
+    }
+
+    /// The text of a string or a number; empty for nil.
+    #[track_caller]
+    pub fn text(&self) -> String {
+        match self {
+            Self::Nil => String::new(),
+            Self::Text(text) => text.clone(),
+            Self::Number(number) => number.to_string(),
+            other => panic!("not a string: {other:?}"),
+        }
+    }
+
+    #[track_caller]
+    pub fn list(&self) -> &[Self] {
+        match self {
+            Self::List(list) => list,
+            other => panic!("not a list: {other:?}"),
+        }
+    }
+
+    #[track_caller]
+    pub fn texts(&self) -> Vec<String> {
+        self.list().iter().map(Self::text).collect()
+    }
+}
+
+impl From<Answer> for Reply {
+    fn from(answer: Answer) -> Self {
+        let text = String::from_utf8(answer.text);
+        let text = text.unwrap_or_else(|it| it.as_bytes().escape_ascii().to_string());
+        match answer.kind {
+            "+" | "$" => Self::Text(text),
+            "-" => Self::Error(text),
+            ":" => Self::Number(text.parse().unwrap()),
+            "$-1" | "*-1" => Self::Nil,
+            "*" => Self::List(answer.elements.into_iter().map(Self::from).collect()),
+            kind => panic!("not a reply in RESP2: {kind}{text}"),
+        }
+    }
+}

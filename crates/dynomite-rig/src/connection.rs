@@ -1,0 +1,222 @@
+//! The client of nodes and of stores: in clear, with TLS, or at a Unix socket.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use rustls::{ClientConnection, SupportedProtocolVersion};
+use socket2::Socket;
+
+use crate::{Answer, Authority, Identity, PATIENCE, Reply};
+
+struct Stream {
+    socket: Socket,
+    tls: Option<Box<ClientConnection>>,
+}
+
+impl Read for Stream {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.socket).read(bytes),
+            None => self.socket.read(bytes),
+        }
+    }
+}
+
+/// Requests are lists of words with plain [`Reply`]s, or texts with the texts of exact [`Answer`]s.
+pub struct Connection(BufReader<Stream>);
+
+impl Connection {
+    pub fn to(address: SocketAddr) -> io::Result<Self> {
+        let stream = TcpStream::connect(address)?;
+        stream.set_nodelay(true)?;
+        Self::over(stream.into())
+    }
+
+    pub fn to_socket(path: &Path) -> io::Result<Self> {
+        Self::over(UnixStream::connect(path)?.into())
+    }
+
+    fn over(socket: Socket) -> io::Result<Self> {
+        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_write_timeout(Some(PATIENCE))?;
+        Ok(Self(BufReader::new(Stream { socket, tls: None })))
+    }
+
+    /// The handshake happens with the first request.
+    pub fn tls(address: SocketAddr, trusted: &Authority, own: Option<&Identity>) -> Self {
+        Self::tls_of(&rustls::version::TLS13, address, trusted, own)
+    }
+
+    pub fn tls_of(
+        version: &'static SupportedProtocolVersion,
+        address: SocketAddr,
+        trusted: &Authority,
+        own: Option<&Identity>,
+    ) -> Self {
+        let mut connection = Self::to(address).unwrap();
+        connection.0.get_mut().tls = Some(Box::new(trusted.client(version, own)));
+        connection
+    }
+
+    pub fn socket(&self) -> &Socket {
+        &self.0.get_ref().socket
+    }
+
+    /// For answers in other protocols.
+    pub fn reader(&mut self) -> &mut impl BufRead {
+        &mut self.0
+    }
+
+    /// The next line without its end; empty at the end of the stream.
+    pub fn line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        self.0.read_line(&mut line)?;
+        Ok(line.trim_end().to_owned())
+    }
+
+    pub fn write(&mut self, bytes: impl AsRef<[u8]>) -> io::Result<()> {
+        let Stream { socket, tls } = self.0.get_mut();
+        let Some(tls) = tls else {
+            return socket.write_all(bytes.as_ref());
+        };
+        let mut stream = rustls::Stream::new(&mut **tls, socket);
+        stream.write_all(bytes.as_ref())?;
+        stream.flush()
+    }
+
+    /// Sends requests of any bytes in one write.
+    pub fn send_words<W: AsRef<[u8]>>(&mut self, requests: &[impl AsRef<[W]>]) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        for words in requests {
+            write!(bytes, "*{}\r\n", words.as_ref().len())?;
+            for word in words.as_ref().iter().map(W::as_ref) {
+                write!(bytes, "${}\r\n", word.len())?;
+                bytes.extend_from_slice(word);
+                bytes.extend_from_slice(b"\r\n");
+            }
+        }
+        self.write(bytes)
+    }
+
+    /// Sends one request of any bytes.
+    #[track_caller]
+    pub fn send_bytes(&mut self, words: &[&[u8]]) {
+        self.send_words(&[words]).unwrap();
+    }
+
+    /// `None` if the server has closed the connection. With TLS it must say so first.
+    pub fn next_answer(&mut self) -> io::Result<Option<Answer>> {
+        if self.0.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        Answer::read(&mut self.0).map(Some)
+    }
+
+    pub fn read_to_end(&mut self) -> String {
+        io::read_to_string(&mut self.0).unwrap()
+    }
+
+    pub fn send(&mut self, requests: &[&[&str]]) -> io::Result<()> {
+        self.send_words(requests)
+    }
+
+    pub fn reply(&mut self) -> io::Result<Reply> {
+        Answer::read(&mut self.0).map(Reply::from)
+    }
+
+    /// Sends all requests, then reads all replies.
+    pub fn pipeline(&mut self, requests: &[&[&str]]) -> io::Result<Vec<Reply>> {
+        self.send(requests)?;
+        requests.iter().map(|_| self.reply()).collect()
+    }
+
+    #[track_caller]
+    pub fn ask(&mut self, words: &[&str]) -> Reply {
+        self.pipeline(&[words]).unwrap().remove(0)
+    }
+
+    /// A field of `INFO`; empty if there is no such field.
+    pub fn info(&mut self, field: &str) -> String {
+        let text = self.ask(&["INFO"]).text();
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+        value.unwrap_or_default().to_owned()
+    }
+
+    /// Sends requests in one write. `; ` is between requests, and `~` is a blank within a word.
+    #[track_caller]
+    pub fn send_text(&mut self, requests: &str) {
+        self.send_words(&words_of(requests)).unwrap();
+    }
+
+    /// The text of the next answer, or `closed`.
+    #[track_caller]
+    pub fn answer(&mut self) -> String {
+        self.answers(1)
+    }
+
+    /// The texts of the next answers, with `; ` between them.
+    #[track_caller]
+    pub fn answers(&mut self, count: usize) -> String {
+        self.try_answers(count).unwrap()
+    }
+
+    fn try_answers(&mut self, count: usize) -> io::Result<String> {
+        let text = |_| {
+            Ok(self
+                .next_answer()?
+                .map_or("closed".to_owned(), |it| it.to_string()))
+        };
+        Ok((0..count)
+            .map(text)
+            .collect::<io::Result<Vec<_>>>()?
+            .join("; "))
+    }
+
+    /// Sends requests as [`Self::send_text`] does, and returns their [`Self::answers`].
+    #[track_caller]
+    pub fn ask_text(&mut self, requests: &str) -> String {
+        self.try_ask_text(requests).unwrap()
+    }
+
+    pub fn try_ask_text(&mut self, requests: &str) -> io::Result<String> {
+        let requests = words_of(requests);
+        self.send_words(&requests)?;
+        self.try_answers(requests.len())
+    }
+
+    /// The answer to a request, which must be a string.
+    #[track_caller]
+    pub fn ask_for_bytes(&mut self, request: &str) -> Vec<u8> {
+        self.send_text(request);
+        Answer::read(&mut self.0).unwrap().into_bytes()
+    }
+
+    /// Asserts the answers to requests.
+    #[track_caller]
+    pub fn expect(&mut self, requests: &str, answers: &str) {
+        assert_eq!(self.ask_text(requests), answers, "{requests}");
+    }
+
+    /// Asserts that a request gets an error with these words.
+    #[track_caller]
+    pub fn expect_error(&mut self, request: &str, words: &str) {
+        let answer = self.ask_text(request);
+        let is_error = answer.starts_with('-') && answer.contains(words);
+        assert!(is_error, "{request}: {answer}");
+    }
+
+    /// Ends the connection, and waits until the server has noticed that.
+    pub fn leave(mut self) {
+        self.socket().shutdown(std::net::Shutdown::Write).unwrap();
+        assert_eq!(self.answer(), "closed");
+    }
+}
+
+fn words_of(requests: &str) -> Vec<Vec<String>> {
+    let words = |request: &str| request.split(' ').map(|it| it.replace('~', " ")).collect();
+    requests.split("; ").map(words).collect()
+}

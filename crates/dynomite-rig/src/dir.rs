@@ -1,0 +1,46 @@
+//! The directory of a test's sockets, settings and logs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use dynomite_protocol::access::{ACCESS_FILE, AccessFile};
+
+/// It is removed when it is dropped.
+pub struct Dir(PathBuf);
+
+impl Dir {
+    /// The path is short, because a socket's path has at most 107 bytes.
+    pub fn fresh() -> Self {
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let dir = std::env::temp_dir().join(format!("dyn-{}-{number}", std::process::id()));
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir_all(&dir).unwrap();
+        Self(dir)
+    }
+
+    /// Replaces the access file of the nodes in this directory, as the sidecar does.
+    pub fn write_access_file(&self, file: &AccessFile) {
+        self.write_access_text(&serde_json::to_string(file).unwrap());
+    }
+
+    pub fn write_access_text(&self, text: &str) {
+        fs::write(self.join("next"), text).unwrap();
+        fs::rename(self.join("next"), self.join(ACCESS_FILE)).unwrap();
+    }
+}
+
+impl std::ops::Deref for Dir {
+    type Target = Path;
+
+    fn deref(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Dir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

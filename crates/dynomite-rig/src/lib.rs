@@ -1,0 +1,47 @@
+//! Real engines and stores on loopback, for tests and benchmarks. A failure is a panic.
+//!
+//! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
+//!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
+//! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
+//! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
+//! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
+//! - [`Load`] writes at a fixed rate, and [`Authority`] issues certificates.
+//! - [`eventually`] waits for a condition, and [`alone`] keeps other tests' engines away.
+
+mod addresses;
+mod answer;
+mod authority;
+mod clock;
+mod connection;
+mod datacenters;
+pub mod digest;
+mod dir;
+mod groups;
+mod load;
+mod node;
+mod patience;
+mod provider;
+mod relay;
+mod ring;
+mod shape;
+mod store;
+pub mod stores;
+mod turn;
+pub mod usage;
+
+pub use addresses::{Addresses, free_port};
+pub use answer::{Answer, Reply, strings};
+pub use authority::{Authority, HOST, Identity, PEER};
+pub use connection::Connection;
+pub use datacenters::Datacenters;
+pub use dir::Dir;
+pub use groups::{Groups, NEW, OLD, tag_of};
+pub use load::{CLOCK, Load, Writes};
+pub use node::{Engine, Node, NodeConfig, THREADS, TOKEN, http};
+pub use patience::{PATIENCE, StopOnDrop, eventually};
+pub use provider::Provider;
+pub use relay::Relay;
+pub use ring::{Member, Ring};
+pub use shape::Shape;
+pub use store::{REPLICA_BUFFER, Store};
+pub use turn::{Alone, alone};

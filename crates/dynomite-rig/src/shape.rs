@@ -1,0 +1,139 @@
+//! The kind of ring that a test wants.
+
+use std::time::Duration;
+
+use dynomite_protocol::home::HomeWish;
+
+use crate::{PATIENCE, TOKEN};
+
+#[derive(Clone, Copy)]
+pub struct Shape {
+    pub(crate) datacenter: &'static str,
+    pub(crate) home: Option<HomeWish>,
+    pub(crate) local_writes: Option<u64>,
+    pub(crate) racks: usize,
+    /// Each rack has a node for each token.
+    pub(crate) tokens: &'static [u32],
+    /// The consistency of the first nodes, if it differs from their settings.
+    pub(crate) level: Option<&'static str>,
+    pub(crate) ordered: bool,
+    /// The delay of the relays between the nodes, if there are relays.
+    pub(crate) relayed: Option<Duration>,
+    /// Seconds by which each rack's clock is ahead of the rack before it.
+    pub(crate) skew: usize,
+    pub(crate) has_volumes: bool,
+    pub(crate) has_store_relays: bool,
+    pub(crate) seeds_interval: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) settings: &'static str,
+}
+
+impl Shape {
+    pub const ONE_NODE: Self = Self::new(1, &[TOKEN]);
+    pub const TWO_AT_ONE: Self = Self::new(2, &[TOKEN]);
+    pub const THREE_AT_ONE: Self = Self::new(3, &[TOKEN]);
+    pub const THREE_AT_QUORUM: Self = Self {
+        level: Some("dc_quorum"),
+        ..Self::THREE_AT_ONE
+    };
+
+    /// A ring with one order for each token. A ring of memcached is always classical.
+    pub const fn new(racks: usize, tokens: &'static [u32]) -> Self {
+        Self {
+            datacenter: "dc1",
+            home: None,
+            local_writes: None,
+            racks,
+            tokens,
+            level: None,
+            ordered: true,
+            relayed: None,
+            skew: 0,
+            has_volumes: false,
+            has_store_relays: false,
+            seeds_interval: Duration::from_millis(250),
+            timeout: Duration::from_secs(PATIENCE.as_secs() / 2),
+            settings: "",
+        }
+    }
+
+    #[must_use]
+    pub fn classical(mut self) -> Self {
+        self.ordered = false;
+        self
+    }
+
+    /// Nodes reach each other through relays, so that the test can cut racks apart.
+    #[must_use]
+    pub fn relayed(mut self) -> Self {
+        self.relayed = Some(Duration::ZERO);
+        self
+    }
+
+    /// Each message between nodes takes this long.
+    #[must_use]
+    pub fn delayed(mut self, delay: Duration) -> Self {
+        self.relayed = Some(delay);
+        self
+    }
+
+    /// Engines reach their stores through relays, so that the test can spoil an answer.
+    #[must_use]
+    pub fn with_store_relays(mut self) -> Self {
+        self.has_store_relays = true;
+        self
+    }
+
+    /// The stores keep append-only files, and the engines their logs.
+    #[must_use]
+    pub fn on_volumes(mut self) -> Self {
+        self.has_volumes = true;
+        self
+    }
+
+    #[must_use]
+    pub fn in_datacenter(mut self, datacenter: &'static str) -> Self {
+        self.datacenter = datacenter;
+        self
+    }
+
+    /// A ring in another datacenter than the home starts on standby.
+    #[must_use]
+    pub fn with_home(mut self, datacenter: &str) -> Self {
+        self.home = HomeWish::new(datacenter, 1, false);
+        self
+    }
+
+    #[must_use]
+    pub fn writing_locally(mut self, limit: Option<u64>) -> Self {
+        self.local_writes = limit;
+        self
+    }
+
+    /// How often the engines ask for their seeds. In pods they ask once a second.
+    #[must_use]
+    pub const fn polling_every(mut self, interval: Duration) -> Self {
+        self.seeds_interval = interval;
+        self
+    }
+
+    #[must_use]
+    pub fn skewed(mut self, seconds: usize) -> Self {
+        self.skew = seconds;
+        self
+    }
+
+    /// The timeout of requests.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Further lines of each `dynomite.yml`.
+    #[must_use]
+    pub fn with_settings(mut self, settings: &'static str) -> Self {
+        self.settings = settings;
+        self
+    }
+}

@@ -1,0 +1,163 @@
+//! A real store in a process, with the settings that the sidecar gives it.
+
+use std::fs::{self, File};
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::Pid;
+
+use crate::node::print_after_failure;
+use crate::patience::eventually_some;
+use crate::stores::{is_kvrocks, is_memcached, is_redis_6};
+use crate::{Connection, free_port};
+
+/// How many bytes a store buffers for a replica: the least that the sidecar ever sets.
+pub const REPLICA_BUFFER: usize = 16 << 20;
+
+/// Redis, Valkey, Kvrocks or memcached. It listens at `<dir>/<name>.sock`. Redis and Valkey load
+/// `<dir>/<name>.rdb`, and Kvrocks keeps its files in `<dir>/<name>-files`.
+pub struct Store {
+    command: Command,
+    child: Child,
+    log: PathBuf,
+    pub socket: PathBuf,
+    /// On 127.0.0.1, or 0. memcached listens either at a port or at its socket.
+    pub port: u16,
+}
+
+impl Store {
+    pub fn start(program: &Path, dir: &Path, name: &str) -> Self {
+        Self::start_with(program, dir, name, port_for(program), "")
+    }
+
+    /// `settings` are further lines of its configuration. memcached has none.
+    pub fn start_with(program: &Path, dir: &Path, name: &str, port: u16, settings: &str) -> Self {
+        let store = Self::spawn(Command::new(program), dir, name, port, settings);
+        store.ready().unwrap()
+    }
+
+    /// Starts a store, and does not wait for it.
+    pub fn spawn(mut command: Command, dir: &Path, name: &str, port: u16, settings: &str) -> Self {
+        let program = PathBuf::from(command.get_program());
+        let [socket, file, files, log] =
+            [".sock", ".conf", "-files", "-store.log"].map(|it| dir.join(format!("{name}{it}")));
+        let write = |own: String| {
+            let socket = socket.display();
+            let text = format!("bind 127.0.0.1\nport {port}\nunixsocket {socket}\n{own}{settings}");
+            fs::write(&file, text).unwrap();
+        };
+        if is_memcached(&program) {
+            // memcached ignores the user unless it is started by root.
+            command.args(["-u", "root", "-t", "1", "-m", "256"]);
+            match port {
+                0 => command.arg("-s").arg(&socket),
+                _ => command.arg(format!("--listen=127.0.0.1:{port}")),
+            };
+        } else if is_kvrocks(&program) {
+            write(format!(
+                "dir {}\nlog-dir stdout\nworkers 1\nrocksdb.disable_auto_compactions yes\n",
+                files.display()
+            ));
+            command.arg("-c").arg(&file);
+        } else {
+            // Redis 6 always has `DEBUG`, and does not know this setting.
+            let debug = (!is_redis_6(&program)).then_some("enable-debug-command yes\n");
+            write(format!(
+                "dir {}\ndbfilename {name}.rdb\nsave \"\"\nrepl-backlog-size 4194304\n\
+                 repl-backlog-ttl 600\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 0\n\
+                 replica-read-only yes\nclient-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n{}",
+                dir.display(),
+                debug.unwrap_or_default()
+            ));
+            command.arg(&file);
+        }
+        let output = File::create(&log).unwrap();
+        command.stdin(Stdio::null());
+        command.stderr(output.try_clone().unwrap()).stdout(output);
+        Self {
+            child: command.spawn().unwrap(),
+            command,
+            log,
+            socket,
+            port,
+        }
+    }
+
+    /// Waits until the store has loaded its files. If it ends instead, the error is its log.
+    pub fn ready(mut self) -> io::Result<Self> {
+        self.wait_until_loaded().map(|()| self)
+    }
+
+    fn wait_until_loaded(&mut self) -> io::Result<()> {
+        eventually_some("the store has loaded its files", || {
+            if self.child.try_wait().unwrap().is_some() {
+                return Some(Err(io::Error::other(self.log())));
+            }
+            let mut client = self.connect().ok()?;
+            let is_loaded = self.is_memcached()
+                || !client
+                    .try_ask_text("INFO persistence")
+                    .ok()?
+                    .contains("\nloading:1");
+            is_loaded.then_some(Ok(()))
+        })
+    }
+
+    fn is_memcached(&self) -> bool {
+        is_memcached(Path::new(self.command.get_program()))
+    }
+
+    fn connect(&self) -> io::Result<Connection> {
+        if self.is_memcached() && self.port != 0 {
+            return Connection::to(self.address());
+        }
+        Connection::to_socket(&self.socket)
+    }
+
+    /// A connection that bypasses the engine.
+    pub fn client(&self) -> Connection {
+        self.connect().unwrap()
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.port).into()
+    }
+
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
+    pub fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
+    pub fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// Kills the store, and starts it with the same settings and files.
+    pub fn restart(&mut self) {
+        self.kill();
+        self.child = self.command.spawn().unwrap();
+        self.wait_until_loaded().unwrap();
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.kill();
+        print_after_failure(&self.log);
+    }
+}
+
+/// A port for stores that copy this store. Engines reach memcached at its socket.
+pub(crate) fn port_for(program: &Path) -> u16 {
+    if is_memcached(program) {
+        0
+    } else {
+        free_port()
+    }
+}

@@ -1,0 +1,63 @@
+//! The programs of stores. A test that finds no program prints why, and passes.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The releases of Redis and Valkey that `DYNOMITE_STORES` names, with colons between the paths,
+/// or else those of this machine.
+pub fn all() -> Vec<PathBuf> {
+    if let Some(named) = env::var_os("DYNOMITE_STORES") {
+        return env::split_paths(&named).collect();
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let found = |name| {
+        let mut all = env::split_paths(&path).map(|directory| directory.join(name));
+        all.find(|server| server.is_file())
+    };
+    let names = ["redis-server", "valkey-server"];
+    let servers: Vec<_> = names.into_iter().filter_map(found).collect();
+    if servers.is_empty() {
+        println!("no store on this machine: set DYNOMITE_STORES");
+    }
+    servers
+}
+
+pub fn first() -> Option<PathBuf> {
+    all().into_iter().next()
+}
+
+pub fn kvrocks() -> Option<PathBuf> {
+    named_by("DYNOMITE_KVROCKS")
+}
+
+pub fn memcached() -> Option<PathBuf> {
+    named_by("DYNOMITE_MEMCACHED")
+}
+
+/// The path in a variable.
+pub fn named_by(variable: &str) -> Option<PathBuf> {
+    let path = env::var_os(variable).filter(|it| !it.is_empty());
+    if path.is_none() {
+        println!("skipped: {variable} is not set");
+    }
+    path.map(PathBuf::from)
+}
+
+pub fn is_kvrocks(program: &Path) -> bool {
+    is_named(program, "kvrocks")
+}
+
+pub fn is_memcached(program: &Path) -> bool {
+    is_named(program, "memcached")
+}
+
+fn is_named(program: &Path, start: &str) -> bool {
+    let name = program.file_name().unwrap_or_default();
+    name.as_encoded_bytes().starts_with(start.as_bytes())
+}
+
+pub fn is_redis_6(program: &Path) -> bool {
+    let version = Command::new(program).arg("--version").output().unwrap();
+    String::from_utf8_lossy(&version.stdout).contains(" v=6.")
+}

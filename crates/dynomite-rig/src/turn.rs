@@ -1,0 +1,67 @@
+//! Which tests of one program may run engines at the same time. A test is known by its thread.
+
+use std::sync::{Condvar, Mutex};
+use std::thread::{self, ThreadId};
+
+struct Turns {
+    /// The test of each running engine.
+    engines: Vec<ThreadId>,
+    alone: Option<ThreadId>,
+}
+
+static TURNS: Mutex<Turns> = Mutex::new(Turns {
+    engines: Vec::new(),
+    alone: None,
+});
+static CHANGED: Condvar = Condvar::new();
+
+fn change_when(is_ready: impl Fn(&Turns) -> bool, change: impl FnOnce(&mut Turns)) {
+    let turns = CHANGED.wait_while(TURNS.lock().unwrap(), |it| !is_ready(it));
+    change(&mut turns.unwrap());
+    CHANGED.notify_all();
+}
+
+#[must_use = "other tests go on when this is dropped"]
+pub struct Alone(());
+
+/// Waits until the engines of other tests have ended, and keeps new engines of other tests waiting.
+///
+/// A test that measures time, or keeps the processors busy, calls this before it starts an engine.
+/// Otherwise it starves the rings of other tests, and a starved leader is replaced.
+pub fn alone() -> Alone {
+    let own = thread::current().id();
+    change_when(|it| it.alone.is_none(), |it| it.alone = Some(own));
+    change_when(|it| it.engines.iter().all(|test| *test == own), |_| ());
+    Alone(())
+}
+
+impl Drop for Alone {
+    fn drop(&mut self) {
+        change_when(|_| true, |it| it.alone = None);
+    }
+}
+
+/// The permission to run one engine.
+pub(crate) struct Turn(ThreadId);
+
+impl Turn {
+    /// A test that already runs an engine never waits, because the lone test waits for its end.
+    pub(crate) fn take() -> Self {
+        let own = thread::current().id();
+        change_when(
+            |it| it.alone.is_none_or(|test| test == own) || it.engines.contains(&own),
+            |it| it.engines.push(own),
+        );
+        Self(own)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let leave = |it: &mut Turns| {
+            let at = it.engines.iter().position(|test| *test == self.0);
+            it.engines.swap_remove(at.unwrap());
+        };
+        change_when(|_| true, leave);
+    }
+}

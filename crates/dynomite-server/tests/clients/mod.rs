@@ -1,0 +1,25 @@
+//! The requests of applications, through the binary to real stores, compared with a store on its own.
+//!
+//! Comparisons take every store, and the other tests take the first.
+
+mod grid;
+
+mod blocking;
+mod compared;
+mod connecting;
+mod differential;
+mod eviction;
+mod flush;
+mod functions;
+mod kvrocks;
+mod line_ends;
+mod pubsub;
+mod scan;
+mod script_guard;
+mod small_inputs;
+mod store_limits;
+mod tools;
+mod tracking;
+mod transactions;
+mod users;
+mod users_scripts;

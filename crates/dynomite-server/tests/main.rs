@@ -1,0 +1,43 @@
+//! The binary on loopback, with the stores that [`dynomite_rig::stores`] finds. Most tests take the
+//! first store only.
+//!
+//! All tests are one program, so that some run while others wait. A test that cannot run beside
+//! others begins with [`dynomite_rig::alone`].
+
+mod access;
+mod clients;
+mod fake_store;
+mod memcached;
+mod netflix_cipher;
+mod order;
+mod ring;
+
+use std::path::Path;
+
+use dynomite_rig::{Engine, Node, NodeConfig};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_dynomite");
+const FLUSH: &str = "  allow_flush: true\n";
+
+/// Several threads allow every order of events that one thread does, and more.
+fn engine() -> Engine {
+    Engine::new(PROGRAM).on_threads(3)
+}
+
+/// Starts a node without a seeds provider, whose store listens at `<dir>/<name>.sock`.
+fn start_node(dir: &Path, name: &str, rack: &str, settings: &str) -> Node {
+    NodeConfig::new(dir, name, rack, settings).start(engine().command())
+}
+
+/// Runs the engine with a file and flags until it ends. Returns its exit code and its log.
+fn run_engine(file: &Path, flags: &[&str]) -> (Option<i32>, String) {
+    let mut command = engine().command();
+    command.current_dir(file.parent().unwrap());
+    let output = command.arg("-c").arg(file).args(flags).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status.code(), said)
+}
+
+fn is_long() -> bool {
+    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
+}

@@ -1,0 +1,53 @@
+//! One order for the writes of a token.
+
+mod candidate;
+mod race;
+mod repertoire;
+mod restarts;
+mod steady_load;
+mod uniform_load;
+
+mod each_store;
+mod following;
+mod forwarding;
+mod heavy;
+mod kvrocks;
+mod load;
+mod local_writes;
+mod measured;
+mod measured_datacenters;
+mod measured_stores;
+mod measured_writes;
+mod out_of_step;
+mod races;
+mod rescale;
+mod side_by_side;
+mod store_upgrade;
+mod threads;
+mod tls;
+mod working_store;
+
+use std::path::Path;
+use std::time::Duration;
+
+use dynomite_rig::{Datacenters, Node, Ring, Shape, stores};
+
+use crate::{FLUSH, engine};
+
+/// Starts a ring with the first store; `None` on a machine without stores.
+fn start_ring(shape: Shape) -> Option<Ring> {
+    Some(start_ring_with(&stores::first()?, shape))
+}
+
+fn start_ring_with(store: &Path, shape: Shape) -> Ring {
+    Ring::start(&engine(), store, shape.with_settings(FLUSH))
+}
+
+fn start_datacenters(store: &Path, shape: Shape, delay: Duration) -> Datacenters {
+    Datacenters::start(&engine(), store, shape.with_settings(FLUSH), delay)
+}
+
+/// How many connections to its store a node has closed as out of step.
+pub fn closed_connections(node: &Node) -> u64 {
+    node.metric("store_out_of_step_total ").unwrap_or(0)
+}
