@@ -11,10 +11,11 @@ const KINDS: [&str; 13] = [
 /// An answer with its exact types. It is shown as `+OK`, `$-1` or `*[:1 "text"]`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Answer {
-    /// The type's first byte on the wire. A null of RESP2 is `$-1` or `*-1`.
+    /// The type's first byte on the wire. A null of RESP2 is `$-1` or `*-1`. A pair has no kind,
+    /// and neither has the rest of an error in which a store repeats a line end.
     kind: &'static str,
     text: Vec<u8>,
-    /// The elements of a map are pairs, which have no kind.
+    /// The elements of a map are pairs.
     elements: Vec<Answer>,
 }
 
@@ -33,11 +34,12 @@ impl Answer {
         if from.read_until(b'\n', &mut line)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let kind = KINDS.into_iter().find(|it| it.as_bytes()[0] == line[0]);
-        let (Some(kind), Some(rest)) = (kind, line[1..].strip_suffix(b"\r\n")) else {
-            let text = format!("not an answer: {}", line.escape_ascii());
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        };
+        let line = line
+            .strip_suffix(b"\r\n")
+            .ok_or(io::ErrorKind::InvalidData)?;
+        let kind = KINDS.into_iter().find(|it| line.starts_with(it.as_bytes()));
+        let kind = kind.unwrap_or_default();
+        let rest = &line[kind.len()..];
         let length = str::from_utf8(rest).ok().and_then(|it| it.parse().ok());
         let mut next = || Self::read(from);
         let elements: io::Result<_> = match (kind, length) {

@@ -86,19 +86,19 @@ fn mixed_engines_encrypt_the_links_that_the_option_names() {
 }
 
 /// Sends the traffic that every engine can decrypt.
-fn encrypted_pair_under_load(programs: [&str; 2]) -> Option<(Site, Member, Member)> {
+fn encrypted_pair_under_load(programs: [&str; 2]) -> Option<(Site, Member, Member, Relay)> {
     let site = Site::with_key()?;
     let (near, far, tap) = pair(&site, programs, SAME_RACK, "all");
     assert!(!is_readable(&near, &far, &tap));
     traffic::values_of_many_sizes(&near, &far);
     traffic::pipelines(&near);
     traffic::several_keys(&near);
-    Some((site, near, far))
+    Some((site, near, far, tap))
 }
 
 #[test]
 fn large_values_and_pipelines_pass_between_our_engines() {
-    let Some((_site, near, far)) = encrypted_pair_under_load([OURS, OURS]) else {
+    let Some((_site, near, far, _tap)) = encrypted_pair_under_load([OURS, OURS]) else {
         return;
     };
     traffic::requests_of_many_strings(&near, &far);
@@ -108,7 +108,7 @@ fn large_values_and_pipelines_pass_between_our_engines() {
 #[test]
 fn large_values_and_pipelines_pass_from_our_engine_to_netflix() {
     let Some(netflix) = netflix() else { return };
-    if let Some((_site, near, far)) = encrypted_pair_under_load([OURS, &netflix]) {
+    if let Some((_site, near, far, _tap)) = encrypted_pair_under_load([OURS, &netflix]) {
         traffic::answers_of_many_strings(&near, &far);
     }
 }
@@ -116,7 +116,7 @@ fn large_values_and_pipelines_pass_from_our_engine_to_netflix() {
 #[test]
 fn large_values_and_pipelines_pass_from_netflix_to_our_engine() {
     let Some(netflix) = netflix() else { return };
-    if let Some((_site, near, far)) = encrypted_pair_under_load([&netflix, OURS]) {
+    if let Some((_site, near, far, _tap)) = encrypted_pair_under_load([&netflix, OURS]) {
         traffic::requests_of_many_strings(&near, &far);
     }
 }
