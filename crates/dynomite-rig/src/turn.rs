@@ -30,6 +30,9 @@ pub struct Alone(());
 /// Otherwise it starves the rings of other tests, and a starved leader is replaced.
 pub fn alone() -> Alone {
     let own = thread::current().id();
+    // Another lone test would wait for that engine, and this test for the other's end.
+    let has_engine = TURNS.lock().unwrap().engines.contains(&own);
+    assert!(!has_engine, "call `alone` before the first engine starts");
     change_when(|it| it.alone.is_none(), |it| it.alone = Some(own));
     change_when(|it| it.engines.iter().all(|test| *test == own), |_| ());
     Alone(())

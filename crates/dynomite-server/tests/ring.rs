@@ -40,6 +40,7 @@ fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
     let a = with_provider(&dir, "a", "r1", engine().command());
     let b = start_node(&dir, "b", "r2", "");
     wait_until_it_serves(&b);
+    a.wait_for_log("seeds provider: ");
 
     let mut client = a.client();
     let refused = client.ask_text("SET k v");

@@ -12,6 +12,7 @@ use super::{
     JOURNAL_BYTES, assert_everywhere, clients, facts, settle, start, start_in_long_runs,
     start_with, stores, wait_for_all, wait_until_drafts_are_gone,
 };
+use crate::is_long;
 use crate::order::following::ask;
 use crate::order::restarts::resume_alone;
 
@@ -294,7 +295,7 @@ fn a_damaged_record_of_rescued_writes_is_mended_and_extended_in_long_runs() {
 
 #[test]
 fn a_large_key_is_not_copied_for_each_write_in_long_runs() {
-    let _alone = alone();
+    let _alone = is_long().then(alone);
     let Some(both) = start_in_long_runs() else {
         return;
     };
