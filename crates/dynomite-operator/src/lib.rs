@@ -27,9 +27,6 @@ pub mod actions;
 pub mod backup;
 pub mod certificates;
 pub mod metrics;
-#[cfg(test)]
-#[path = "../../../tests/support/metrics_page.rs"]
-mod metrics_page;
 pub mod nodes;
 pub mod observation;
 pub mod rbac;

@@ -594,7 +594,7 @@ mod tests {
         metrics.acted("roll");
         metrics.order.update(&ring(), &order::tests::pair(1));
         datacenters::tests::show(&metrics, &ring());
-        crate::metrics_page::check("Operator", &metrics.text().expect("text"));
+        dynomite_rig::metrics_page::check("Operator", &metrics.text().expect("text"));
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
 //! - [`Load`] writes at a fixed rate, and [`Authority`] issues certificates.
 //! - [`eventually`] waits for a condition, and [`alone`] keeps other tests' engines away.
+//! - [`metrics_page`] compares a program's metrics with the manual.
 
 mod addresses;
 mod answer;
@@ -18,6 +19,7 @@ pub mod digest;
 mod dir;
 mod groups;
 mod load;
+pub mod metrics_page;
 mod node;
 mod patience;
 mod provider;

@@ -27,9 +27,6 @@ mod fixture;
 mod gateway;
 mod http;
 mod launch;
-#[cfg(test)]
-#[path = "../../../tests/support/metrics_page.rs"]
-mod metrics_page;
 mod peer_client;
 mod plain_port;
 mod rhythm;

@@ -302,5 +302,5 @@ fn engine_metrics_are_documented() {
     let file = of(&Authority::new("ca"), true);
     let pair = pair(Some(&file), Some(&file));
     wait_for_links(&pair, "tls");
-    super::metrics_page::check("Engine", &pair[0].get("/metrics").unwrap());
+    dynomite_rig::metrics_page::check("Engine", &pair[0].get("/metrics").unwrap());
 }

@@ -294,7 +294,10 @@ mod tests {
     #[test]
     fn sidecar_metrics_are_documented() {
         let now = Instant::now();
-        crate::metrics_page::check("Sidecar", &text(&full_view(now), &Traffic::default(), now));
+        dynomite_rig::metrics_page::check(
+            "Sidecar",
+            &text(&full_view(now), &Traffic::default(), now),
+        );
     }
 
     #[test]

@@ -52,6 +52,6 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         assert_eq!(text(directory.path().join("missing")).await, None);
         let page = text(directory.path().to_owned()).await.expect("metrics");
-        crate::metrics_page::check("Volume", &page);
+        dynomite_rig::metrics_page::check("Volume", &page);
     }
 }

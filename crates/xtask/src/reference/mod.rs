@@ -1,6 +1,6 @@
 //! The pages of the manual that are generated from the code.
 //!
-//! The page of metrics needs running programs, so tests write it: `tests/support/metrics_page.rs`.
+//! The page of metrics needs running programs, so tests write it: `dynomite_rig::metrics_page`.
 
 mod fields;
 mod reasons;

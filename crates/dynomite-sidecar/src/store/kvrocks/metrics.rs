@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn kvrocks_metrics_are_documented() {
-        crate::metrics_page::check("Kvrocks", &figures::text(&FIGURES, |_| Some(1.0)));
+        dynomite_rig::metrics_page::check("Kvrocks", &figures::text(&FIGURES, |_| Some(1.0)));
     }
 
     #[test]

@@ -164,7 +164,7 @@ mod tests {
         let described: Vec<&str> = described.collect();
         let once: BTreeSet<&str> = described.iter().copied().collect();
         assert_eq!(described.len(), once.len(), "described twice: {page}");
-        crate::metrics_page::check("Store", &page);
+        dynomite_rig::metrics_page::check("Store", &page);
         // An older store lacks some fields, and a missing field is not zero.
         let page = text(&Info::parse("expired_keys:1\r\n"));
         assert_eq!(page.lines().count(), 3, "{page}");

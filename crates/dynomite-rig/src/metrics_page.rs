@@ -1,5 +1,4 @@
 //! Keeps the tables of `docs/reference/metrics.md` equal to what the programs export.
-//! The tests of the operator, the sidecar and the engine share this file.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +15,7 @@ static WRITER: Mutex<()> = Mutex::new(());
 
 /// Compares the table below the heading `title` with a scrape in which every metric has a sample.
 /// With `DYNOMITE_WRITE_DOCS` set, writes the table instead.
-pub(crate) fn check(title: &str, scrape: &str) {
+pub fn check(title: &str, scrape: &str) {
     let _writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
     let mut page = fs::read_to_string(PAGE).expect("the page of metrics");
     let section = page.find(&format!("\n## {title}\n")).expect("the heading");
