@@ -1,6 +1,6 @@
-//! What clients notice of a move.
+//! What clients notice of a move. The tests run alone, because an election ends a move.
 
-use dynomite_rig::{Connection, Groups, NEW, OLD, Reply, eventually, stores, tag_of};
+use dynomite_rig::{Connection, Groups, NEW, OLD, Reply, alone, eventually, stores, tag_of};
 
 use super::content::keys;
 use super::{ask, ask_all, repeat, start_groups};
@@ -33,6 +33,7 @@ fn scan(client: &mut Connection) -> Vec<String> {
 
 #[test]
 fn each_key_is_listed_once_and_old_cursors_end() {
+    let _alone = alone();
     let Some(mut groups) = start() else { return };
     let (mut client, set) = (groups.client(OLD), tag_of(NEW));
     repeat(&mut client, 300, &format!("SET key# #; SADD {set} member#"));
@@ -69,6 +70,7 @@ fn each_key_is_listed_once_and_old_cursors_end() {
 
 #[test]
 fn transactions_scripts_and_blocked_clients_follow_their_keys() {
+    let _alone = alone();
     let Some(mut groups) = start() else { return };
     let [stays, moves] = [OLD, NEW].map(tag_of);
     let [mut client, mut watcher, mut queued, mut blocked] = [OLD; 4].map(|it| groups.client(it));
@@ -98,6 +100,7 @@ fn transactions_scripts_and_blocked_clients_follow_their_keys() {
 
 #[test]
 fn a_move_causes_no_keyspace_events_and_empties_caches() {
+    let _alone = alone();
     let Some(mut groups) = start() else { return };
     let [stays, moves] = [OLD, NEW].map(tag_of);
     let [mut client, mut events, mut cache, mut reports] = [OLD; 4].map(|it| groups.client(it));
