@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::{Connection, Ring};
+use crate::{Connection, Reply, Ring};
 
 /// Every fifth write of one connection sets this key to the microseconds since the start of the load.
 pub const CLOCK: &str = "clock";
@@ -129,4 +129,28 @@ fn write(
         });
         latencies.collect()
     })
+}
+
+/// One connection to each of three nodes sends `count` writes as fast as it can. Returns the writes per second.
+pub fn burst(ring: &Ring, writes: Writes, count: u32) -> f64 {
+    const PIPELINE: usize = 50;
+    let value = "x".repeat(100);
+    let keys: Vec<_> = (0..count).map(|it| writes.key(it)).collect();
+    let requests: Vec<_> = keys.iter().map(|key| writes.words(key, &value)).collect();
+    let requests: Vec<_> = requests.iter().map(Vec::as_slice).collect();
+    let send = |mut client: Connection| {
+        for reply in requests
+            .chunks(PIPELINE)
+            .flat_map(|it| client.pipeline(it).unwrap())
+        {
+            assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        }
+    };
+    let (clients, start) = ([0, 1, 2].map(|rack| ring.client(rack)), Instant::now());
+    thread::scope(|scope| {
+        for client in clients {
+            scope.spawn(|| send(client));
+        }
+    });
+    f64::from(3 * count) / start.elapsed().as_secs_f64()
 }

@@ -126,6 +126,10 @@ impl BackgroundProcess {
         Ok(Self(child.with_context(|| format!("starting {program}"))?))
     }
 
+    pub fn pid(&self) -> rustix::process::Pid {
+        rustix::process::Pid::from_child(&self.0)
+    }
+
     pub fn has_ended(&mut self) -> Result<bool> {
         Ok(self.0.try_wait()?.is_some())
     }

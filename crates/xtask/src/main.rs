@@ -10,7 +10,7 @@
 //! - `crds`, `manifests`: generated files
 //! - `book`: the manual as a site
 //! - `release`: the files of a release, and their signature
-//! - `bench`: measurements
+//! - `bench`: starts the benchmarks of `dynomite-bench`
 //!
 //! Clusters and images come from the `workshop` crate.
 
@@ -69,8 +69,8 @@ enum Command {
     /// Runs Redis' own tests against a bare server and against rings, and compares.
     RedisSuite(redis_suite::RedisSuiteArguments),
     /// Measures, side by side with what it is compared to, and writes docs/reference/performance.md.
-    #[command(subcommand)]
-    Bench(bench::Command),
+    #[command(disable_help_flag = true)]
+    Bench(bench::BenchArguments),
     /// Injects random faults into a ring under a recorded load, then checks the data.
     Chaos(suite::Chaos),
     /// Fuzzes the parsers of requests, peer messages, RDB files and ACL rules.
@@ -102,7 +102,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Size { commit } => size::run(commit.as_deref()),
         Command::Test(arguments) => suite::run(&arguments),
         Command::RedisSuite(arguments) => redis_suite::run(&arguments),
-        Command::Bench(command) => bench::run(&command),
+        Command::Bench(arguments) => bench::run(&arguments),
         Command::Chaos(arguments) => suite::chaos(&arguments),
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),

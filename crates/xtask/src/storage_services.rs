@@ -44,13 +44,6 @@ impl Drop for Service {
     }
 }
 
-impl Service {
-    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
-        let found = self.environment.iter().find(|(key, _)| *key == name);
-        found.map(|(_, value)| value.as_str())
-    }
-}
-
 type Start = fn(&Stage) -> Result<Service>;
 
 /// A tool that this machine lacks. The service is then skipped, not failed.

@@ -1,12 +1,10 @@
 //! One order for the writes of a token.
 
-mod candidate;
 mod race;
 mod repertoire;
 mod restarts;
-mod steady_load;
-mod uniform_load;
 
+mod costs;
 mod each_store;
 mod following;
 mod forwarding;
@@ -14,15 +12,11 @@ mod heavy;
 mod kvrocks;
 mod load;
 mod local_writes;
-mod measured;
-mod measured_datacenters;
-mod measured_stores;
-mod measured_writes;
 mod out_of_step;
 mod races;
 mod rescale;
-mod side_by_side;
 mod store_upgrade;
+mod switchover;
 mod threads;
 mod tls;
 mod working_store;

@@ -189,6 +189,8 @@ fn clippy(stage: &Stage) -> Result<()> {
 fn package(stage: &Stage) -> Result<()> {
     let mut cargo = process::cargo();
     cargo.args(["package", "--workspace", "--allow-dirty"]);
+    // It depends on crates that are never published.
+    cargo.args(["--exclude", "dynomite-bench"]);
     // Verifying would otherwise replace the programs that other tests run.
     cargo.env("CARGO_TARGET_DIR", workspace::target().join("packaged"));
     process::run(&mut cargo, stage).map(drop)

@@ -37,8 +37,8 @@ pub(crate) use environment::down;
 use environment::environment;
 use schedule::Schedule;
 use tally::Tally;
+pub(crate) use test_programs::build_program;
 use test_programs::{Level, Program};
-pub(crate) use test_programs::{build_program, build_release_test};
 use urgency::Urgency;
 
 /// Parts of the test run.

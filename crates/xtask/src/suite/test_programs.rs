@@ -95,20 +95,6 @@ pub(crate) fn build_program(name: &str, stage: &Stage) -> Result<PathBuf> {
         .with_context(|| format!("{CLUSTER_PACKAGE} has no program {name}"))
 }
 
-/// Builds a package's unit tests in release mode and returns the program.
-pub(crate) fn build_release_test(package: &str, stage: &Stage) -> Result<PathBuf> {
-    let said = process::run(
-        process::cargo()
-            .args(["test", "--release", "--no-run", "-p", package, "--bins"])
-            .args(["--message-format", "json-render-diagnostics"]),
-        stage,
-    )?;
-    let found = said.lines().find_map(program);
-    found
-        .map(|program| program.executable)
-        .with_context(|| format!("{package} has no tests"))
-}
-
 /// Builds the test programs that the cargo arguments `what` select.
 pub(crate) fn build(what: &[&str], stage: &Stage) -> Result<Vec<Program>> {
     let said = process::run(

@@ -129,6 +129,16 @@ const TABLE: &[Allowed] = &[
             "dynomite-snapshot",
         ],
     ),
+    with_io(
+        "dynomite-bench",
+        &[
+            "dynomite-api",
+            "dynomite-e2e",
+            "dynomite-protocol",
+            "dynomite-rig",
+            "workshop",
+        ],
+    ),
     // Compiled first by every command on a fresh machine, so both must stay small.
     Allowed {
         package: "workshop",

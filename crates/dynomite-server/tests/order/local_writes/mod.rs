@@ -4,7 +4,7 @@ mod applications;
 mod commands;
 mod conflicts;
 mod faults;
-mod measured;
+mod load;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

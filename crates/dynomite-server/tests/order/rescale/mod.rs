@@ -4,7 +4,7 @@ mod content;
 
 mod clients;
 mod failures;
-mod measured;
+mod load;
 mod values;
 
 use std::path::{Path, PathBuf};

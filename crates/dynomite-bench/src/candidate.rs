@@ -1,0 +1,253 @@
+//! The programs that a benchmark compares. Each candidate has its own stores.
+
+use std::any::Any;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::rc::Rc;
+use std::time::Duration;
+
+use dynomite_rig::stores::is_memcached;
+use dynomite_rig::{
+    Addresses, Connection, Dir, Engine, NodeConfig, Ring, Shape, Store, eventually, free_port,
+};
+use rustix::process::Pid;
+use workshop::process::BackgroundProcess;
+
+use crate::credentials::Credentials;
+use crate::machine::seconds;
+use crate::programs::Nutcracker;
+use crate::uniform_load::Protocol;
+
+pub const BARE: &str = "bare store";
+pub const NUTCRACKER: &str = "nutcracker";
+pub const NETFLIX: &str = "Netflix's engine";
+pub const ONE_NODE: &str = "one node";
+pub const THREE_RACKS: &str = "three racks";
+pub const PRIMARY: &str = "primary";
+
+/// The time of a message between far racks, in one direction.
+pub const BETWEEN_RACKS: Duration = Duration::from_millis(1);
+
+#[derive(Clone)]
+pub struct Candidate {
+    pub name: &'static str,
+    /// Where clients connect.
+    pub address: SocketAddr,
+    pub protocol: Protocol,
+    /// The processes between clients and stores. The process at `address` comes first.
+    pub proxies: Vec<Pid>,
+    pub stores: Vec<Pid>,
+    /// The processes and directories, which end with the candidate.
+    _running: Rc<dyn Any>,
+}
+
+/// What a client has observed of one load.
+pub struct Served {
+    pub requests: u32,
+    pub rate: f64,
+    /// The client's own seconds of a processor.
+    pub client: f64,
+}
+
+/// The cost of one load. The times are microseconds of a processor per request.
+pub struct Cost {
+    /// Thousand requests per second.
+    pub rate: f64,
+    pub proxies: f64,
+    pub stores: f64,
+    pub client: f64,
+}
+
+impl Cost {
+    pub fn of_servers(&self) -> f64 {
+        self.proxies + self.stores
+    }
+
+    /// The time in the proxies, or in a bare store.
+    pub fn of_front(&self) -> f64 {
+        if self.proxies > 0.0 {
+            self.proxies
+        } else {
+            self.stores
+        }
+    }
+}
+
+impl Candidate {
+    pub fn bare(program: &Path) -> Self {
+        Self::bare_with(program, Dir::fresh(), "")
+    }
+
+    pub fn bare_with(program: &Path, dir: Dir, settings: &str) -> Self {
+        let store = Store::start_with(program, &dir, "store", free_port(), settings);
+        Self::single(BARE, store.address(), None, program, store, dir)
+    }
+
+    /// A primary with two replicas. With credentials, the stores also keep append-only files.
+    pub fn primary(program: &Path, credentials: Option<&Credentials>) -> Self {
+        let ports = [(); 3].map(|()| free_port());
+        let stores = ports.map(|port| {
+            let dir = Dir::fresh();
+            // Redis' default, because nothing slows the primary down for its slower replica.
+            let mut settings = vec!["client-output-buffer-limit replica 256mb 64mb 60".to_owned()];
+            settings
+                .extend((port != ports[0]).then(|| format!("replicaof 127.0.0.1 {}", ports[0])));
+            settings
+                .extend(credentials.map(|it| it.requiring_store(&dir, port) + "appendonly yes"));
+            (
+                Store::start_with(program, &dir, "store", port, &settings.join("\n")),
+                dir,
+            )
+        });
+        let primary = Self {
+            name: PRIMARY,
+            address: stores[0].0.address(),
+            protocol: Protocol::RedisWithWait,
+            proxies: Vec::new(),
+            stores: stores.iter().map(|(store, _)| store.pid()).collect(),
+            _running: Rc::new(stores),
+        };
+        let mut client = primary.client_with(credentials);
+        eventually("both replicas confirm a write", || {
+            client.ask_text("SET ready yes; WAIT 2 100") == "+OK; :2"
+        });
+        primary
+    }
+
+    pub fn ring(name: &'static str, engine: &Engine, store: &Path, shape: Shape) -> Self {
+        let ring = Rc::new(Ring::start(engine, store, shape));
+        // A ring of memcached has no leader.
+        let candidate = if is_memcached(store) {
+            Self::at_rack(name, &ring, 0)
+        } else {
+            Self::at_follower(name, &ring)
+        };
+        candidate.once_writable(store)
+    }
+
+    /// With several racks, clients connect to a follower, which is the slower case.
+    pub fn at_follower(name: &'static str, ring: &Rc<Ring>) -> Self {
+        let leader = ring.leader();
+        Self::at_rack(
+            name,
+            ring,
+            ring.racks_without(leader).pop().unwrap_or(leader),
+        )
+    }
+
+    pub fn at_rack(name: &'static str, ring: &Rc<Ring>, rack: usize) -> Self {
+        let racks = [vec![rack], ring.racks_without(rack)].concat();
+        Self {
+            name,
+            address: ring.node(rack).clients,
+            protocol: Protocol::Redis,
+            proxies: racks.iter().map(|it| ring.node(*it).pid()).collect(),
+            stores: racks.iter().map(|it| ring.store_pid(*it)).collect(),
+            _running: Rc::<Ring>::clone(ring),
+        }
+    }
+
+    /// One node of Netflix's engine. A `Ring` needs settings and reports that only our engine has.
+    pub fn netflix(engine: &Path, program: &Path) -> Self {
+        let dir = Dir::fresh();
+        let store = Store::start(program, &dir, "r0");
+        let node = NodeConfig::new(&dir, "r0", "r0", "").start(Command::new(engine));
+        Self::single(
+            NETFLIX,
+            node.clients,
+            Some(node.pid()),
+            program,
+            store,
+            (node, dir),
+        )
+    }
+
+    /// twemproxy with its default settings.
+    pub fn nutcracker(nutcracker: &Nutcracker, program: &Path) -> Self {
+        let (dir, Addresses { clients, admin, .. }) = (Dir::fresh(), Addresses::unused());
+        let store = Store::start(program, &dir, "store");
+        let settings = format!(
+            "pool:\n  listen: {clients}\n  redis: {}\n  servers:\n  - {}:1 store\n",
+            !is_memcached(program),
+            store.socket.display()
+        );
+        fs::write(dir.join("pool.yml"), settings).unwrap();
+        let mut command = Command::new(&nutcracker.program);
+        command
+            .current_dir(&*dir)
+            .env("LD_PRELOAD", &nutcracker.libyaml)
+            .args(["-c", "pool.yml", "-o", "pool.log", "-p", "pool.pid"])
+            .args([
+                "-a",
+                &admin.ip().to_string(),
+                "-s",
+                &admin.port().to_string(),
+            ]);
+        let proxy = BackgroundProcess::start(&mut command, &dir.join("output")).unwrap();
+        let pid = Some(proxy.pid());
+        Self::single(NUTCRACKER, clients, pid, program, store, (proxy, dir))
+    }
+
+    fn single(
+        name: &'static str,
+        address: SocketAddr,
+        proxy: Option<Pid>,
+        program: &Path,
+        store: Store,
+        running: impl Any,
+    ) -> Self {
+        let candidate = Self {
+            name,
+            address,
+            protocol: Protocol::Redis,
+            proxies: proxy.into_iter().collect(),
+            stores: vec![store.pid()],
+            _running: Rc::new((store, running)),
+        };
+        candidate.once_writable(program)
+    }
+
+    fn once_writable(mut self, store: &Path) -> Self {
+        if is_memcached(store) {
+            self.protocol = Protocol::Memcached;
+        }
+        eventually(
+            &format!("the candidate {} accepts a write", self.name),
+            || self.protocol.accepts_write(self.address),
+        );
+        self
+    }
+
+    pub fn client(&self) -> Connection {
+        Connection::to(self.address).unwrap()
+    }
+
+    pub fn client_with(&self, credentials: Option<&Credentials>) -> Connection {
+        credentials.map_or_else(|| self.client(), |it| it.log_in(self.address))
+    }
+
+    /// Seconds of a processor that the proxies and the stores have had.
+    pub fn seconds(&self) -> [f64; 2] {
+        [seconds(&self.proxies), seconds(&self.stores)]
+    }
+
+    pub fn cost_of(&self, load: impl FnOnce() -> Served) -> Cost {
+        let (before, served, after) = (self.seconds(), load(), self.seconds());
+        let each = |seconds: f64| seconds * 1e6 / f64::from(served.requests);
+        Cost {
+            rate: served.rate / 1e3,
+            proxies: each(after[0] - before[0]),
+            stores: each(after[1] - before[1]),
+            client: each(served.client),
+        }
+    }
+}
+
+/// Each round begins with another candidate, because a load can leave work for the next turn.
+pub fn rotated(mut candidates: Vec<Candidate>, round: u32) -> Vec<Candidate> {
+    let first = round as usize % candidates.len();
+    candidates.rotate_left(first);
+    candidates
+}

@@ -1,0 +1,214 @@
+//! Measures an operator's cost for many rings. This program simulates their pods at a real API server.
+//!
+//! ```text
+//! operator --- watches, writes --- API server --- StatefulSets, pods --- this program
+//!     +-------------- mutual TLS at 127.x.y.z:8443 ---------------------------+
+//! ```
+//!
+//! The controller manager and the scheduler must not run: this program does what they and the
+//! kubelets would do. `cargo xtask bench rings` stops them.
+
+mod pods;
+mod sidecars;
+
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use tokio::time::sleep;
+use workshop::image::BuildDirectories;
+
+use crate::page::{Page, cells, table};
+use pods::Player;
+use sidecars::Nodes;
+
+/// `cargo xtask bench rings` creates it, with its default service account.
+const NAMESPACE: &str = "bench-rings";
+/// Where the operator shows its metrics.
+const METRICS: &str = "127.0.0.1:18080";
+/// How long all rings of a round may take to serve.
+const SERVE_WITHIN: Duration = Duration::from_hours(1);
+/// How long nothing changes before the operator is measured, for its last waits to be over.
+const SETTLE: Duration = Duration::from_secs(70);
+/// How long it is measured at least.
+const MEASURED: Duration = Duration::from_mins(1);
+/// Each resting ring adds this to the operator's cycle over all rings.
+const CYCLE_PER_RING: Duration = Duration::from_millis(100);
+
+#[derive(clap::Args)]
+pub struct RingsOptions {
+    /// How many rings the operator manages.
+    #[arg(long, default_value_t = 1000)]
+    rings: usize,
+    /// Leaves out the round in which pods find no room.
+    #[arg(long)]
+    only_serving: bool,
+    /// The operator's program; by default the program that is built for the image.
+    #[arg(long, value_name = "PATH", value_parser = crate::programs::existing)]
+    operator: Option<PathBuf>,
+}
+
+/// The operator's cost for a number of rings.
+struct Round {
+    /// The operator's peak memory while it set up all rings at once, MiB.
+    rush: f64,
+    /// Memory of a restarted operator, MiB: current and peak.
+    resident: f64,
+    peak: f64,
+    /// Part of one processor while nothing changes.
+    processor: f64,
+    /// Passes over rings in a second while nothing changes.
+    passes: f64,
+    /// Seconds from the start of an operator until it has looked at every ring.
+    known: f64,
+    /// Seconds from the start of an operator until it has created a new ring's racks.
+    helped: f64,
+}
+
+/// An operator process, killed on drop.
+struct OperatorProcess(Child);
+
+impl Drop for OperatorProcess {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl OperatorProcess {
+    fn start(arguments: &RingsOptions) -> Result<Self> {
+        let of_image = || BuildDirectories::of_checkout().binary("dynomite-operator");
+        let program = arguments.operator.clone().unwrap_or_else(of_image);
+        let child = Command::new(&program)
+            .args(["--namespaces", NAMESPACE, "--image", "played:1"])
+            .args(["--leader-elect", "false", "--metrics-addr", METRICS])
+            .args(["--log-level", "warn"])
+            .stdout(Stdio::null())
+            .spawn()
+            .with_context(|| program.display().to_string())?;
+        Ok(Self(child))
+    }
+
+    /// A value of `/proc/PID/status`, MiB.
+    fn memory(&self, field: &str) -> Result<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
+        let kib: f64 = line
+            .and_then(|line| line.trim_start_matches(':').split_whitespace().next())
+            .context("the status of a process names its memory")?
+            .parse()?;
+        Ok(kib / 1024.0)
+    }
+
+    /// The processor time it has had, seconds.
+    fn spent(&self) -> Result<f64> {
+        Ok(dynomite_e2e::harm::processor_time(self.0.id())?.as_secs_f64())
+    }
+}
+
+/// The sum of a metric's samples, and how many there are.
+async fn metric(name: &str) -> Result<(f64, usize)> {
+    let text = reqwest::get(format!("http://{METRICS}/metrics"))
+        .await?
+        .text()
+        .await?;
+    let samples = text.lines().filter(|line| {
+        let rest = line.strip_prefix(name);
+        rest.is_some_and(|rest| rest.starts_with(['{', ' ']))
+    });
+    let values: Vec<f64> = samples
+        .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
+        .collect();
+    Ok((values.iter().sum(), values.len()))
+}
+
+#[tokio::main]
+pub async fn run(arguments: &RingsOptions, page: Page) -> Result<()> {
+    let nodes = Nodes::listen().await?;
+    let mut player = Player::new(NAMESPACE, nodes).await?;
+    player.make_rings(arguments.rings).await?;
+    let (mut rounds, mut head) = (
+        Vec::new(),
+        format!("{} rings of six nodes", arguments.rings),
+    );
+    if !arguments.only_serving {
+        rounds.push(round(arguments, &player, arguments.rings).await?);
+        head += " | pods find no room";
+    }
+    player.make_room();
+    // Each round adds a ring.
+    rounds.push(round(arguments, &player, arguments.rings + rounds.len()).await?);
+
+    let row = |what: &str, unit: &str, figure: fn(&Round) -> f64| {
+        let figures = rounds.iter().map(|it| format!("{:.1} {unit}", figure(it)));
+        format!("{what} | {}", cells(figures))
+    };
+    let rows = [
+        row(
+            "peak memory while all rings get there at once",
+            "MiB",
+            |it| it.rush,
+        ),
+        row("after a restart: a new ring has its racks", "s", |it| {
+            it.helped
+        }),
+        row("after a restart: every status is checked", "s", |it| {
+            it.known
+        }),
+        row("after a restart: peak memory", "MiB", |it| it.peak),
+        row("at rest: resident memory", "MiB", |it| it.resident),
+        row("at rest: processor", "%", |it| it.processor * 100.0),
+        row("at rest: rings checked", "a second", |it| it.passes),
+    ];
+    page.publish("rings", &table(&(head + " | rings serve"), rows))
+}
+
+async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Result<Round> {
+    let operator = OperatorProcess::start(arguments)?;
+    player.play_until_settled(SERVE_WITHIN).await?;
+    let rush = operator.memory("VmHWM")?;
+    drop(operator);
+
+    // Restart the operator, with one new ring among the existing rings.
+    let newcomer = format!("zz-{rings}");
+    player.make_ring(&newcomer).await?;
+    let begun = Instant::now();
+    let operator = OperatorProcess::start(arguments)?;
+    let (mut known, mut helped) = (None, None);
+    while known.is_none() || helped.is_none() {
+        ensure!(
+            begun.elapsed() < SERVE_WITHIN,
+            "the operator does not come up"
+        );
+        sleep(Duration::from_millis(500)).await;
+        if helped.is_none() && player.has_racks(&newcomer).await? {
+            helped = Some(begun.elapsed());
+        }
+        let seen = metric("dynomite_cluster_ready").await;
+        if known.is_none() && seen.is_ok_and(|(_, rings_seen)| rings_seen > rings) {
+            known = Some(begun.elapsed());
+        }
+    }
+    player.play_until_settled(SERVE_WITHIN).await?;
+    sleep(SETTLE).await;
+    let (spent, passes) = (operator.spent()?, metric(PASSES).await?.0);
+    // The checks bunch up after a restart, so only whole cycles give the average.
+    let cycle = CYCLE_PER_RING * u32::try_from(rings + 1)?;
+    let measured = cycle.mul_f64(MEASURED.div_duration_f64(cycle).ceil());
+    sleep(measured).await;
+    let measured = measured.as_secs_f64();
+    Ok(Round {
+        rush,
+        resident: operator.memory("VmRSS")?,
+        peak: operator.memory("VmHWM")?,
+        processor: (operator.spent()? - spent) / measured,
+        passes: (metric(PASSES).await?.0 - passes) / measured,
+        known: known.unwrap_or_default().as_secs_f64(),
+        helped: helped.unwrap_or_default().as_secs_f64(),
+    })
+}
+
+/// How often the operator has looked at a ring.
+const PASSES: &str = "dynomite_operator_reconciles_total";

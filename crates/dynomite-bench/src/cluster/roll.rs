@@ -1,0 +1,138 @@
+//! A roll of three racks on volumes under a load: with nodes that resume, and with nodes that copy.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::harm::{self, ENGINE};
+use dynomite_e2e::restart::Restart;
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::{COPY_WITHIN, fill, three_zones};
+use crate::page::{cells, table};
+
+/// Each writer pauses for 20 ms after a write, so these make about 1,000 writes a second.
+const WRITERS: &str = "25";
+
+/// The cost of one roll.
+#[derive(Debug, Default)]
+struct Roll {
+    seconds: f64,
+    writes: u32,
+    failed: u64,
+    /// What the new pods had received over the network when they were ready, all together.
+    received_bytes: u64,
+    copies: u32,
+    /// The longest time from the end of a store's loading until its node was ready, in seconds.
+    ready_after_load: f64,
+}
+
+/// Rolls the ring with leaders, and then in the classical mode, in which every restart copies.
+/// Returns the table.
+pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
+    let namespace = Namespace::create(cluster, "bench-roll")?;
+    let store = json!({
+        "resources": {"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{}Mi", mebibytes * 3)}},
+        // The values are mostly blanks, and real values do not shrink to nothing.
+        "settings": {"rdbcompression": "no"},
+    });
+    let mut manifest = three_zones(1, &store);
+    manifest["spec"]["compare"] = json!({"enabled": false});
+    let ring = TestRing::manifest(cluster, &namespace, &manifest.to_string())?;
+    ring.wait_ready()?;
+    fill(&ring.rack_targets()?[0], mebibytes)?;
+    let rolls = [
+        roll(cluster, &ring, "One")?,
+        roll(cluster, &ring, "Classical")?,
+    ];
+    namespace.delete(COPY_WITHIN)?;
+
+    let row = |name: &str, cell: &dyn Fn(&Roll) -> String| {
+        format!("{name} | {}", cells(rolls.iter().map(cell)))
+    };
+    let rows = [
+        row("received by the new pods until they serve", &|it| {
+            let (size, share) = (
+                it.received_bytes >> 20,
+                it.received_bytes * 1000 / (3 * (mebibytes << 20)),
+            );
+            format!("{size} MiB, {}.{} % of the data", share / 10, share % 10)
+        }),
+        row("copies, each with a fork of its donor", &|it| {
+            it.copies.to_string()
+        }),
+        row("from a loaded store to a ready node, at most", &|it| {
+            format!("{:.1} s", it.ready_after_load)
+        }),
+        row("the whole roll", &|it| format!("{:.0} s", it.seconds)),
+        row("writes a second", &|it| {
+            format!("{:.0}", f64::from(it.writes) / it.seconds)
+        }),
+        row("writes that failed in all racks", &|it| {
+            it.failed.to_string()
+        }),
+    ];
+    Ok(table(
+        &format!("three nodes of {mebibytes} MiB | nodes resume | nodes copy"),
+        rows,
+    ))
+}
+
+fn roll(cluster: &TestCluster, ring: &TestRing, order: &str) -> Result<Roll> {
+    ring.patch(&json!({"spec": {"consistency": {"order": order}}}))?;
+    ring.wait_settled(3, COPY_WITHIN)?;
+    let targets = ring.rack_targets()?.join(",");
+    let load = format!(
+        "hammer --targets {targets} --prefix {order} --writers {WRITERS} --retries 2 --seconds 900"
+    );
+    let load = Load::start(&load.split(' ').collect::<Vec<_>>())?;
+    let (begin, since) = (Instant::now(), Timestamp::now());
+    let mut old = ring.pod_uids()?;
+    ring.patch(
+        &json!({"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": since}}}),
+    )?;
+    let mut roll = Roll::default();
+    while !old.is_empty() {
+        let (pod, uid) = wait_for("the next pod", COPY_WITHIN, || {
+            let new = ring
+                .pod_uids()?
+                .into_iter()
+                .find(|(pod, uid)| old.get(pod).is_some_and(|it| it != uid));
+            Ok(new.ok_or_else(|| "no pod is new".to_owned()))
+        })?;
+        ring.wait_endpoint(&pod, true, COPY_WITHIN)?;
+        let restart = Restart::after(cluster, ring, &pod, since, COPY_WITHIN)?;
+        roll.received_bytes += received_bytes(&uid)?;
+        roll.copies += u32::from(!restart.has_resumed);
+        roll.ready_after_load = restart
+            .ready
+            .duration_since(restart.loaded)
+            .as_secs_f64()
+            .max(roll.ready_after_load);
+        old.remove(&pod);
+    }
+    let (seconds, tally) = (begin.elapsed().as_secs_f64(), load.stop()?);
+    ensure!(tally.lost == 0, "{tally:?}");
+    let roll = Roll {
+        seconds,
+        writes: tally.acknowledged.try_into()?,
+        failed: tally.failed,
+        ..roll
+    };
+    eprintln!("{order}: {roll:?}");
+    Ok(roll)
+}
+
+/// By the kernel's count for the pod's network interface.
+fn received_bytes(pod_uid: &str) -> Result<u64> {
+    let pid = harm::processes(pod_uid, ENGINE)?
+        .pop()
+        .context("the pod has no engine")?;
+    let table = fs::read_to_string(format!("/proc/{pid}/net/dev"))?;
+    let bytes = table
+        .split_once("eth0:")
+        .and_then(|(_, row)| row.split_whitespace().next());
+    Ok(bytes.context("the pod has no eth0")?.parse()?)
+}

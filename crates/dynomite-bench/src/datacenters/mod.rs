@@ -1,0 +1,237 @@
+//! Two datacenters against a ring without a remote datacenter, on loopback.
+
+mod local_writes;
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use clap::value_parser;
+use dynomite_rig::{CLOCK, Connection, Datacenters, Engine, Load, Ring, Shape, Writes, eventually};
+use rustix::process::Pid;
+
+use crate::page::table;
+use crate::samples::{Percentiles, median};
+use crate::{Common, machine, programs};
+
+const LAG_INTERVAL: Duration = Duration::from_millis(5);
+
+#[derive(clap::Args)]
+pub struct DatacentersOptions {
+    /// Writes a second.
+    #[arg(long, default_value_t = 5000, value_parser = value_parser!(u32).range(10..))]
+    rate: u32,
+    /// The time of a message between the datacenters, in one direction.
+    #[arg(long, default_value_t = 50)]
+    delay_ms: u64,
+    /// The length of each load; an eighth of it for local writes. Engines hang up after 5 s of silence, so
+    /// catching up includes a reconnect.
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u64).range(1..))]
+    seconds: u64,
+}
+
+struct DatacentersBench {
+    engine: Engine,
+    store: PathBuf,
+    delay: Duration,
+    rounds: u32,
+    /// The processors of the ring that is measured.
+    reserved: Vec<usize>,
+}
+
+struct WriteFigures {
+    latency: Percentiles,
+    /// Microseconds of the measured ring's engines and stores per write.
+    processor: f64,
+}
+
+struct Round {
+    /// Without a remote datacenter, at the home, and in the following datacenter.
+    writes: [WriteFigures; 3],
+    lag: Percentiles,
+    /// Writes per second.
+    catch_up: f64,
+    switchover: Percentiles,
+}
+
+pub fn run(
+    &DatacentersOptions {
+        rate,
+        delay_ms,
+        seconds,
+    }: &DatacentersOptions,
+    common: &Common,
+) -> Result<()> {
+    let (mut reserved, time) = (machine::processors(), Duration::from_secs(seconds));
+    ensure!(reserved.len() >= 2, "this benchmark needs two processors");
+    let others = reserved.split_off(reserved.len() / 2);
+    let bench = DatacentersBench {
+        engine: programs::engine(common)?,
+        store: programs::redis()?,
+        delay: Duration::from_millis(delay_ms),
+        rounds: common.rounds_or(3),
+        reserved,
+    };
+    // Otherwise the measured ring would wait for the work of the other datacenter.
+    machine::stay_on(&others);
+    let rounds: Vec<_> = (0..bench.rounds).map(|_| bench.round(rate, time)).collect();
+    // At the full rate, writes mostly wait for a processor.
+    let local = [rate.div_ceil(5), rate].map(|rate| local_writes::measure(&bench, rate, time / 8));
+    machine::stay_on(&[bench.reserved, others].concat());
+
+    let of = |figure: &dyn Fn(&Round) -> f64| median(rounds.iter().map(figure));
+    let names = [
+        "without a remote datacenter",
+        "at the home",
+        "in the following datacenter",
+    ];
+    let rows = names.iter().enumerate().map(|(at, name)| {
+        let (p50, p99) = (
+            of(&|it| it.writes[at].latency.p50),
+            of(&|it| it.writes[at].latency.p99),
+        );
+        format!(
+            "{name} | {p50:.2} | {p99:.1} | {:.0}",
+            of(&|it| it.writes[at].processor)
+        )
+    });
+    let catch_up = of(&|it| it.catch_up);
+    let section = format!(
+        "Medians of {} rounds, at {rate} writes a second and with {delay_ms} ms each way. {}\n\n{}\n\
+         - The lag is {:.0} ms at the median, and {:.0} ms at the 99th percentile.\n\
+         - After {seconds} s away, a datacenter catches up at {catch_up:.0} writes a second, {:.1} times the load.\n\
+         - During a switchover and back, the slowest write takes {:.0} ms.\n",
+        rounds.len(),
+        machine::circumstances(),
+        table(
+            "a write | p50, ms | p99, ms | µs of the home's processors",
+            rows
+        ),
+        of(&|it| it.lag.p50),
+        of(&|it| it.lag.p99),
+        catch_up / f64::from(rate),
+        of(&|it| it.switchover.max)
+    );
+    common.page().publish("datacenters", &section)?;
+    common.page().publish("local-writes", &local.join("\n"))
+}
+
+impl DatacentersBench {
+    fn single(&self) -> Ring {
+        let ring = Ring::start(
+            &self.engine,
+            &self.store,
+            Shape::THREE_AT_QUORUM.on_volumes(),
+        );
+        // The stores' own files would hide what the engines cost.
+        ring.configure_stores("appendonly", "no");
+        self.reserve_for(&ring);
+        ring
+    }
+
+    fn both(&self, journal_bytes: Option<u64>) -> Datacenters {
+        let shape = Shape::THREE_AT_QUORUM
+            .on_volumes()
+            .writing_locally(journal_bytes);
+        let both = Datacenters::start(&self.engine, &self.store, shape, self.delay);
+        if journal_bytes.is_some() {
+            local_writes::wait_for_all(&both.following, "local writes are on", |it| it.is_on);
+        }
+        both.home.configure_stores("appendonly", "no");
+        both.following.configure_stores("appendonly", "no");
+        both
+    }
+
+    fn reserve_for(&self, ring: &Ring) {
+        for process in processes(ring) {
+            machine::move_to(&self.reserved, process);
+        }
+    }
+
+    fn round(&self, rate: u32, time: Duration) -> Round {
+        let sets = |ring: &Ring, busy: &Ring| {
+            measure(ring, busy, rate, Writes::Sets, |_| thread::sleep(time))
+        };
+        let single = self.single();
+        let alone = sets(&single, &single);
+        drop(single);
+
+        let mut both = self.both(None);
+        self.reserve_for(&both.home);
+        let mut lag = Percentiles::default();
+        let home = measure(&both.home, &both.home, rate, Writes::Sets, |start| {
+            lag = lags(both.following.store(0), start, time);
+        });
+        let writes = [alone, home, sets(&both.following, &both.home)];
+
+        both.cut();
+        let catch_up = sets(&both.home, &both.home).latency.count / seconds_to_catch_up(&both);
+        both.wait_until_settled();
+
+        let loads =
+            [&both.home, &both.following].map(|ring| Load::of(ring, rate / 2, Writes::Sets));
+        for _ in 0..2 {
+            both.switch_over();
+            thread::sleep(time / 8);
+        }
+        let switchover = Percentiles::of(loads.into_iter().flat_map(Load::finish).collect());
+        both.wait_until_equal();
+        Round {
+            writes,
+            lag,
+            catch_up,
+            switchover,
+        }
+    }
+}
+
+fn processes(ring: &Ring) -> Vec<Pid> {
+    ring.members()
+        .iter()
+        .flat_map(|it| [it.node.pid(), it.store.pid()])
+        .collect()
+}
+
+/// Writes to `ring` for as long as `meanwhile` runs, which is told the start of the load.
+/// The processor time is that of `busy`.
+fn measure(
+    ring: &Ring,
+    busy: &Ring,
+    rate: u32,
+    writes: Writes,
+    meanwhile: impl FnOnce(Instant),
+) -> WriteFigures {
+    let before = machine::seconds(&processes(busy));
+    let load = Load::of(ring, rate, writes);
+    meanwhile(load.started());
+    let latency = Percentiles::of(load.finish());
+    let processor = (machine::seconds(&processes(busy)) - before) * 1e6 / latency.count;
+    WriteFigures { latency, processor }
+}
+
+/// Samples the age of the newest write that a store has.
+fn lags(mut store: Connection, start: Instant, time: Duration) -> Percentiles {
+    let mut ages = Vec::new();
+    while ages.is_empty() || start.elapsed() < time {
+        thread::sleep(LAG_INTERVAL);
+        let written = store.ask(&["GET", CLOCK]).text().parse().unwrap_or(0);
+        ages.push(
+            start
+                .elapsed()
+                .saturating_sub(Duration::from_micros(written)),
+        );
+    }
+    Percentiles::of(ages)
+}
+
+fn seconds_to_catch_up(both: &Datacenters) -> f64 {
+    let last = both.home.client(0).ask(&["INCR", "last"]).text();
+    let start = Instant::now();
+    both.mend();
+    eventually("every store has the last write", || {
+        let stored = both.following.ask_stores(&["GET", "last"]);
+        stored.iter().all(|it| it.text() == last)
+    });
+    start.elapsed().as_secs_f64()
+}

@@ -1,0 +1,66 @@
+//! The processors of this machine, and their load.
+
+use std::fs;
+
+use rustix::io::Errno;
+use rustix::process::Pid;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+use dynomite_rig::usage;
+
+/// The processors that this thread may use.
+pub fn processors() -> Vec<usize> {
+    let allowed = sched_getaffinity(None).unwrap();
+    (0..CpuSet::MAX_CPU)
+        .filter(|it| allowed.is_set(*it))
+        .collect()
+}
+
+pub fn processor_count() -> u32 {
+    processors().len().try_into().unwrap()
+}
+
+/// How many programs wanted a processor in the last minute, on average.
+pub fn load() -> f64 {
+    let text = fs::read_to_string("/proc/loadavg").unwrap();
+    text.split(' ').next().unwrap().parse().unwrap()
+}
+
+/// The sentence that lets a reader judge the figures.
+pub fn circumstances() -> String {
+    format!(
+        "{} processors for all programs; programs that ran or waited in the last minute: {}.",
+        processor_count(),
+        load()
+    )
+}
+
+/// Keeps this thread, and all programs that it starts, on these processors.
+pub fn stay_on(processors: &[usize]) {
+    sched_setaffinity(None, &set_of(processors)).unwrap();
+}
+
+pub fn move_to(processors: &[usize], process: Pid) {
+    for thread in usage::threads(process) {
+        let moved = sched_setaffinity(Some(thread), &set_of(processors));
+        // A thread may have ended meanwhile.
+        assert!(matches!(moved, Ok(()) | Err(Errno::SRCH)), "{moved:?}");
+    }
+}
+
+fn set_of(processors: &[usize]) -> CpuSet {
+    let mut set = CpuSet::new();
+    for processor in processors {
+        set.set(*processor);
+    }
+    set
+}
+
+/// The processor time that these processes have had.
+pub fn seconds(processes: &[Pid]) -> f64 {
+    processes
+        .iter()
+        .copied()
+        .map(usage::processor_seconds)
+        .sum()
+}

@@ -1,0 +1,116 @@
+//! The benchmarks. Each measures the project beside a baseline, and writes its section of
+//! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
+//!
+//! - `writes`, `order`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`: benchmarks on loopback
+//! - `cluster`: benchmarks on Kubernetes
+//! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
+//! - `uniform_load`, `redis_benchmark`: the clients
+//! - `machine`: the processors; `samples`, `page`: the results
+//!
+//! The program has no tests, so that a test run need not compile it. Like the rig, it panics when a
+//! request fails.
+
+mod candidate;
+mod cluster;
+mod credentials;
+mod datacenters;
+mod engine;
+mod machine;
+mod order;
+mod page;
+mod programs;
+mod redis_benchmark;
+mod rescale;
+mod samples;
+mod snapshot;
+mod stores;
+mod uniform_load;
+mod writes;
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand, value_parser};
+
+use page::Page;
+
+/// Measures side by side with a baseline, and writes docs/reference/performance.md.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask bench")]
+struct Arguments {
+    #[command(subcommand)]
+    benchmark: Benchmark,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Args)]
+struct Common {
+    /// Uses the development build, which builds sooner and runs slower. Only the table of a roll is then
+    /// written into the page.
+    #[arg(long, global = true)]
+    quick: bool,
+    /// Number of rounds, of which the medians are reported. The default is 15 for `writes`, 5 for
+    /// `stores`, and otherwise 3.
+    #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
+    rounds: Option<u32>,
+    /// A `dynomite` that is already built, for the rings on loopback.
+    #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
+    engine: Option<PathBuf>,
+}
+
+impl Common {
+    fn page(&self) -> Page {
+        Page::new(!self.quick)
+    }
+
+    fn rounds_or(&self, default: u32) -> u32 {
+        self.rounds.unwrap_or(default)
+    }
+}
+
+#[derive(Subcommand)]
+enum Benchmark {
+    /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time, and
+    /// latency.
+    Writes(writes::WritesOptions),
+    /// One order against the classical mode and an earlier release: rates, processor time, latency, and a
+    /// leader's failover.
+    Order(order::OrderOptions),
+    /// The engine against nutcracker, a bare store, and Netflix's engine: processor time, throughput, and
+    /// memory with idle clients.
+    Engine(engine::EngineOptions),
+    /// Each kind of store against its bare store, and memcached against nutcracker: throughput and
+    /// processor time.
+    Stores(stores::StoresOptions),
+    /// Two datacenters against a ring without a remote datacenter: latency, processor time, lag, catching
+    /// up, and the pause of a switchover.
+    Datacenters(datacenters::DatacentersOptions),
+    /// The move of a range against a bare `REPLICAOF`: its time, its pause, the latency of other writes,
+    /// and the memory of the engines.
+    Rescale(rescale::RescaleOptions),
+    /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
+    Snapshot(snapshot::SnapshotOptions),
+    /// On a cluster: warm-ups against a bare `REPLICAOF`, how soon a dead node leaves the endpoints, and
+    /// the cost of a roll.
+    Operator(cluster::warm_up::OperatorOptions),
+    /// On a cluster: the processor time of a ring without clients.
+    Idle,
+    /// On a cluster: the operator's cost for many rings.
+    Rings(cluster::rings::RingsOptions),
+}
+
+fn main() -> anyhow::Result<()> {
+    let Arguments { benchmark, common } = &Arguments::parse();
+    match benchmark {
+        Benchmark::Writes(options) => writes::run(options, common),
+        Benchmark::Order(options) => order::run(options, common),
+        Benchmark::Engine(options) => engine::run(options, common),
+        Benchmark::Stores(options) => stores::run(options, common),
+        Benchmark::Datacenters(options) => datacenters::run(options, common),
+        Benchmark::Rescale(options) => rescale::run(options, common),
+        Benchmark::Snapshot(options) => snapshot::run(options, common),
+        Benchmark::Operator(options) => cluster::warm_up::run(options, common),
+        Benchmark::Idle => cluster::idle::run(common.page()),
+        Benchmark::Rings(options) => cluster::rings::run(options, common.page()),
+    }
+}

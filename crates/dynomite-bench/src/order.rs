@@ -1,0 +1,172 @@
+//! One order against the classical mode and an earlier release, on loopback.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use anyhow::Result;
+use dynomite_rig::{Ring, Shape};
+
+use crate::candidate::{BETWEEN_RACKS, Candidate, Cost};
+use crate::machine::circumstances;
+use crate::page::table;
+use crate::redis_benchmark::RedisBenchmark;
+use crate::samples::{Samples, median};
+use crate::uniform_load::Workload;
+use crate::{Common, programs};
+
+/// This release has only the classical mode.
+const FIRST_RELEASE: &str = "d68b99e";
+const MODES: [&str; 3] = ["earlier", "classical", "ordered"];
+/// `bench writes` measures a quorum `SET`.
+const LEVELS: [(&str, &[&str]); 2] = [
+    ("DC_ONE", &["SET", "GET", "INCR"]),
+    ("DC_QUORUM", &["GET", "INCR"]),
+];
+
+#[derive(clap::Args)]
+pub struct OrderOptions {
+    /// The earlier commit. It runs with a leader too, except for the first release, which has none.
+    #[arg(long, value_name = "COMMIT", default_value = FIRST_RELEASE)]
+    from: String,
+    /// Requests of one measurement without pipelining; four times as many with it.
+    #[arg(long, default_value_t = 30_000)]
+    requests: u32,
+}
+
+struct Row {
+    level: &'static str,
+    is_far: bool,
+    load: Workload,
+    requests: u32,
+}
+
+fn rows(requests: u32) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (level, commands) in LEVELS {
+        for command in commands {
+            let load = |pipeline| Workload::new(command, 100, pipeline);
+            // Between far racks latency is measured, so few clients leave the processors idle.
+            let kinds = [
+                (false, load(1), requests),
+                (false, load(16), requests * 4),
+                (true, load(1).over(3), requests / 30),
+            ];
+            rows.extend(kinds.map(|(is_far, load, requests)| Row {
+                level,
+                is_far,
+                load,
+                requests,
+            }));
+        }
+    }
+    rows
+}
+
+pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> Result<()> {
+    let (engine, earlier) = (programs::engine(common)?, programs::earlier_engine(from)?);
+    let store = programs::redis()?;
+    let benchmark = RedisBenchmark::beside(&store, 100_000)?;
+    let modes = [
+        (&earlier, !from.starts_with(FIRST_RELEASE)),
+        (&engine, false),
+        (&engine, true),
+    ];
+    let (rows, rounds) = (rows(*requests), common.rounds_or(3));
+    let (mut samples, mut failovers) = (Samples::new(), Vec::new());
+    for _ in 0..rounds {
+        for (level, is_far) in LEVELS.iter().flat_map(|it| [(it.0, false), (it.0, true)]) {
+            for (mode, (engine, has_order)) in MODES.into_iter().zip(modes) {
+                let shape = Shape::THREE_AT_QUORUM.on_volumes();
+                let shape = if has_order { shape } else { shape.classical() };
+                let shape = if is_far {
+                    shape.delayed(BETWEEN_RACKS)
+                } else {
+                    shape
+                };
+                let ring = Rc::new(Ring::start(engine, &store, shape));
+                // The stores' own files would hide what the engines' logs cost.
+                ring.configure_stores("appendonly", "no");
+                ring.set_level(&level.to_lowercase());
+                let node = if has_order {
+                    Candidate::at_follower(mode, &ring)
+                } else {
+                    Candidate::at_rack(mode, &ring, 0)
+                };
+                if !is_far {
+                    benchmark.fill(&node, 100);
+                }
+                let own = rows.iter().enumerate();
+                for (at, row) in own.filter(|(_, it)| (it.level, it.is_far) == (level, is_far)) {
+                    let mut latencies = [0.0; 2];
+                    let cost = node.cost_of(|| {
+                        let served;
+                        (served, latencies) =
+                            benchmark.run_with_latencies(node.address, row.load, row.requests);
+                        served
+                    });
+                    samples.add(at, mode, (cost, latencies));
+                }
+            }
+        }
+        failovers.push(failover(&Ring::start(
+            &engine,
+            &store,
+            Shape::THREE_AT_QUORUM,
+        )));
+    }
+
+    let (mut rates, mut latencies) = (Vec::new(), Vec::new());
+    for (
+        at,
+        Row {
+            level,
+            is_far,
+            load,
+            ..
+        },
+    ) in rows.iter().enumerate()
+    {
+        let medians = |figure: fn(&(Cost, [f64; 2])) -> f64| {
+            MODES.map(|it| samples.median(at, it, figure).unwrap())
+        };
+        let cell = |figure| medians(figure).map(|it| format!("{it:.1}")).join(" / ");
+        let name = format!("`{}`, `{level}`, P={}", load.command, load.pipeline);
+        if *is_far {
+            latencies.push(format!(
+                "{name} | {} | {}",
+                cell(|it| it.1[0]),
+                cell(|it| it.1[1])
+            ));
+        } else {
+            let [earlier, _, ordered] = medians(|it| it.0.rate);
+            let (rate, time) = (cell(|it| it.0.rate), cell(|it| it.0.of_servers()));
+            rates.push(format!(
+                "{name} | {rate} | {:.2} | {time}",
+                ordered / earlier
+            ));
+        }
+    }
+    let head = format!(
+        " | thousand requests per second | one order to `{from}` | µs of a processor per request"
+    );
+    let section = format!(
+        "{}\nMedians of {rounds} rounds. Each cell is `{from}` / classical / one order.\n\n{}\n{}\n\
+         A write waits {:.3} s when its leader is killed.\n",
+        circumstances(),
+        table(&head, rates),
+        table("with 1 ms between racks | p50, ms | p99, ms", latencies),
+        median(failovers)
+    );
+    common.page().publish("order", &section)
+}
+
+/// Kills the leader, and returns the seconds of the next write at another node.
+fn failover(ring: &Ring) -> f64 {
+    let leader = ring.leader();
+    let mut client = ring.client(ring.racks_without(leader)[0]);
+    client.expect("INCR failover", ":1");
+    let start = Instant::now();
+    ring.kill(leader);
+    client.expect("INCR failover", ":2");
+    start.elapsed().as_secs_f64()
+}

@@ -1,0 +1,86 @@
+//! The programs that benchmarks start. Each is built or fetched when a benchmark asks for it.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_rig::Engine;
+use workshop::image::{self, Name};
+use workshop::stage::Stages;
+use workshop::{process, workspace};
+
+use crate::Common;
+
+const RELEASE_BUILD: [&str; 4] = ["build", "--release", "-p", "dynomite-server"];
+
+/// The absolute path of a program that a person has named.
+pub fn existing(program: &str) -> Result<PathBuf> {
+    ensure!(Path::new(program).is_file(), "{program} is not a file");
+    Ok(fs::canonicalize(program)?)
+}
+
+pub fn engine(common: &Common) -> Result<Engine> {
+    if let Some(engine) = &common.engine {
+        return Ok(Engine::new(engine));
+    }
+    let (mut build, folder) = if common.quick {
+        (process::build_programs(&["dynomite"]), "debug")
+    } else {
+        let mut build = process::cargo();
+        build.args(RELEASE_BUILD);
+        (build, "release")
+    };
+    Stages::new().run("build the engine", |it| process::run(&mut build, it))?;
+    Ok(Engine::new(
+        workspace::target().join(folder).join("dynomite"),
+    ))
+}
+
+pub fn earlier_engine(commit: &str) -> Result<Engine> {
+    Stages::new().run("build the earlier engine", |stage| {
+        let checkout = image::check_out(commit, stage)?;
+        let engine = checkout.with_extension("dynomite");
+        if !engine.is_file() {
+            // In a shared folder, Cargo would take the crates of one commit for those of the other.
+            let target = checkout.join("target");
+            let mut build = process::cargo();
+            build
+                .current_dir(&checkout)
+                .env("CARGO_TARGET_DIR", &target);
+            process::run(build.args(RELEASE_BUILD), stage)?;
+            fs::copy(target.join("release/dynomite"), &engine)?;
+        }
+        Ok(Engine::new(engine))
+    })
+}
+
+pub fn store(name: Name, program: &str) -> Result<PathBuf> {
+    image::server(name, program, &mut Stages::new())?
+        .with_context(|| format!("this machine cannot build the image with {program}"))
+}
+
+pub fn redis() -> Result<PathBuf> {
+    store(Name::Redis, "redis-server")
+}
+
+/// twemproxy from Debian's package.
+pub struct Nutcracker {
+    pub program: PathBuf,
+    /// This machine may lack the library.
+    pub libyaml: PathBuf,
+}
+
+pub fn nutcracker() -> Result<Nutcracker> {
+    let unpacked = std::path::absolute(workspace::target().join("images/nutcracker"))?;
+    // A whole path, because a plain name is looked up in `usr/bin`.
+    let program = unpacked.join("usr/sbin/nutcracker");
+    let program = Stages::new().run("nutcracker", |stage| {
+        image::debian_program("nutcracker", &program.to_string_lossy(), stage)
+    })?;
+    let libyaml = unpacked.join(format!(
+        "usr/lib/{}-linux-gnu/libyaml-0.so.2",
+        env::consts::ARCH
+    ));
+    ensure!(libyaml.is_file(), "{} is missing", libyaml.display());
+    Ok(Nutcracker { program, libyaml })
+}
