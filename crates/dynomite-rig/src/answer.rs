@@ -68,6 +68,10 @@ impl Answer {
         self.text
     }
 
+    pub fn elements(&self) -> &[Self] {
+        &self.elements
+    }
+
     pub fn error(&self) -> Option<std::borrow::Cow<'_, str>> {
         (self.kind == "-").then(|| String::from_utf8_lossy(&self.text))
     }

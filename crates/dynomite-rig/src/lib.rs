@@ -2,6 +2,7 @@
 //!
 //! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
 //!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
+//! - [`SidecarRing`] starts a [`Shape`] with real sidecars instead, each process under a [`Launcher`].
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
@@ -27,6 +28,7 @@ mod provider;
 mod relay;
 mod ring;
 mod shape;
+mod sidecars;
 mod store;
 pub mod stores;
 mod turn;
@@ -47,5 +49,6 @@ pub use provider::Provider;
 pub use relay::Relay;
 pub use ring::{Member, Ring};
 pub use shape::Shape;
+pub use sidecars::{Launcher, NodeProcess, SidecarNode, SidecarRing, probe};
 pub use store::{REPLICA_BUFFER, Store};
 pub use turn::{Alone, alone};

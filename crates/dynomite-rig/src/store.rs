@@ -41,8 +41,8 @@ impl Store {
     /// Starts a store, and does not wait for it.
     pub fn spawn(mut command: Command, dir: &Path, name: &str, port: u16, settings: &str) -> Self {
         let program = PathBuf::from(command.get_program());
-        let [socket, file, files, log] =
-            [".sock", ".conf", "-files", "-store.log"].map(|it| dir.join(format!("{name}{it}")));
+        let [socket, file, files] =
+            [".sock", ".conf", "-files"].map(|it| dir.join(format!("{name}{it}")));
         let write = |own: String| {
             let socket = socket.display();
             let text = format!("bind 127.0.0.1\nport {port}\nunixsocket {socket}\n{own}{settings}");
@@ -73,15 +73,22 @@ impl Store {
             ));
             command.arg(&file);
         }
-        let output = File::create(&log).unwrap();
+        let mut store = Self::run(command, socket, &dir.join(format!("{name}-store.log")));
+        store.port = port;
+        store
+    }
+
+    /// Starts a store with the caller's own configuration, and does not wait for it.
+    pub fn run(mut command: Command, socket: PathBuf, log: &Path) -> Self {
+        let output = File::create(log).unwrap();
         command.stdin(Stdio::null());
         command.stderr(output.try_clone().unwrap()).stdout(output);
         Self {
             child: command.spawn().unwrap(),
             command,
-            log,
+            log: log.to_owned(),
             socket,
-            port,
+            port: 0,
         }
     }
 
@@ -92,7 +99,7 @@ impl Store {
 
     fn wait_until_loaded(&mut self) -> io::Result<()> {
         eventually_some("the store has loaded its files", || {
-            if self.child.try_wait().unwrap().is_some() {
+            if !self.is_running() {
                 return Some(Err(io::Error::other(self.log())));
             }
             let mut client = self.connect().ok()?;
@@ -131,6 +138,10 @@ impl Store {
 
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
     }
 
     pub fn kill(&mut self) {

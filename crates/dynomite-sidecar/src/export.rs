@@ -262,6 +262,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::os::unix::net::UnixStream;
 
+    use dynomite_rig::stores;
     use dynomite_snapshot::contents::SnapshotFormat;
     use dynomite_snapshot::envelope::{SALT, Secret, context};
     use dynomite_snapshot::manifest::{Compression, Extent};
@@ -269,7 +270,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fixture;
     use crate::fixture::real_store::Store;
 
     const UID: &str = "0d3f8a6e-1f0b-4c55-9d9e-0a5a3a1c2b3d";
@@ -323,7 +323,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_export_piped_into_a_store_gives_the_data_of_the_backup() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             let origin = Store::start(&server, &[]);
             origin.fill();
             let directory = tempfile::tempdir().expect("a directory");
@@ -410,7 +410,7 @@ mod tests {
     /// The runbook in docs/guides/migrate.md.
     #[tokio::test]
     async fn an_append_only_file_that_a_store_has_loaded_keeps_extended_expiries() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             let mut loader = Store::start(&server, &[]);
             let file = loader.directory().join("appendonly.aof");
             std::fs::write(file, append_only_file()).expect("can be written");

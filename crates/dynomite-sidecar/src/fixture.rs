@@ -2,11 +2,9 @@
 
 pub(crate) mod real_store;
 
-use std::env;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
@@ -26,12 +24,9 @@ pub(crate) const NODE: &str = "ring-dc1-a-0";
 /// The domain of the ring's nodes.
 pub(crate) const DOMAIN: &str = "ring-nodes.default.svc.cluster.local";
 
-/// A loopback address for one test server alone. On 127.0.0.1, another test's connection could take
-/// a chosen port before it is bound.
-pub(crate) fn own_loopback() -> Ipv4Addr {
-    static GIVEN: AtomicU8 = AtomicU8::new(1);
-    let [.., high, low] = std::process::id().to_be_bytes();
-    Ipv4Addr::new(127, GIVEN.fetch_add(1, Ordering::Relaxed), high, low)
+/// A loopback address for one test server alone.
+pub(crate) fn own_loopback() -> IpAddr {
+    dynomite_rig::Addresses::unused().clients.ip()
 }
 
 pub(crate) fn site() -> Site {
@@ -185,32 +180,4 @@ pub(crate) fn view() -> SidecarView {
         store_socket: site().store_socket(),
         operator_heard_at: None,
     }
-}
-
-pub(crate) fn kvrocks() -> Option<PathBuf> {
-    let program = env::var_os("DYNOMITE_KVROCKS");
-    if program.is_none() {
-        println!("no Kvrocks on this machine: set DYNOMITE_KVROCKS");
-    }
-    program.map(PathBuf::from)
-}
-
-/// The stores that `DYNOMITE_STORES` names, or else those of this machine.
-pub(crate) fn stores() -> Vec<PathBuf> {
-    if let Some(named) = env::var_os("DYNOMITE_STORES") {
-        return env::split_paths(&named).collect();
-    }
-    let path = env::var_os("PATH").unwrap_or_default();
-    let found = |name: &&str| {
-        let mut all = env::split_paths(&path).map(|directory| directory.join(name));
-        all.find(|server| server.is_file())
-    };
-    let servers: Vec<PathBuf> = ["redis-server", "valkey-server"]
-        .iter()
-        .filter_map(found)
-        .collect();
-    if servers.is_empty() {
-        println!("no store on this machine: set DYNOMITE_STORES");
-    }
-    servers
 }

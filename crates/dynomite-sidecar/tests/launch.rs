@@ -1,22 +1,25 @@
-//! The launcher as a process of its own: what it does with its child, its socket and its signals.
+//! The program in processes of its own: what a launcher does with its child, its socket and its signals,
+//! and a ring of whole nodes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, IoSliceMut, Write};
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample};
+use dynomite_rig::{Addresses, Engine, Launcher, NodeProcess, Shape, SidecarRing, probe, stores};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
-/// How long a condition may take to come true on a busy machine.
+const SIDECAR: &str = env!("CARGO_BIN_EXE_dynomite-sidecar");
+/// It is shorter than a launcher's grace, so that a launcher that ends only after its grace fails a test.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -30,51 +33,19 @@ fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A launcher that does not outlive its test.
-struct Launcher(Child);
-
-impl Launcher {
-    fn new(run_dir: &Path, grace: u64, script: &str) -> Self {
-        let child = Command::new(env!("CARGO_BIN_EXE_dynomite-sidecar"))
-            .args([
-                "launch",
-                "store",
-                "--grace",
-                &grace.to_string(),
-                "--run-dir",
-            ])
-            .arg(run_dir)
-            .args(["--", "sh", "-c", script])
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self(child)
-    }
-
-    fn terminate(&self) {
-        let pid = Pid::from_raw(i32::try_from(self.0.id()).unwrap()).unwrap();
-        kill_process(pid, Signal::TERM).unwrap();
-    }
-
-    fn ended(&mut self) {
-        let status = eventually("the launcher ends", || self.0.try_wait().unwrap());
-        assert!(status.success(), "{status}");
-    }
+fn launch(name: &str, run_dir: &Path) -> Command {
+    let mut command = Launcher::command(SIDECAR.as_ref(), name, run_dir);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    command
 }
 
-impl Drop for Launcher {
-    fn drop(&mut self) {
-        // SIGTERM first, so that it takes its child along.
-        if self.0.try_wait().is_ok_and(|status| status.is_none()) {
-            self.terminate();
-            if let Some(child) = child_of(self) {
-                // A stopped process handles no signal until it continues.
-                let _ = kill_process(child, Signal::CONT);
-            }
-            let _ = self.0.wait();
-        }
-    }
+fn launch_script(run_dir: &Path, grace: u64, script: &str) -> Launcher {
+    let words = ["--grace", &grace.to_string(), "--", "sh", "-c", script];
+    Launcher::start(launch("store", run_dir).args(words))
+}
+
+fn ended(launcher: &mut Launcher) -> bool {
+    eventually("the launcher ends", || launcher.status()).success()
 }
 
 /// The sidecar's end of the socket.
@@ -124,7 +95,7 @@ fn a_program_is_held_started_watched_and_stopped() {
     // A file in the way, as an earlier launcher leaves it.
     fs::create_dir(dir.path().join("launch")).unwrap();
     fs::write(dir.path().join("launch/store.sock"), "").unwrap();
-    let mut launcher = Launcher::new(dir.path(), 25, &script);
+    let mut launcher = launch_script(dir.path(), 25, &script);
     let (mut sidecar, status) = Sidecar::connect(dir.path());
     assert_eq!(status["running"], Value::Null);
 
@@ -142,12 +113,12 @@ fn a_program_is_held_started_watched_and_stopped() {
     let killed = json!({"event": "exited", "how": "killed by signal 9"});
     assert_eq!(sidecar.next(), killed);
 
-    launcher.terminate();
+    launcher.signal(Signal::TERM);
     assert_eq!(sidecar.next(), json!({"event": "terminating"}));
-    launcher.ended();
+    assert!(ended(&mut launcher));
 
     // The counts go on in the next container.
-    let _next = Launcher::new(dir.path(), 25, &script);
+    let _next = launch_script(dir.path(), 25, &script);
     let (_sidecar, status) = Sidecar::connect(dir.path());
     assert_eq!(status["starts"], 2);
 }
@@ -157,7 +128,7 @@ fn a_program_that_fails_is_told_with_the_line_that_says_why() {
     let dir = tempfile::tempdir().unwrap();
     let script =
         "echo first; echo '# Internal error in RDB reading offset 0' >&2; echo last; exit 1";
-    let _launcher = Launcher::new(dir.path(), 25, script);
+    let _launcher = launch_script(dir.path(), 25, script);
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.start();
     let exited = json!({
@@ -166,7 +137,7 @@ fn a_program_that_fails_is_told_with_the_line_that_says_why() {
     });
     assert_eq!(sidecar.next(), exited);
     let dir = tempfile::tempdir().unwrap();
-    let _launcher = Launcher::new(
+    let _launcher = launch_script(
         dir.path(),
         25,
         "echo first; echo Out of memory at canary; exit 1",
@@ -180,10 +151,10 @@ fn a_program_that_fails_is_told_with_the_line_that_says_why() {
 #[test]
 fn a_terminating_launcher_holds_its_program_until_it_is_told() {
     let dir = tempfile::tempdir().unwrap();
-    let mut launcher = Launcher::new(dir.path(), 25, "exec sleep 600");
+    let mut launcher = launch_script(dir.path(), 25, "exec sleep 600");
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     let started = sidecar.start();
-    launcher.terminate();
+    launcher.signal(Signal::TERM);
     assert_eq!(sidecar.next(), json!({"event": "terminating"}));
     sidecar.say(&json!({"command": "status"}));
     let status = sidecar.next();
@@ -193,20 +164,20 @@ fn a_terminating_launcher_holds_its_program_until_it_is_told() {
     assert_eq!(sidecar.next()["event"], "refused");
     let stopped = json!({"event": "exited", "how": "killed by signal 15"});
     assert_eq!(sidecar.next(), stopped);
-    launcher.ended();
+    assert!(ended(&mut launcher));
 }
 
 #[test]
 fn a_terminating_launcher_ends_the_hold_when_its_grace_is_over() {
     let dir = tempfile::tempdir().unwrap();
-    let mut launcher = Launcher::new(dir.path(), 0, "exec sleep 600");
+    let mut launcher = launch_script(dir.path(), 0, "exec sleep 600");
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.start();
-    launcher.terminate();
+    launcher.signal(Signal::TERM);
     assert_eq!(sidecar.next(), json!({"event": "terminating"}));
     let stopped = json!({"event": "exited", "how": "killed by signal 15"});
     assert_eq!(sidecar.next(), stopped);
-    launcher.ended();
+    assert!(ended(&mut launcher));
 }
 
 #[test]
@@ -214,7 +185,7 @@ fn leftover_children_of_a_program_are_killed_and_reaped() {
     let dir = tempfile::tempdir().unwrap();
     let left = dir.path().join("left");
     let script = format!("sleep 600 & echo $! > {}", left.display());
-    let _launcher = Launcher::new(dir.path(), 25, &script);
+    let _launcher = launch_script(dir.path(), 25, &script);
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.start();
     assert_eq!(sidecar.next()["event"], "exited");
@@ -228,14 +199,7 @@ fn leftover_children_of_a_program_are_killed_and_reaped() {
 #[test]
 fn a_program_that_is_not_there_is_told() {
     let dir = tempfile::tempdir().unwrap();
-    let child = Command::new(env!("CARGO_BIN_EXE_dynomite-sidecar"))
-        .args(["launch", "store", "--run-dir"])
-        .arg(dir.path())
-        .args(["--", "/no/such/program"])
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let _launcher = Launcher(child);
+    let _launcher = Launcher::start(launch("store", dir.path()).args(["--", "/no/such/program"]));
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.say(&json!({"command": "start"}));
     let exited = sidecar.next();
@@ -247,76 +211,42 @@ fn a_program_that_is_not_there_is_told() {
 fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
     let dir = tempfile::tempdir().unwrap();
     // `run` ends at once, because its data lies nowhere.
-    let mut child = Command::new(env!("CARGO_BIN_EXE_dynomite-sidecar"))
-        .args(["launch", "sidecar", "--run-dir"])
-        .arg(dir.path())
-        .args(["--", "--data-dir", "/dev/null/nowhere"])
-        .args(["--listen", "127.0.0.1", "--plain-port", "0"])
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let log = BufReader::new(child.stderr.take().unwrap());
-    let mut launcher = Launcher(child);
+    let (log, writer) = std::io::pipe().unwrap();
+    let mut launcher = Launcher::start(
+        launch("sidecar", dir.path())
+            .args(["--", "--data-dir", "/dev/null/nowhere"])
+            .args(["--listen", "127.0.0.1", "--plain-port", "0"])
+            .stderr(writer),
+    );
+    let log = BufReader::new(log);
     let runs = log
         .lines()
         .map_while(Result::ok)
         .filter(|line| line.contains("is run again"));
     assert_eq!(runs.take(3).count(), 3);
-    launcher.terminate();
-    let status = eventually("the launcher ends", || launcher.0.try_wait().unwrap());
-    assert!(!status.success(), "it ends as its sidecar ended");
+    launcher.signal(Signal::TERM);
+    assert!(!ended(&mut launcher), "it ends as its sidecar ended");
 
     let copy = fs::read(dir.path().join("bin/dynomite-sidecar")).unwrap();
-    let own = fs::read(env!("CARGO_BIN_EXE_dynomite-sidecar")).unwrap();
+    let own = fs::read(SIDECAR).unwrap();
     assert!(
         copy == own,
         "the other containers launch with the same binary"
     );
 }
 
-/// Probes like kubelet, but with a timeout for a busy machine. The cluster tests show that answers
-/// arrive within kubelet's timeout.
-fn probe(address: SocketAddr, path: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: node\r\n\r\n")?;
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line)?;
-    Ok(line)
-}
-
-fn child_of(launcher: &Launcher) -> Option<Pid> {
-    let pid = launcher.0.id();
-    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()?;
-    let first = children.split_whitespace().next()?;
-    Pid::from_raw(first.parse().ok()?)
-}
-
 #[test]
 fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
     let dir = tempfile::tempdir().unwrap();
-    // Nothing else uses ports of this address.
-    let [.., high, low] = std::process::id().to_be_bytes();
-    let address = SocketAddr::from(([127, 1, high, low], 8080));
-    let child = Command::new(env!("CARGO_BIN_EXE_dynomite-sidecar"))
-        .args(["launch", "sidecar", "--run-dir"])
-        .arg(dir.path().join("run"))
-        .args(["--", "--listen", &address.ip().to_string()])
-        .args(["--secure-port", "0", "--replication-port", "0"])
-        .args(["--plain-port", &address.port().to_string()])
-        .arg("--run-dir")
-        .arg(dir.path().join("run"))
-        .arg("--data-dir")
-        .arg(dir.path().join("data"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let launcher = Launcher(child);
-    eventually("the sidecar is alive", || {
-        let line = probe(address, "/livez").ok()?;
-        line.contains("200").then_some(())
-    });
+    let address = SocketAddr::new(Addresses::unused().clients.ip(), 8080);
+    let launcher = Launcher::start(
+        launch("sidecar", &dir.path().join("run"))
+            .args(["--", "--listen", &address.ip().to_string()])
+            .args(["--secure-port", "0", "--replication-port", "0"])
+            .args(["--run-dir", "run", "--data-dir", "data"])
+            .current_dir(&dir),
+    );
+    eventually("the sidecar is alive", || probe(address, "/livez"));
 
     // Kill only between two probes, because a probe in progress dies with the sidecar.
     let between = Arc::new(Mutex::new(()));
@@ -327,8 +257,7 @@ fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
             let mut asked = 0;
             while stopped.try_recv().is_err() {
                 let probing = between.lock().unwrap();
-                let line = probe(address, "/livez").expect("every probe is answered");
-                assert!(line.contains("200"), "{line}");
+                probe(address, "/livez").expect("every probe succeeds");
                 asked += 1;
                 drop(probing);
                 std::thread::sleep(Duration::from_millis(10));
@@ -337,16 +266,16 @@ fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
         }
     });
     for signal in [Signal::STOP, Signal::KILL, Signal::STOP] {
-        let before = eventually("the sidecar runs", || child_of(&launcher));
+        let before = eventually("the sidecar runs", || launcher.program());
         let nobody = between.lock().unwrap();
         kill_process(before, signal).unwrap();
         drop(nobody);
         eventually("another sidecar runs", || {
-            let now = child_of(&launcher)?;
+            let now = launcher.program()?;
             (now != before && !prober.is_finished()).then_some(())
         });
         drop(between.lock().unwrap());
-        eventually("it answers", || probe(address, "/livez").ok());
+        eventually("it answers", || probe(address, "/livez"));
     }
     stop.send(()).unwrap();
     let asked = prober.join().expect("no probe failed");
@@ -356,7 +285,7 @@ fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
 #[test]
 fn a_launcher_shows_that_its_program_works_until_the_program_is_stopped() {
     let run_dir = tempfile::tempdir().unwrap();
-    let launcher = Launcher::new(run_dir.path(), 0, "while :; do :; done");
+    let launcher = launch_script(run_dir.path(), 0, "while :; do :; done");
     let (mut sidecar, _) = Sidecar::connect(run_dir.path());
     sidecar.start();
     let socket = UnixStream::connect(run_dir.path().join(STAT_SOCKET)).unwrap();
@@ -376,6 +305,34 @@ fn a_launcher_shows_that_its_program_works_until_the_program_is_stopped() {
         sample.has_worked_since(std::mem::replace(&mut last, sample), Duration::ZERO)
     };
     eventually("the program works", || works().then_some(()));
-    kill_process(child_of(&launcher).unwrap(), Signal::STOP).unwrap();
+    kill_process(launcher.program().unwrap(), Signal::STOP).unwrap();
     eventually("the program rests", || (!works()).then_some(()));
+}
+
+#[test]
+fn a_node_whose_store_is_killed_returns_with_the_data() {
+    let (sidecar, engine) = (
+        Path::new(SIDECAR),
+        Path::new(SIDECAR).with_file_name("dynomite"),
+    );
+    let Some(store) = stores::first() else {
+        return;
+    };
+    if !engine.is_file() {
+        return println!("skipped: the engine is not built; run `cargo xtask test unit`");
+    }
+    // The stores keep no files, so the data can only come from another node.
+    let ring = SidecarRing::start(
+        sidecar,
+        &Engine::new(engine),
+        &store,
+        Shape::THREE_AT_QUORUM,
+    );
+    let (victim, other) = (&ring.nodes()[0], &ring.nodes()[1]);
+    other.client().expect("SET before 1", "+OK");
+    victim.kill(NodeProcess::Store);
+    ring.wait_until_ready();
+    victim.store().expect("GET before", "\"1\"");
+    victim.client().expect("INCR before", ":2");
+    other.client().expect("GET before", "\"2\"");
 }

@@ -6,18 +6,15 @@
 //! nothing: the files in `fixtures/` are checked everywhere.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, Write};
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, fs, io};
+use std::fs;
+use std::path::Path;
 
 use bytes::BytesMut;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 use dynomite_protocol::token::Token;
+use dynomite_rig::{Answer, Connection, Dir, Store, stores};
 use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
@@ -61,152 +58,41 @@ repeat
   cursor = reply[1]
   for _, key in ipairs(reply[2]) do
     found[#found + 1] = key
-    found[#found + 1] = redis.call('TYPE', key).ok
     local expiry = redis.pcall('PEXPIRETIME', key)
     if type(expiry) == 'table' then expiry = redis.call('PTTL', key) > 0 end
-    found[#found + 1] = tostring(expiry)
+    found[#found + 1] = redis.call('TYPE', key).ok .. ' ' .. tostring(expiry)
   end
 until cursor == '0'
 return found
 ";
 
-struct Store {
-    directory: tempfile::TempDir,
-    child: Child,
+/// Starts a server, with a file to load if one is given.
+fn start(server: &Path, rdb: Option<&[u8]>) -> (Store, Dir) {
+    let dir = Dir::fresh();
+    if let Some(rdb) = rdb {
+        fs::write(dir.join("store.rdb"), rdb).unwrap();
+    }
+    (Store::start(server, &dir, "store"), dir)
 }
 
-impl Drop for Store {
-    fn drop(&mut self) {
-        // It is going away either way, and its files with it.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Sends a request of any bytes, which must not fail.
+fn ask(client: &mut Connection, words: &[&[u8]]) -> Answer {
+    client.send_words(&[words]).unwrap();
+    let answer = client.next_answer().unwrap().unwrap();
+    assert_eq!(answer.error(), None, "{}", words[0].escape_ascii());
+    answer
 }
 
-impl Store {
-    /// Starts a server, with a file to load if one is given.
-    fn start(server: &Path, rdb: Option<&[u8]>) -> io::Result<Self> {
-        let directory = tempfile::tempdir()?;
-        if let Some(rdb) = rdb {
-            fs::write(directory.path().join("dump.rdb"), rdb)?;
-        }
-        let mut command = Command::new(server);
-        command.args(["--port", "0", "--save", "", "--unixsocket", "socket"]);
-        // Digests of values; 6.2 has no such setting and needs none.
-        let version = Command::new(server).arg("--version").output()?;
-        if !String::from_utf8_lossy(&version.stdout).contains("v=6") {
-            command.args(["--enable-debug-command", "yes"]);
-        }
-        let log = fs::File::create(directory.path().join("log"))?;
-        let child = command
-            .current_dir(&directory)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
-        let mut store = Self { directory, child };
-        store.wait()?;
-        Ok(store)
-    }
-
-    fn wait(&mut self) -> io::Result<()> {
-        let deadline = Instant::now() + Duration::from_mins(1);
-        loop {
-            let ready = self.ask(&[b"PING"]).is_ok_and(|reply| reply == b"+PONG");
-            if ready {
-                return Ok(());
-            }
-            let ended = self.child.try_wait()?.is_some();
-            if ended || Instant::now() > deadline {
-                let log = fs::read_to_string(self.directory.path().join("log"))?;
-                return Err(io::Error::other(format!("the store did not start:\n{log}")));
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    /// One command and its reply, elements of an array one a line.
-    fn ask(&self, arguments: &[&[u8]]) -> io::Result<Vec<u8>> {
-        let lines = self.lines(arguments)?;
-        Ok(lines.join(b"\n".as_slice()))
-    }
-
-    fn lines(&self, arguments: &[&[u8]]) -> io::Result<Vec<Vec<u8>>> {
-        let mut stream = UnixStream::connect(self.directory.path().join("socket"))?;
-        stream.set_read_timeout(Some(Duration::from_mins(1)))?;
-        let mut request = format!("*{}\r\n", arguments.len()).into_bytes();
-        for argument in arguments {
-            request.extend(format!("${}\r\n", argument.len()).into_bytes());
-            request.extend_from_slice(argument);
-            request.extend(b"\r\n");
-        }
-        stream.write_all(&request)?;
-        let mut reader = io::BufReader::new(stream);
-        read_reply(&mut reader)
-    }
-
-    fn dump(&self) -> io::Result<Vec<u8>> {
-        let saved = self.ask(&[b"SAVE"])?;
-        assert_eq!(saved, b"+OK");
-        fs::read(self.directory.path().join("dump.rdb"))
-    }
-
-    /// Each key with its type, its expiry, and a digest of its value.
-    fn contents(&self) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
-        let listed = self.lines(&[b"EVAL", LIST.as_bytes(), b"0"])?;
-        let mut contents = BTreeMap::new();
-        for part in listed.chunks_exact(3) {
-            let [key, kind, expires] = part else { continue };
-            let digest = self.ask(&[b"DEBUG", b"DIGEST-VALUE", key])?;
-            let value = [kind.as_slice(), expires, &digest].join(b" ".as_slice());
-            contents.insert(key.clone(), value);
-        }
-        Ok(contents)
-    }
-}
-
-fn read_reply(reader: &mut impl BufRead) -> io::Result<Vec<Vec<u8>>> {
-    let mut line = Vec::new();
-    reader.read_until(b'\n', &mut line)?;
-    let line = line.trim_ascii_end();
-    let number = || -> io::Result<usize> {
-        let digits = line
-            .get(1..)
-            .and_then(|digits| std::str::from_utf8(digits).ok());
-        let number = digits.and_then(|digits| digits.parse().ok());
-        number.ok_or_else(|| io::Error::other("no length in a reply"))
-    };
-    match line.first() {
-        Some(b'*') => {
-            let mut all = Vec::new();
-            for _ in 0..number()? {
-                all.extend(read_reply(reader)?);
-            }
-            Ok(all)
-        }
-        Some(b'$') => {
-            let mut bulk = vec![0; number()? + 2];
-            reader.read_exact(&mut bulk)?;
-            bulk.truncate(bulk.len() - 2);
-            Ok(vec![bulk])
-        }
-        Some(b'-') => Err(io::Error::other(String::from_utf8_lossy(line).into_owned())),
-        _ => Ok(vec![line.to_vec()]),
-    }
-}
-
-fn servers() -> Vec<PathBuf> {
-    if let Some(named) = env::var_os("DYNOMITE_STORES") {
-        return env::split_paths(&named).collect();
-    }
-    let path = env::var_os("PATH").unwrap_or_default();
-    ["redis-server", "valkey-server"]
-        .iter()
-        .filter_map(|name| {
-            let mut found = env::split_paths(&path).map(|directory| directory.join(name));
-            found.find(|server| server.is_file())
-        })
-        .collect()
+/// Each key with its type, its expiry, and a digest of its value.
+fn contents(store: &Store) -> BTreeMap<Vec<u8>, [Answer; 2]> {
+    let client = &mut store.client();
+    let listed = ask(client, &[b"EVAL", LIST.as_bytes(), b"0"]);
+    let entries = listed.elements().as_chunks().0.iter().map(|[key, facts]| {
+        let key = key.clone().into_bytes();
+        let digest = ask(client, &[b"DEBUG", b"DIGEST-VALUE", &key]);
+        (key, [facts.clone(), digest])
+    });
+    entries.collect()
 }
 
 fn verify(rdb: &[u8]) -> Summary {
@@ -239,22 +125,17 @@ fn commands(rdb: &[u8]) -> Vec<Request> {
 
 #[test]
 fn stores_take_what_was_filtered_or_written_as_commands_and_nothing_is_lost() {
-    let servers = servers();
-    if servers.is_empty() {
-        println!("no store on this machine: set DYNOMITE_STORES");
-    }
-    for server in servers {
-        let store = Store::start(&server, None).expect("the store starts");
-        store
-            .ask(&[b"EVAL", FILL.as_bytes(), b"0"])
-            .expect("filled");
-        let dump = store.dump().expect("saved");
-        let contents = store.contents().expect("listed");
+    for server in stores::all() {
+        let (store, dir) = start(&server, None);
+        ask(&mut store.client(), &[b"EVAL", FILL.as_bytes(), b"0"]);
+        store.client().expect("SAVE", "+OK");
+        let dump = fs::read(dir.join("store.rdb")).unwrap();
+        let original = contents(&store);
         let summary = verify(&dump);
         assert_eq!(summary.checksum, Checksum::Right);
         let counts = summary.counts();
-        assert_eq!(counts.total(), contents.len() as u64);
-        let value = |key: &str| &contents[key.as_bytes()];
+        assert_eq!(counts.total(), original.len() as u64);
+        let value = |key: &str| &original[key.as_bytes()];
         assert_ne!(
             value("list:1"),
             value("list:2"),
@@ -269,14 +150,12 @@ fn stores_take_what_was_filtered_or_written_as_commands_and_nothing_is_lost() {
             (40, 41)
         );
 
-        let replayed = Store::start(&server, None).expect("the store starts");
+        let (replayed, _dir) = start(&server, None);
+        let mut client = replayed.client();
         for command in commands(&dump) {
-            let arguments: Vec<&[u8]> = command.args_from(0).collect();
-            let reply = replayed.ask(&arguments);
-            assert!(reply.is_ok(), "{reply:?} to {:?}", arguments[0]);
+            ask(&mut client, &command.args_from(0).collect::<Vec<_>>());
         }
-        let replayed = replayed.contents().expect("listed");
-        assert!(replayed == contents, "{server:?}");
+        assert!(contents(&replayed) == original, "{server:?}");
 
         let tokens = [7, 1 << 31, 3 << 30].map(Token);
         let mut found = BTreeMap::new();
@@ -288,11 +167,10 @@ fn stores_take_what_was_filtered_or_written_as_commands_and_nothing_is_lost() {
                 filter.push(piece, &mut part).expect("in order");
             }
             filter.finish(&mut part).expect("whole");
-            let loaded = Store::start(&server, Some(&part)).expect("the store loads it");
-            let part = loaded.contents().expect("listed");
-            assert!(part.len() > contents.len() / 10, "{server:?}");
+            let part = contents(&start(&server, Some(&part)).0);
+            assert!(part.len() > original.len() / 10, "{server:?}");
             found.extend(part);
         }
-        assert!(found == contents, "{server:?}");
+        assert!(found == original, "{server:?}");
     }
 }

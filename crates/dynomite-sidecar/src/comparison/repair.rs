@@ -212,13 +212,14 @@ impl Comparer {
 mod tests {
     use std::net::TcpListener;
 
+    use dynomite_rig::stores;
+
     use super::*;
-    use crate::fixture;
     use crate::fixture::real_store::Store;
 
     #[tokio::test]
     async fn a_follower_gets_the_value_expiry_or_absence_of_its_leader() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             // The leader's store stands in for the engine, and feeds the follower itself.
             let free = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
             let address = free.expect("a port");

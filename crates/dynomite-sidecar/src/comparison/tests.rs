@@ -2,7 +2,6 @@
 
 mod kvrocks;
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Instant;
 
@@ -10,6 +9,7 @@ use dynomite_api::contract::{
     CN_NODE, COMPARE_KEYS_MAX, CompareAsk, CompareQuestion, CompareTally, Donor, Merge,
     PORT_SECURE, PORT_STORE_FEED, ProofKind,
 };
+use dynomite_rig::stores;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 
@@ -148,11 +148,11 @@ impl Replica {
             run_dir: path.to_owned(),
             data_dir: path.to_owned(),
             tls_dir: path.to_owned(),
-            listen: IpAddr::V4(address),
+            listen: address,
             node: name.clone(),
             ..fixture::site()
         });
-        let socket = store.directory().join("socket");
+        let socket = store.socket();
         std::os::unix::fs::symlink(socket, site.store_socket()).expect("can be linked");
         let mut desired = fixture::desired();
         desired.node.name.clone_from(&name);
@@ -224,7 +224,7 @@ const DIFFERENCES: u64 = 15;
 
 #[tokio::test]
 async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let replicas = TestReplicas::filled(&server, 3);
         // PFCOUNT caches its result in the value.
         replicas.at(1, &["PFCOUNT", "hll:7"]);
@@ -258,7 +258,7 @@ async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
 
 #[tokio::test]
 async fn without_a_majority_the_first_value_wins_and_a_missing_key_never_does() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let stores = || {
             (0..3)
                 .map(|_| Store::start(&server, &[]))
@@ -288,7 +288,7 @@ async fn without_a_majority_the_first_value_wins_and_a_missing_key_never_does() 
 
 #[tokio::test]
 async fn a_key_is_repaired_only_after_its_writes_stop() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let stores = (0..3).map(|_| Store::start(&server, &[]));
         let replicas = TestReplicas::new(stores.collect());
         replicas.at(1, &["SET", "counter", "1000000"]);
@@ -321,7 +321,7 @@ async fn a_key_is_repaired_only_after_its_writes_stop() {
 
 #[tokio::test]
 async fn differences_are_only_reported_when_repair_is_off() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let replicas = TestReplicas::filled(&server, 2);
         differ(&replicas, 1);
         let before = replicas.0[1].store.contents();
@@ -334,7 +334,7 @@ async fn differences_are_only_reported_when_repair_is_off() {
 
 #[tokio::test]
 async fn keys_that_may_have_been_evicted_are_neither_restored_nor_deleted() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let more = [
             "--maxmemory",
             "100mb",
@@ -357,7 +357,7 @@ async fn keys_that_may_have_been_evicted_are_neither_restored_nor_deleted() {
 
 #[tokio::test]
 async fn nobody_is_answered_outside_a_comparison() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let replicas = TestReplicas::filled(&server, 2);
         replicas.order(7, false);
         replicas.ended(7).await;
@@ -408,7 +408,7 @@ async fn nobody_is_answered_outside_a_comparison() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
         replicas.at(
             0,

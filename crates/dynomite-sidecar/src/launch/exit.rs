@@ -189,8 +189,9 @@ mod tests {
     use std::process::{Command, Stdio};
     use std::time::Instant;
 
+    use dynomite_rig::stores;
+
     use super::*;
-    use crate::fixture;
     use crate::fixture::real_store::Store;
 
     fn last_words_of(said: &str) -> Option<String> {
@@ -283,7 +284,7 @@ mod tests {
 
     #[test]
     fn real_stores_name_the_setting_that_they_reject() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             for (name, value) in [
                 ("maxmemory-polcy", "allkeys-lru"),
                 ("maxmemory-policy", "lru"),
@@ -303,7 +304,7 @@ mod tests {
 
     #[test]
     fn real_stores_say_that_a_file_is_too_new() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             let directory = tempfile::tempdir().expect("a directory");
             fs::write(directory.path().join("dump.rdb"), b"REDIS0079").expect("can be written");
             let said = last_words_over(&server, directory.path(), &[]);
@@ -313,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_logs_of_real_stores_about_damaged_files_are_recognised() {
-        for server in fixture::stores() {
+        for server in stores::all() {
             let store = Store::start(&server, &["--appendonly", "yes"]);
             store.fill();
             let rdb = store.dump();

@@ -105,7 +105,7 @@ mod slow_request_tests {
     use tokio::net::UnixListener;
 
     use super::*;
-    use crate::fixture::{real_store::Store, stores};
+    use crate::fixture::real_store::Store;
     use crate::run::tests::site_in;
 
     const ENDLESS: &str = "while true do end";
@@ -136,7 +136,7 @@ mod slow_request_tests {
 
     #[tokio::test]
     async fn a_silent_store_works_until_it_is_stopped() {
-        for server in stores().iter().take(1) {
+        for server in dynomite_rig::stores::all().iter().take(1) {
             let store = Store::start(server, &["--lua-time-limit", "600000"]);
             let mut task = task_of(&store);
             let pid = store.info("process_id").parse().unwrap();
@@ -157,7 +157,7 @@ mod slow_request_tests {
 
     #[tokio::test]
     async fn scripts_and_functions_are_killed_unless_they_have_written() {
-        for server in stores() {
+        for server in dynomite_rig::stores::all() {
             let store = Store::start(&server, &["--lua-time-limit", "10"]);
             let mut task = task_of(&store);
             let mut calls = vec![("EVAL", ENDLESS)];

@@ -1,5 +1,7 @@
 //! Replicas of Kvrocks, which are compared without any write.
 
+use dynomite_rig::stores;
+
 use super::*;
 
 const EVERY_TYPE: &str = include_str!("../../../../dynomite-snapshot/fixtures/every-type.kvrocks");
@@ -40,7 +42,7 @@ fn is_outvoted(replica: &Replica) -> bool {
 
 #[tokio::test]
 async fn a_replica_that_differs_in_any_type_is_outvoted_until_its_next_proof() {
-    let Some(server) = fixture::kvrocks() else {
+    let Some(server) = stores::kvrocks() else {
         return;
     };
     let first = Store::kvrocks(&server, None);

@@ -27,7 +27,7 @@ fn credentials(authority: &Authority, name: &str) -> Certificates {
 }
 
 fn listen(port: u16) -> TcpListener {
-    http::listen(fixture::own_loopback().into(), port).unwrap()
+    http::listen(fixture::own_loopback(), port).unwrap()
 }
 
 fn document(

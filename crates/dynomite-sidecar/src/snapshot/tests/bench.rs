@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -13,11 +13,12 @@ use dynomite_api::contract::{
     RestorePart, RestoreState, SnapshotOrder, SnapshotSource, SnapshotState, StoreKind,
 };
 use dynomite_bucket::RetryPolicy;
+use dynomite_rig::{Store, stores};
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Signal, kill_process_group};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -25,7 +26,6 @@ use tokio::task::JoinHandle;
 use super::PATIENCE;
 use crate::driver_channels::SidecarView;
 use crate::fixture;
-use crate::fixture::real_store::tells_digests;
 use crate::site::Site;
 use crate::snapshot::{SnapshotService, attend};
 use crate::store::redis::backup::primary::Play;
@@ -52,7 +52,7 @@ pub(super) struct Bench {
     pub(super) server: fake::S3,
     pub(super) snapshots: Arc<SnapshotService>,
     view: watch::Sender<SidecarView>,
-    store: Child,
+    store: Store,
     site: Arc<Site>,
     /// The task that follows the orders while a sidecar runs.
     following: Option<JoinHandle<()>>,
@@ -113,21 +113,23 @@ impl Bench {
     }
 
     async fn start_as(ordered: bool) -> Option<Self> {
-        Some(Self::with_store(fixture::stores().first()?, ordered).await)
+        Some(Self::with_store(stores::all().first()?, ordered).await)
     }
 
     pub(super) async fn with_store(binary: &Path, ordered: bool) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let site = crate::run::tests::site_in(directory.path());
         let mut command = Command::new(binary);
-        command
-            .args(["--port", "0", "--save", "", "--unixsocket"])
-            .arg(site.store_private_socket())
-            .args(tells_digests(binary))
-            .args(["--repl-diskless-sync", "yes"])
-            .args(["--repl-diskless-sync-delay", "0", "--dir"])
-            .arg(site.store_dir());
-        Self::around(command, (directory, site), fixture::desired(), ordered).await
+        command.process_group(0);
+        // The limit is Redis' default.
+        let settings = format!(
+            "dir {}\ndbfilename dump.rdb\nunixsocket {}\nclient-output-buffer-limit replica 256mb 64mb 60\n",
+            site.store_dir().display(),
+            site.store_private_socket().display()
+        );
+        let mut store = Store::spawn(command, directory.path(), "store", 0, &settings);
+        store.socket = site.store_private_socket();
+        Self::around(store, (directory, site), fixture::desired(), ordered).await
     }
 
     pub(super) async fn with_kvrocks(binary: &Path) -> Self {
@@ -138,24 +140,23 @@ impl Bench {
         let text = crate::store::of(desired.store.kind).configuration(&desired, &site);
         std::fs::write(site.store_conf(), text.expect("valid")).expect("written");
         let mut command = Command::new(binary);
-        command.arg("-c").arg(site.store_conf());
-        Self::around(command, (directory, site), desired, false).await
+        command.arg("-c").arg(site.store_conf()).process_group(0);
+        let store = Store::run(
+            command,
+            site.store_private_socket(),
+            &directory.path().join("log"),
+        );
+        Self::around(store, (directory, site), desired, false).await
     }
 
     async fn around(
-        mut command: Command,
+        store: Store,
         (directory, site): (tempfile::TempDir, Site),
         mut desired: NodeDesired,
         ordered: bool,
     ) -> Self {
         let server = fake::S3::start().await;
-        let store = command
-            .process_group(0)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("the store starts");
+        let store = store.ready().expect("the store starts");
         let site = Arc::new(site);
         let snapshots =
             SnapshotService::with_patience(Arc::clone(&site), IMPATIENT).expect("a thread");
@@ -175,22 +176,10 @@ impl Bench {
             following: None,
             _directory: directory,
         };
-        bench.store_answers().await;
         bench.hand_over_credentials(true);
         bench.ask("EVAL \"for i=1,1000 do redis.call('SET', i, string.rep(i, 50)) end\" 0");
         bench.follow();
         bench
-    }
-
-    async fn store_answers(&self) {
-        let socket = self.site.store_private_socket();
-        let wait = async {
-            while UnixStream::connect(&socket).is_err() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let waited = tokio::time::timeout(PATIENCE, wait).await;
-        waited.expect("the store listens");
     }
 
     /// Sends one command and reads its answer, up to the end of what comes at once.
@@ -253,10 +242,10 @@ impl Bench {
 
     pub(super) fn kill_store(&mut self) {
         // The forked child of Redis 6.2 would keep a replica's connection open.
-        if matches!(self.store.try_wait(), Ok(None)) {
-            let _ = kill_process_group(Pid::from_child(&self.store), Signal::KILL);
+        if self.store.is_running() {
+            let _ = kill_process_group(self.store.pid(), Signal::KILL);
         }
-        let _ = self.store.wait();
+        self.store.kill();
     }
 
     fn desire(&self, change: impl FnOnce(&mut NodeDesired)) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{BucketAnswer, RestoreOrder, RestoreState, StoreKind};
 use dynomite_lifecycle::{DataSight, WhichData};
+use dynomite_rig::stores;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
 use tokio::net::TcpListener;
@@ -114,7 +115,7 @@ impl Bench {
 
 #[tokio::test]
 async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back() {
-    let Some(server) = fixture::kvrocks() else {
+    let Some(server) = stores::kvrocks() else {
         return;
     };
     let mut source = Bench::with_kvrocks(&server).await;
@@ -194,7 +195,7 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
 
 #[tokio::test]
 async fn the_recorded_backup_loads_and_an_empty_store_says_so() {
-    let Some(server) = fixture::kvrocks() else {
+    let Some(server) = stores::kvrocks() else {
         return;
     };
     let mut bench = Bench::with_kvrocks(&server).await;
@@ -217,7 +218,7 @@ async fn the_recorded_backup_loads_and_an_empty_store_says_so() {
 
 #[tokio::test]
 async fn a_cancelled_or_refused_job_leaves_no_files() {
-    let Some(server) = fixture::kvrocks() else {
+    let Some(server) = stores::kvrocks() else {
         return;
     };
     let mut bench = Bench::with_kvrocks(&server).await;
@@ -278,7 +279,7 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
 #[tokio::test]
 async fn files_that_the_store_cannot_open_fail_the_verification_in_long_runs() {
     let Some(server) =
-        fixture::kvrocks().filter(|_| std::env::var_os("DYNOMITE_TEST_LONG").is_some())
+        stores::kvrocks().filter(|_| std::env::var_os("DYNOMITE_TEST_LONG").is_some())
     else {
         return;
     };

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use dynomite_api::contract::{BackupPlace, Provider, RestoreState};
 use dynomite_lifecycle::WhichData;
+use dynomite_rig::stores;
 
 use super::bench::{self, Bench};
 use super::entry;
 use super::measure::{Meter, as_launched, memory};
-use crate::fixture;
 use crate::fixture::real_store::{Store, connect, contents, fill};
 use crate::tunnel::FileSource;
 
@@ -68,7 +68,7 @@ async fn there_and_back() {
         let keys = entry.counts().total();
         assert!(matches!(state, RestoreState::Staged { keys: staged, .. } if staged == keys));
         let staged = meter.stop();
-        let target = Store::start(&fixture::stores().remove(0), &[]);
+        let target = Store::start(&stores::all().remove(0), &[]);
         let meter = Meter::start();
         let file = bench.site().staged(&format!("r{attempt}"));
         let (port, playing) = bench::plays(FileSource(file)).await;
@@ -108,7 +108,7 @@ fn kvrocks_files_of_ten_times_the_memory_of_a_sidecar_are_restored_in_long_runs(
 
 #[tokio::main(worker_threads = 2)]
 async fn files_there_and_back() {
-    let Some(server) = fixture::kvrocks() else {
+    let Some(server) = stores::kvrocks() else {
         return;
     };
     let mut bench = Bench::with_kvrocks(&server).await;

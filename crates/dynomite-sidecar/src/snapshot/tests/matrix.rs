@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use dynomite_api::contract::{BucketAnswer, RestoreState, TokenRange};
 use dynomite_protocol::store::{Info, Release};
+use dynomite_rig::stores;
 use dynomite_snapshot::manifest::Snapshot;
 use redis::{Connection, Value};
 use tokio::net::{TcpListener, UnixStream};
@@ -164,7 +165,7 @@ impl Origin {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_pair_of_stores_carries_the_data_or_is_refused() {
-    let servers = fixture::stores();
+    let servers = stores::all();
     let stores: Vec<_> = servers
         .iter()
         .map(|server| (server, release(&Store::start(server, &[]))))
@@ -206,7 +207,7 @@ async fn every_pair_of_stores_carries_the_data_or_is_refused() {
 async fn a_value_over_512_megabytes_is_refused_or_kept_as_the_store_does() {
     let huge = ("SETRANGE|huge|540000000|end", "GETRANGE|huge|540000000|-1");
     let raise = ("CONFIG|SET|proto-max-bulk-len|1gb", "PING");
-    for server in fixture::stores() {
+    for server in stores::all() {
         assert!(!Origin::new(&server, &[huge]).await.has("GETRANGE"));
         if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
             let origin = Origin::new(&server, &[raise, huge]).await;

@@ -5,21 +5,20 @@
 //! sidecar's memory.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use dynomite_api::contract::{
     BackupPlace, Credentials, Provider, RestoreGoal, RestoreOrder, RestoreState, SnapshotOrder,
     StoreCredentials,
 };
-use dynomite_bucket::Bucket;
+use dynomite_rig::{Store, stores};
 use dynomite_snapshot::manifest::Snapshot;
 use serde::{Deserialize, Serialize};
-use tokio::io::AsyncReadExt as _;
 
 use super::bench::{self, Bench};
 use super::entry;
-use crate::fixture;
+use crate::fixture::real_store;
 use crate::launch::ALLOCATOR;
 use crate::tunnel::{FileSource, Source};
 
@@ -43,8 +42,7 @@ struct Wanted {
     secret_key: String,
     mebibytes: u64,
     rounds: usize,
-    /// Uploads the same bytes; without it, this program's own plain upload.
-    rclone: Option<PathBuf>,
+    rclone: PathBuf,
 }
 
 /// The resources that a step used.
@@ -136,7 +134,6 @@ struct Measure {
     bench: Bench,
     wanted: Wanted,
     place: BackupPlace,
-    credentials: StoreCredentials,
     attempt: u32,
     server: PathBuf,
     scratch: tempfile::TempDir,
@@ -169,16 +166,15 @@ impl Measure {
             proxy: None,
         };
         bench.snapshots.take_credentials(Credentials {
-            stores: [("main".to_owned(), credentials.clone())].into(),
+            stores: [("main".to_owned(), credentials)].into(),
             encryption_keys: [("2026".to_owned(), bench::ENCRYPTION_KEY.to_owned())].into(),
         });
         Self {
             bench,
             wanted,
             place,
-            credentials,
             attempt: 0,
-            server: fixture::stores().remove(0),
+            server: stores::all().remove(0),
             scratch: tempfile::tempdir().expect("a directory"),
         }
     }
@@ -205,7 +201,7 @@ impl Measure {
         if number == 0 {
             self.dump(&file);
         }
-        let upload = self.upload(&file).await;
+        let upload = self.upload(&file);
         let (entry, backup) = self.snapshot(|_| {}).await;
         let (_, sealed) = self
             .snapshot(|order| {
@@ -259,11 +255,11 @@ impl Measure {
         let staged = self.stage(&place, &entry, number, false).await;
         self.remove_staged().await;
         forget(&object);
-        let store = self.empty_store();
+        let store = real_store::Store::start(&self.server, &[]);
         let meter = Meter::start();
         self.stage(&place, &entry, number, true).await;
         let source = self.bench.snapshots.direct(&format!("r{number}"));
-        self.copied(&store.0, source.expect("it is left where it is"))
+        self.copied(&store, source.expect("it is left where it is"))
             .await;
         (staged, meter.stop())
     }
@@ -284,10 +280,9 @@ impl Measure {
         begin.elapsed().as_secs_f64()
     }
 
-    async fn upload(&self, file: &Path) -> f64 {
+    fn upload(&self, file: &Path) -> f64 {
         let begin = Instant::now();
-        if let Some(rclone) = &self.wanted.rclone {
-            let done = Command::new(rclone)
+        let done = Command::new(&self.wanted.rclone)
                 .args(["copyto", "--s3-provider", "Other", "--s3-no-check-bucket"])
                 // Upload again, even if an earlier round left the same file.
                 .arg("--ignore-times")
@@ -304,22 +299,7 @@ impl Measure {
                 .arg(file)
                 .arg(format!(":s3:{}/plain.rdb", self.wanted.bucket))
                 .status();
-            assert!(done.expect("rclone is there").success());
-            return begin.elapsed().as_secs_f64();
-        }
-        let bucket = Bucket::open(&self.place, Some(&self.credentials)).expect("opens");
-        let mut input = tokio::fs::File::open(file).await.expect("is there");
-        let length = input.metadata().await.expect("is there").len();
-        let mut upload = bucket.upload("plain.rdb", length).await.expect("begins");
-        let mut piece = vec![0; 1 << 20];
-        loop {
-            let length = input.read(&mut piece).await.expect("is read");
-            if length == 0 {
-                break;
-            }
-            upload.push(&piece[..length]).await.expect("goes up");
-        }
-        upload.complete().await.expect("is whole");
+        assert!(done.expect("rclone is there").success());
         begin.elapsed().as_secs_f64()
     }
 
@@ -341,9 +321,15 @@ impl Measure {
     /// From the start of the program to its first answer.
     fn start(&self, file: &Path) -> f64 {
         let begin = Instant::now();
-        let store = Other::start(&self.server, file.parent().expect("a directory"), &[]);
-        let wanted = (self.wanted.mebibytes << 20) / VALUE;
-        assert!(store.keys() >= wanted, "it has loaded the file");
+        let store = Store::start(&self.server, file.parent().expect("a directory"), "dump");
+        self.has_all_keys(
+            store
+                .client()
+                .ask(&["DBSIZE"])
+                .text()
+                .parse()
+                .expect("a number"),
+        );
         begin.elapsed().as_secs_f64()
     }
 
@@ -376,91 +362,23 @@ impl Measure {
 
     /// The sidecar plays the donor of a store that runs and is empty.
     async fn load(&self, number: usize) -> Cost {
-        let store = self.empty_store();
+        let store = real_store::Store::start(&self.server, &[]);
         let file = self.bench.site().staged(&format!("r{number}"));
         let meter = Meter::start();
-        self.copied(&store.0, FileSource(file)).await;
+        self.copied(&store, FileSource(file)).await;
         meter.stop()
     }
 
-    /// A running, empty store with a temporary directory.
-    fn empty_store(&self) -> (Other, tempfile::TempDir) {
-        let directory = tempfile::tempdir().expect("a directory");
-        let more = ["--repl-diskless-load", "on-empty-db"];
-        (
-            Other::start(&self.server, directory.path(), &more),
-            directory,
-        )
-    }
-
     /// Returns when the store has all of it.
-    async fn copied(&self, store: &Other, source: impl Source + 'static) {
+    async fn copied(&self, store: &real_store::Store, source: impl Source + 'static) {
         let (port, playing) = bench::plays(source).await;
-        let begin = Instant::now();
-        store.ask(&["REPLICAOF", "127.0.0.1", &port.to_string()]);
-        while !store
-            .ask(&["INFO", "replication"])
-            .contains("master_link_status:up")
-        {
-            assert!(begin.elapsed() < PATIENCE, "it loads");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        let wanted = (self.wanted.mebibytes << 20) / VALUE;
-        assert!(store.keys() >= wanted, "it has all of it");
+        store.copy(port);
+        self.has_all_keys(store.ask(&[b"DBSIZE"]));
         playing.abort();
     }
-}
 
-/// A store beside the one that is backed up.
-struct Other {
-    child: Child,
-    socket: PathBuf,
-    client: PathBuf,
-}
-
-impl Drop for Other {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Other {
-    /// Returns when the store answers, and so has loaded its files.
-    fn start(server: &Path, directory: &Path, more: &[&str]) -> Self {
-        let socket = directory.join("socket");
-        let child = Command::new(server)
-            .args(["--port", "0", "--save", "", "--unixsocket"])
-            .arg(&socket)
-            .arg("--dir")
-            .arg(directory)
-            .args(more)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("starts");
-        let store = Self {
-            child,
-            socket,
-            client: server.with_file_name("redis-cli"),
-        };
-        let begin = Instant::now();
-        while store.ask(&["PING"]).trim() != "PONG" {
-            assert!(begin.elapsed() < PATIENCE, "it loads");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        store
-    }
-
-    fn ask(&self, words: &[&str]) -> String {
-        let mut command = Command::new(&self.client);
-        let said = command.arg("-s").arg(&self.socket).args(words).output();
-        let said = said.expect("redis-cli is there");
-        String::from_utf8_lossy(&said.stdout).into_owned()
-    }
-
-    fn keys(&self) -> u64 {
-        self.ask(&["DBSIZE"]).trim().parse().unwrap_or_default()
+    fn has_all_keys(&self, keys: u64) {
+        assert!(keys >= (self.wanted.mebibytes << 20) / VALUE, "{keys} keys");
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{BucketAction, BucketAnswer, BucketRequest, RestorePart};
+use dynomite_rig::stores;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -85,7 +86,7 @@ impl ScratchPod {
 
     /// A pod that starts its launcher once `may_begin` is true.
     async fn with_launcher(may_begin: fn(&Site) -> bool) -> Option<Self> {
-        Some(Self::with_store(fixture::stores().into_iter().next()?, may_begin).await)
+        Some(Self::with_store(stores::all().into_iter().next()?, may_begin).await)
     }
 
     pub(super) async fn with_store(server: PathBuf, may_begin: fn(&Site) -> bool) -> Self {

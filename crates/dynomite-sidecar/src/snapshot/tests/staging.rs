@@ -8,13 +8,13 @@ use dynomite_api::contract::{
 };
 use dynomite_bucket::FailureReason;
 use dynomite_lifecycle::DataSight;
+use dynomite_rig::stores;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Summary, Verifier};
 use jiff::Timestamp;
 
 use super::bench::{self, Bench, KEYS, fake};
 use super::entry;
-use crate::fixture;
 use crate::fixture::real_store::Store;
 use crate::tunnel::Ended;
 use fake::{Act, Fault};
@@ -136,7 +136,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
         .direct("r1")
         .expect("it is left where it is");
     let (port, playing) = bench::plays(source).await;
-    let store = Store::start(&fixture::stores().remove(0), &[]);
+    let store = Store::start(&stores::all().remove(0), &[]);
     let port = port.to_string();
     let _: String = store.ask(&[b"REPLICAOF", b"127.0.0.1", port.as_bytes()]);
     let wait = async {

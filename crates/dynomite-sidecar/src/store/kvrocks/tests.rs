@@ -1,13 +1,14 @@
 //! The sidecar's handling of a real Kvrocks.
 
 use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dynomite_api::contract::StoreSettings;
 use dynomite_lifecycle::{CommandId, Event, StoreObservation, StoreSight};
 use dynomite_protocol::store::log;
+use dynomite_rig::{Store as Process, stores, usage};
 use tokio::net::TcpListener;
 
 use super::client::command;
@@ -21,23 +22,13 @@ struct Node {
     site: Arc<Site>,
     gate: Arc<Gate>,
     tunnel: Option<TcpListener>,
-    program: Command,
-    process: Child,
+    process: Process,
     _directory: tempfile::TempDir,
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }
 
 impl Node {
     async fn start() -> Option<Self> {
-        let Some(program) = std::env::var_os("DYNOMITE_KVROCKS") else {
-            println!("no Kvrocks on this machine: set DYNOMITE_KVROCKS");
-            return None;
-        };
+        let mut program = Command::new(stores::kvrocks()?);
         let directory = tempfile::tempdir().unwrap();
         let mut site = site_in(directory.path());
         let tunnel = TcpListener::bind((site.local, 0)).await.unwrap();
@@ -51,31 +42,24 @@ impl Node {
             configuration::text(&settings, &site).unwrap(),
         )
         .unwrap();
-        let mut program = Command::new(program);
-        program
-            .arg("-c")
-            .arg(site.store_conf())
-            .stdout(Stdio::null());
+        program.arg("-c").arg(site.store_conf());
         let node = Self {
+            process: Process::run(
+                program,
+                site.store_private_socket(),
+                &directory.path().join("log"),
+            ),
             site: Arc::new(site),
             gate: Arc::default(),
             tunnel: Some(tunnel),
-            process: program.spawn().unwrap(),
-            program,
             _directory: directory,
         };
         node.until(|_| true).await;
         Some(node)
     }
 
-    fn kill(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-
     async fn restart(&mut self) -> StoreSight {
-        self.kill();
-        self.process = self.program.spawn().unwrap();
+        self.process.restart();
         self.until(|_| true).await
     }
 
@@ -150,9 +134,7 @@ impl Node {
     }
 
     fn peak_memory(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let peak = Info::parse(&status).text("VmHWM").trim_end_matches("kB");
-        peak.trim().parse::<u64>().unwrap() << 10
+        (usage::kibibytes(self.process.pid(), "VmHWM") as u64) << 10
     }
 }
 
@@ -287,16 +269,21 @@ async fn damaged_files_are_recognised_in_the_last_words() {
     let Some(mut node) = Node::start().await else {
         return;
     };
-    let last_words = |node: &mut Node| {
-        let output = node.program.stdout(Stdio::piped()).output().unwrap();
+    let last_words = |node: &Node| {
+        let mut program = Command::new(stores::kvrocks().unwrap());
+        let output = program
+            .arg("-c")
+            .arg(node.site.store_conf())
+            .output()
+            .unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    let locked = last_words(&mut node);
+    let locked = last_words(&node);
     assert!(!log::cannot_load(&locked), "{locked}");
-    node.kill();
+    node.process.kill();
     for damage in ["x", "MANIFEST-9\n"] {
         fs::write(node.site.store_dir().join("db/CURRENT"), damage).unwrap();
-        let said = last_words(&mut node);
+        let said = last_words(&node);
         assert!(said.lines().any(log::cannot_load), "{said}");
     }
 }

@@ -1,13 +1,14 @@
 //! Health checks and copies, with the real memcached that `DYNOMITE_MEMCACHED` names.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use dynomite_api::contract::{StoreKind, StoreSettings};
 use dynomite_lifecycle::{CommandId, Event, FillProgress, StoreObservation, StoreSight};
+use dynomite_rig::{Store as Process, stores};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
@@ -20,8 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Server {
     site: Arc<Site>,
-    command: Command,
-    process: Mutex<Child>,
+    process: Mutex<Process>,
     _directory: TempDir,
 }
 
@@ -39,23 +39,20 @@ fn settings(list: &[(&str, &str)]) -> StoreSettings {
 
 impl Server {
     fn start(list: &[(&str, &str)]) -> Option<Self> {
-        let Some(program) = std::env::var_os("DYNOMITE_MEMCACHED") else {
-            println!("no memcached on this machine: set DYNOMITE_MEMCACHED");
-            return None;
-        };
+        let mut command = Command::new(stores::memcached()?);
         let directory = tempfile::tempdir().unwrap();
         let site = Arc::new(site_in(directory.path()));
-        let mut command = Command::new(program);
         command.args(options::text(&settings(list), &site).unwrap().lines());
-        let process = Mutex::new(command.spawn().unwrap());
-        let server = Self {
-            site,
+        let process = Process::run(
             command,
-            process,
+            site.store_private_socket(),
+            &directory.path().join("log"),
+        );
+        Some(Self {
+            site,
+            process: Mutex::new(process.ready().unwrap()),
             _directory: directory,
-        };
-        server.ask("");
-        Some(server)
+        })
     }
 
     fn pair() -> Option<(Self, Self)> {
@@ -63,21 +60,13 @@ impl Server {
     }
 
     fn kill(&self) {
-        let mut process = self.process.lock().unwrap();
-        process.kill().unwrap();
-        process.wait().unwrap();
+        self.process.lock().unwrap().kill();
     }
 
     /// Sends requests as the engine would, and returns the replies with `|` for each line end.
     fn ask(&self, requests: impl AsRef<[u8]>) -> String {
-        let began = Instant::now();
-        let mut stream = loop {
-            match std::os::unix::net::UnixStream::connect(sockets::current(&self.site)) {
-                Ok(stream) => break stream,
-                Err(error) => assert!(began.elapsed() < PATIENCE, "{error}"),
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        };
+        let mut stream =
+            std::os::unix::net::UnixStream::connect(sockets::current(&self.site)).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_write_timeout(Some(PATIENCE)).unwrap();
         stream
@@ -113,12 +102,6 @@ impl Server {
         Memcached
             .donate(store, &mut peer, &self.site.data_dir, &AtomicU64::new(0))
             .await
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -231,8 +214,7 @@ async fn a_store_takes_its_settings_and_is_told_from_its_successor() {
         server.client().observe().await,
         StoreObservation::Unreachable { .. }
     ));
-    server.process = Mutex::new(server.command.spawn().unwrap());
-    server.ask("");
+    server.process.get_mut().unwrap().restart();
     assert_ne!(sight(&mut *client).await.facts.run_id, later.run_id);
 }
 

@@ -1,12 +1,12 @@
 //! The table of store settings and the rendered file, against real stores.
 
 use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
+use std::process::Command;
 
 use dynomite_api::contract::SettingsByName;
 use dynomite_api::settings::{EffectiveSettings, Treatment, treatment};
 use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientLimits, lift_all};
+use dynomite_rig::{Store, stores};
 use redis::ConnectionAddr;
 
 use super::configuration::store_conf;
@@ -31,31 +31,25 @@ async fn started_with(server: &Path, settings: SettingsByName) -> SettingsByName
             dir.path().to_str().unwrap(),
         );
     std::fs::write(&file, text).unwrap();
-    let mut command = tokio::process::Command::new(server);
-    let mut store = command
-        .arg(file)
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
+    let mut command = Command::new(server);
+    command.arg(file);
+    let store = Store::run(command, socket, &dir.path().join("log"))
+        .ready()
         .unwrap();
-    for _ in 0..3000 {
-        if let Ok(mut connection) = connect(ConnectionAddr::Unix(socket.clone())).await {
-            return redis::cmd("CONFIG")
-                .arg("GET")
-                .arg("*")
-                .query_async(&mut connection)
-                .await
-                .unwrap();
-        }
-        assert_eq!(store.try_wait().unwrap(), None, "{}", server.display());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{} does not listen", server.display());
+    let mut connection = connect(ConnectionAddr::Unix(store.socket.clone()))
+        .await
+        .unwrap();
+    let settings = redis::cmd("CONFIG")
+        .arg("GET")
+        .arg("*")
+        .query_async(&mut connection)
+        .await;
+    settings.unwrap()
 }
 
 #[tokio::test]
 async fn the_table_has_every_setting_of_every_store() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let all = started_with(&server, SettingsByName::new()).await;
         assert!(all.len() > 100);
         let missing: Vec<_> = all.keys().filter(|it| treatment(it).is_none()).collect();
@@ -69,7 +63,7 @@ async fn the_table_has_every_setting_of_every_store() {
 
 #[tokio::test]
 async fn every_store_starts_with_overridden_settings_and_lifted_limits() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let mut settings = started_with(&server, SettingsByName::new()).await;
         settings.retain(|name, value| {
             "harmful".clone_into(value);

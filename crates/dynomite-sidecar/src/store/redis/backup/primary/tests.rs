@@ -3,10 +3,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use dynomite_rig::stores;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::fixture;
 use crate::fixture::real_store::Store;
 use crate::tunnel::FileSource;
 
@@ -109,7 +109,7 @@ impl Drop for Primary {
 
 #[test]
 fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let origin = Store::start(&server, &[]);
         origin.fill();
         let expected = origin.contents();
@@ -150,7 +150,7 @@ fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
 
 #[test]
 fn a_copy_that_is_cut_off_is_never_called_whole_and_comes_again() {
-    for server in fixture::stores() {
+    for server in stores::all() {
         let origin = Store::start(&server, &[]);
         origin.fill();
         let expected = origin.contents();
