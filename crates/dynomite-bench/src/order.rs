@@ -93,7 +93,8 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                     Candidate::at_rack(mode, &ring, 0)
                 };
                 if !is_far {
-                    benchmark.fill(&node, 100);
+                    // A `GET` needs keys. At the default size, this writes 95 % of them.
+                    benchmark.run(node.address, Workload::new("SET", 100, 16), requests * 10);
                 }
                 let own = rows.iter().enumerate();
                 for (at, row) in own.filter(|(_, it)| (it.level, it.is_far) == (level, is_far)) {
