@@ -18,7 +18,7 @@ use dynomite_sim::time::ms;
 use crate::load::Load;
 use crate::testbed::{self, Plan, Testbed};
 
-/// The seeds from this number on have three times as many faults.
+/// Of the seeds of a long run, all but so many have three times as many faults.
 const SHORT_SEEDS: u64 = 1000;
 const FAULTS: usize = 4;
 
@@ -209,7 +209,7 @@ impl Chaos {
         // A sidecar needs a health check to learn that its node may resume.
         let least = if self.world.plan.lasting { 1000 } else { 50 };
         self.pass(least, least + 150);
-        let is_short = self.world.plan.seed < SHORT_SEEDS;
+        let is_short = self.world.plan.seed % (10 * SHORT_SEEDS) < SHORT_SEEDS;
         for _ in 0..if is_short { FAULTS } else { 3 * FAULTS } {
             self.strike();
             let longest = self.world.random.choose(&[30, 300, 900, 1800]);

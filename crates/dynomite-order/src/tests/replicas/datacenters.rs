@@ -6,7 +6,7 @@ use dynomite_protocol::home::{HomeFacts, HomeRole, HomeWish};
 
 use super::judge::{Judge, Violation, require};
 use super::world::{FAILOVER, Fault, World};
-use super::{chosen, is_long_run};
+use super::{chosen, is_long_run, seeds};
 use crate::{CallerId, Message, Output, Protection};
 
 const NAMES: [&str; 3] = ["east", "west", "south"];
@@ -283,10 +283,9 @@ impl Globe {
 }
 
 fn play_seeds(forces: bool) {
-    let seeds = if is_long_run() { 3000 } else { 50 };
     for (racks, has_volumes) in [([3, 3, 1], true), ([3, 3, 3], false), ([5, 2, 3], true)] {
         let globe = Globe::new(racks, has_volumes, None);
-        for seed in 0..seeds {
+        for seed in seeds(50, 60) {
             let schedule = chosen(&globe.troubles(forces), seed);
             assert_eq!(
                 globe.clone().play(&schedule),

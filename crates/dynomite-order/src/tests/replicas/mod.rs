@@ -8,7 +8,7 @@ mod world;
 
 use self::judge::Violation;
 use self::world::{FAILOVER, Fault, World};
-use super::is_long_run;
+use super::{is_long_run, seeds};
 use crate::{Protection, identify};
 
 /// Faults, each with the rounds until the next.
@@ -63,10 +63,9 @@ fn three_replicas_survive_every_pair_of_faults() {
 
 #[test]
 fn two_to_five_replicas_survive_seeded_faults() {
-    let factor = if is_long_run() { 20 } else { 1 };
-    for (size, seeds) in [(2, 200), (3, 600), (4, 100), (5, 100)] {
+    for (size, count) in [(2, 200), (3, 600), (4, 100), (5, 100)] {
         let world = World::new(size, None);
-        for seed in 0..seeds * factor {
+        for seed in seeds(count, 20) {
             let schedule = seeded(&world, seed);
             assert_eq!(
                 play(world.clone(), &schedule),
@@ -135,13 +134,12 @@ fn a_new_copy_does_not_execute_a_request_that_it_has_already() {
 
 #[test]
 fn stops_power_cuts_and_old_volumes_lose_no_write() {
-    let factor = if is_long_run() { 20 } else { 1 };
-    for (size, seeds) in [(2, 100), (3, 400), (4, 50), (5, 50)] {
+    for (size, count) in [(2, 100), (3, 400), (4, 50), (5, 50)] {
         for (has_volumes, world) in [
             (true, World::lasting(size, None)),
             (false, World::new(size, None)),
         ] {
-            for seed in 0..seeds * factor {
+            for seed in seeds(count, 20) {
                 let schedule = chosen(&world.faults_with_stops(), seed);
                 assert_eq!(
                     play(world.clone(), &schedule),
