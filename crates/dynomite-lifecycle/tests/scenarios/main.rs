@@ -2,22 +2,25 @@
 
 mod abilities;
 mod access;
+mod account;
 mod cut;
 mod drain;
 mod fill;
 mod findings;
 mod full_volume;
 mod grants;
+mod hold;
 mod home;
 mod missed_writes;
+mod random;
 mod readiness;
 mod rescale;
 mod restarts;
+mod restore;
 mod settings;
 mod slow_requests;
 mod unloadable_files;
 mod warm_up;
-#[path = "../world/mod.rs"]
 mod world;
 
 use dynomite_api::contract::{Distrust, EngineState, ProofKind, WarmUpStage};

@@ -1,10 +1,8 @@
 //! The account of the writes in a node's files, and how the next sidecar reports it.
 
-mod world;
-
+use crate::world::{self, World, desired};
 use dynomite_api::contract::{Account, Permission, ProofKind, Unproven};
 use dynomite_lifecycle::{Event, ProcessName, Record};
-use world::{World, desired};
 
 /// A serving node with a volume and numbered writes.
 fn serving() -> World {

@@ -1,11 +1,9 @@
 //! A held node: with its ring, alone, or by a person's REST call.
 
-mod world;
-
+use crate::world::{self, POD, World, desired, one_rack};
 use dynomite_api::Token;
 use dynomite_api::contract::{Distrust, EngineState, NodePhase, ProofKind, StoreRole};
 use dynomite_lifecycle::{ProcessCall, reason};
-use world::{POD, World, desired, one_rack};
 
 fn copies(world: &World) -> usize {
     let of = |line: &&String| line.contains("CopyDonor");

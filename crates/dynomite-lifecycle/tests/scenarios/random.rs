@@ -1,11 +1,9 @@
 //! Random histories: an unproven node never serves, and the node always recovers.
 
-mod world;
-
+use crate::world::{self, World, bootstrap, desired};
 use dynomite_api::contract::{Distrust, StoreRole};
 use dynomite_lifecycle::{Event, ProcessCall, ProcessEvent, ProcessName};
 use proptest::prelude::*;
-use world::{World, bootstrap, desired};
 
 /// Something that happens to the pod.
 #[derive(Clone, Copy, Debug)]

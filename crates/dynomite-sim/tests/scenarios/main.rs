@@ -2,6 +2,9 @@
 //!
 //! `DYNOMITE_SIM_SEED=7` runs that seed alone. Odd seeds run in one order, and even seeds classically.
 
+mod oracles;
+mod recorded;
+
 use std::env;
 use std::ops::Range;
 
@@ -24,7 +27,8 @@ fn chosen(count: u64, long: u64) -> Range<u64> {
     } else {
         count
     };
-    one.map_or(1..count + 1, |seed: u64| seed..seed + 1)
+    let first = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().expect("a seed"));
+    one.map_or(first..first + count, |seed: u64| seed..seed + 1)
 }
 
 fn seeds(scenario: Scenario, count: u64) {

@@ -1,15 +1,13 @@
 //! Loading a backup while the ring is held: never half, and never a second time without an order.
 
-mod world;
-
 use std::collections::BTreeSet;
 
+use crate::world::{self, POD, World, desired, one_rack};
 use dynomite_api::contract::{
     BackupPlace, EngineState, Hold, HoldStore, NodeDesired, NodePhase, Persistence, ProofKind,
     Provider, RestoreGoal, RestoreOrder, RestoreState,
 };
 use dynomite_lifecycle::{DataSight, Event, LoadStage, ProcessName, Record, WhichData, reason};
-use world::{POD, World, desired, one_rack};
 
 const RESTORE: &str = "r1";
 

@@ -3,11 +3,9 @@
 //!
 //! The world knows all writes, and which of them the node's store has. So a test can check the
 //! truth instead of the node's belief.
-#![allow(
-    dead_code,
-    unreachable_pub,
+#![expect(
     clippy::struct_excessive_bools,
-    reason = "each test uses another part of the world, and switches of its own"
+    reason = "each test has switches of its own"
 )]
 
 mod commands;
@@ -29,7 +27,7 @@ use dynomite_lifecycle::{
 use jiff::Timestamp;
 
 /// The page that explains each finding to people.
-const PAGE: &str = include_str!("../../../../docs/runbooks/index.md");
+const PAGE: &str = include_str!("../../../../../docs/runbooks/index.md");
 /// The pod's UID.
 pub const POD: &str = "pod-1";
 /// One step of the world, milliseconds.

@@ -1,9 +1,12 @@
 //! The reconcile against an API server in memory: it settles, survives a crash after every write, and bears trouble.
+//! `manifests` and `nodes` test the shipped files and the calls to sidecars.
 
 mod certificates;
 mod dependents;
 mod events;
+mod manifests;
 mod many;
+mod nodes;
 mod other_actors;
 mod server;
 mod watches;
