@@ -192,7 +192,7 @@ fn schema(cluster: &TestCluster) -> Result<Value> {
 
 #[test]
 fn every_field_has_two_values_that_are_accepted() -> Result<()> {
-    let cluster = super::cluster_with_definition()?;
+    let cluster = super::cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-fields")?;
     let mut paths = BTreeSet::new();
     leaves(&schema(&cluster)?, "spec", &mut paths);
@@ -225,7 +225,7 @@ fn every_field_has_two_values_that_are_accepted() -> Result<()> {
 
 #[test]
 fn every_field_refuses_what_it_cannot_be() -> Result<()> {
-    let cluster = super::cluster_with_definition()?;
+    let cluster = super::cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-impossible")?;
     let mut paths = BTreeSet::new();
     leaves(&schema(&cluster)?, "spec", &mut paths);

@@ -8,34 +8,11 @@ mod store_kinds;
 mod stored;
 mod suggestions;
 
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Namespace, TestCluster, wait_for};
+use anyhow::{Context as _, Result};
+use dynomite_e2e::{Namespace, TestCluster};
 use serde_json::{Value, json};
 
-fn cluster_with_definition() -> Result<TestCluster> {
-    let cluster = TestCluster::from_env()?;
-    let text = serde_yaml::to_string(&dynomite_api::crd::definition())?;
-    let args = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-    let applied = cluster.try_kubectl(&args, Some(&text))?;
-    ensure!(
-        applied.success,
-        "the definition is refused: {}",
-        applied.stderr
-    );
-    // The server lists a new kind a moment after it accepts objects of that kind.
-    // `kubectl wait` cannot wait for that, because it fails on a definition without conditions.
-    wait_for("the kind to be listed", Duration::from_mins(1), || {
-        let said = cluster.try_kubectl(&["explain", "dyn"], None)?;
-        Ok(if said.success {
-            Ok(())
-        } else {
-            Err(said.stderr)
-        })
-    })?;
-    Ok(cluster)
-}
+use server::{Answer, Refusal, Server, cluster_with_definitions};
 
 fn valid() -> Value {
     json!({
@@ -424,11 +401,6 @@ fn wrong_at_creation() -> Vec<(&'static str, Value, &'static [&'static str])> {
             spec(json!({"datacenter": "a:b"})),
             &["spec.datacenter", "such as dc1"],
         ),
-        (
-            "a field that does not exist",
-            spec(json!({"replicas": 3})),
-            &["spec.replicas"],
-        ),
     ]
 }
 
@@ -492,15 +464,14 @@ fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
 
 /// One line for each row that was not refused as it should be.
 fn expect_refusals(
-    cluster: &TestCluster,
-    namespace: &str,
+    ask: impl Fn(&Value) -> Result<Answer>,
     rows: Vec<(&'static str, Value, &'static [&'static str])>,
 ) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
     for (what, patch, words) in rows {
-        match refusal(cluster, namespace, &merged(valid(), &patch))? {
-            None => wrong.push(format!("{what}: was accepted")),
-            Some(said) => wrong.extend(
+        match ask(&patch)? {
+            Ok(_) => wrong.push(format!("{what}: was accepted")),
+            Err(Refusal(said)) => wrong.extend(
                 words
                     .iter()
                     .filter(|word| !said.contains(**word))
@@ -513,46 +484,30 @@ fn expect_refusals(
 
 #[test]
 fn invalid_manifests_are_refused_with_the_field_and_the_remedy() -> Result<()> {
-    let cluster = cluster_with_definition()?;
-    let namespace = Namespace::create(&cluster, "e2e-api-invalid")?;
-    ensure!(
-        refusal(&cluster, &namespace.name, &valid())?.is_none(),
-        "the valid manifest is refused"
-    );
-    let mut wrong = expect_refusals(&cluster, &namespace.name, wrong_at_creation())?;
-    cluster.apply(&namespace.name, &valid().to_string())?;
-    wrong.extend(expect_refusals(
-        &cluster,
-        &namespace.name,
-        wrong_as_a_change(),
-    )?);
+    let server = Server::new("e2e-api-invalid")?;
+    let create = |patch: &Value| server.try_create(&merged(valid(), patch));
+    let mut wrong = expect_refusals(create, wrong_at_creation())?;
+    // The server would drop an unknown field, unless the client asks for the check, as kubectl does.
+    let unknown = merged(valid(), &json!({"spec": {"replicas": 3}}));
+    let said = refusal(&server.cluster, "default", &unknown)?.unwrap_or_default();
+    assert!(said.contains("spec.replicas"), "{said}");
+    let ring = server.create(&valid())??;
+    let change = |patch: &Value| server.try_patch(&ring, "", patch);
+    wrong.extend(expect_refusals(change, wrong_as_a_change())?);
     for (what, patch, _) in wrong_once_served() {
-        let refused = refusal(&cluster, &namespace.name, &merged(valid(), &patch))?;
+        let refused = change(&patch)?.err();
         wrong.extend(refused.map(|said| format!("{what} in a ring that never served: {said}")));
     }
-    let served = json!({"status": {"servedSince": "2026-11-20T17:00:00Z"}}).to_string();
-    let mut patch = vec![
-        "patch",
-        "dyn",
-        "ring",
-        "-n",
-        &namespace.name,
-        "--type=merge",
-    ];
-    patch.extend(["--subresource=status", "-p", &served]);
-    cluster.kubectl(&patch)?;
-    wrong.extend(expect_refusals(
-        &cluster,
-        &namespace.name,
-        wrong_once_served(),
-    )?);
+    let status = json!({"status": {"servedSince": "2026-11-20T17:00:00Z"}});
+    server.patch(&ring, "/status", &status)??;
+    wrong.extend(expect_refusals(change, wrong_once_served())?);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     Ok(())
 }
 
 #[test]
 fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
-    let cluster = cluster_with_definition()?;
+    let cluster = cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-scale")?;
     let racks = ["dc1-a", "dc1-b", "dc1-c"].map(|name| json!({"name": name, "tokens": [1, 2, 3]}));
     let with_tokens = merged(
@@ -576,7 +531,7 @@ fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
 
 #[test]
 fn defaults_are_filled_in_by_the_server() -> Result<()> {
-    let cluster = cluster_with_definition()?;
+    let cluster = cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-defaults")?;
     cluster.apply(&namespace.name, &valid().to_string())?;
     let stored = cluster.json(&["get", "dyn", "ring", "-n", &namespace.name])?;
@@ -623,7 +578,7 @@ fn undescribed(schema: &Value, path: &str, into: &mut Vec<String>) {
 
 #[test]
 fn every_field_is_explained() -> Result<()> {
-    let cluster = cluster_with_definition()?;
+    let cluster = cluster_with_definitions()?;
     let definition = cluster.json(&["get", "crd", "dynomiteclusters.dynomite.io"])?;
     let schema = definition
         .pointer("/spec/versions/0/schema/openAPIV3Schema/properties")
@@ -640,7 +595,7 @@ fn every_field_is_explained() -> Result<()> {
 
 #[test]
 fn resource_is_listed_under_its_short_names() -> Result<()> {
-    let cluster = cluster_with_definition()?;
+    let cluster = cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-names")?;
     cluster.apply(&namespace.name, &valid().to_string())?;
     for name in ["dyn", "dynomite", "databases", "dynomiteclusters"] {

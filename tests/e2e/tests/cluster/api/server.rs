@@ -1,9 +1,10 @@
 //! Requests to the API server without kubectl, for tests that send thousands.
 
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::{Namespace, TestCluster, wait_for};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
@@ -56,9 +57,43 @@ impl Refusal {
     }
 }
 
+/// The cluster, with all our definitions. The server takes seconds to compile their rules, so only
+/// the first test applies them.
+pub fn cluster_with_definitions() -> Result<TestCluster> {
+    static IS_DEFINED: Mutex<bool> = Mutex::new(false);
+    let cluster = TestCluster::from_env()?;
+    let mut is_defined = IS_DEFINED.lock().unwrap_or_else(PoisonError::into_inner);
+    if !*is_defined {
+        for definition in dynomite_api::crd::definitions() {
+            define(&cluster, &json!(definition))?;
+        }
+        // The server lists a new kind a moment after it accepts objects of that kind.
+        wait_for("the kind to be listed", Duration::from_mins(1), || {
+            cluster.kubectl(&["explain", "dyn"]).map(Ok)
+        })?;
+        *is_defined = true;
+    }
+    Ok(cluster)
+}
+
+fn define(cluster: &TestCluster, definition: &Value) -> Result<()> {
+    let args = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
+    let applied = cluster.try_kubectl(&args, Some(&definition.to_string()))?;
+    ensure!(
+        applied.success,
+        "the definition is refused: {}",
+        applied.stderr
+    );
+    let plural = definition["spec"]["names"]["plural"].as_str();
+    let list = format!("/apis/dynomite.io/v1alpha1/{}", plural.context("a plural")?);
+    wait_for("the kind to be served", Duration::from_secs(30), || {
+        cluster.read(&list).map(|_| Ok(()))
+    })
+}
+
 impl Server {
     pub fn new(namespace: &str) -> Result<Self> {
-        let cluster = TestCluster::from_env()?;
+        let cluster = cluster_with_definitions()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
         // Another test may have installed the provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -70,37 +105,17 @@ impl Server {
             anyhow::Ok(Client::try_from(config)?)
         })?;
         let namespace = Namespace::create(&cluster, namespace)?;
-        let server = Self {
+        Ok(Self {
             cluster,
             namespace,
             client,
             runtime,
-        };
-        for definition in dynomite_api::crd::definitions() {
-            server.define(&json!(definition))?;
-        }
-        Ok(server)
+        })
     }
 
     /// Installs or upgrades a definition, and waits until its kind is served.
     pub fn define(&self, definition: &Value) -> Result<()> {
-        let args = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-        let applied = self
-            .cluster
-            .try_kubectl(&args, Some(&definition.to_string()))?;
-        anyhow::ensure!(
-            applied.success,
-            "the definition is refused: {}",
-            applied.stderr
-        );
-        let list = self.collection(&definition["spec"]["names"])?;
-        wait_for("the kind to be served", Duration::from_secs(30), || {
-            Ok(self
-                .cluster
-                .read(&list)
-                .map(drop)
-                .map_err(|error| error.to_string()))
-        })
+        define(&self.cluster, definition)
     }
 
     pub fn create(&self, manifest: &Value) -> Result<Answer> {
