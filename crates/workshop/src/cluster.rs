@@ -6,6 +6,7 @@ mod control;
 mod control_plane;
 mod existing;
 mod holder;
+mod idle_group;
 mod kind;
 mod kubernetes_node;
 mod locations;
@@ -31,6 +32,7 @@ use crate::stage::Stages;
 use cgroups::Hierarchies;
 use control::Request;
 pub use control::{ComponentAction, NodeAction, PolicyEnforcement};
+pub use idle_group::IdleGroup;
 use locations::{Layout, NODES, Node};
 pub use programs::{KubernetesRelease, helm};
 

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`stage`] | progress of long work, on terminals and in logs |
 //! | [`process`] | runs other programs and keeps their output |
+//! | [`processor_time`] | what a program or the whole machine has used |
 //! | [`filesystem`] | reads, lists and empties, with the path in every error |
 //! | [`tools`] | the distribution's programs, installed where they are missing |
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
@@ -23,6 +24,7 @@ pub mod filesystem;
 pub mod image;
 pub mod prebuilt;
 pub mod process;
+pub mod processor_time;
 pub mod stage;
 pub mod stores;
 pub mod tools;

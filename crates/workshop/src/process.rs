@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
+use crate::processor_time;
 use crate::stage::Stage;
 
 /// How many lines of a failed program's output are shown.
@@ -68,6 +69,7 @@ pub fn follow(
         text.push_str(&decoded);
         line.clear();
     }
+    stage.add_processor_time(processor_time::until_exit(&child).unwrap_or_default());
     let status = child.wait()?;
     Ok(ProgramOutput {
         text,
@@ -162,6 +164,8 @@ pub fn go(compiler: &Path, directory: &Path) -> Command {
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(crate::workspace::root());
+    // With huge pages, the compiler's allocator saves some percent of its time.
+    command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
     // Hide cargo's package variables from the child cargo. Otherwise build scripts that
     // watch them run again whenever the caller changes.
     for (name, _) in std::env::vars_os() {
@@ -179,7 +183,7 @@ pub fn cargo() -> Command {
 /// It selects the whole workspace, because another selection gives the dependencies other features
 /// and compiles them again.
 pub fn development_cargo(subcommand: &str) -> Command {
-    let wrapper = crate::workspace::root().join(".cargo/static-programs");
+    let wrapper = crate::workspace::root().join(".cargo/development-rustc");
     let mut command = cargo();
     command
         .args([subcommand, "--workspace", "--features", "dynomite-api/crd"])

@@ -32,6 +32,7 @@ pub struct Stages {
 struct Ended {
     name: String,
     took: Duration,
+    processor: Duration,
     outcome: Outcome,
 }
 
@@ -78,7 +79,14 @@ impl Stages {
             Outcome::Failed
         };
         stage.bar.finish_and_clear();
-        self.close(name, begun.elapsed(), outcome);
+        let mut processor = Duration::ZERO;
+        stage.remember(|latest| processor = latest.processor);
+        self.close(Ended {
+            name: name.to_owned(),
+            took: begun.elapsed(),
+            processor,
+            outcome,
+        });
         result
     }
 
@@ -88,22 +96,32 @@ impl Stages {
         self.ended.push(Ended {
             name: name.to_owned(),
             took: Duration::ZERO,
+            processor: Duration::ZERO,
             outcome: Outcome::Skipped,
         });
     }
 
-    fn close(&mut self, name: &str, took: Duration, outcome: Outcome) {
-        let mark = if outcome == Outcome::Done { '+' } else { '!' };
-        say(&format!(
+    fn close(&mut self, ended: Ended) {
+        let Ended { name, outcome, .. } = &ended;
+        let mark = if *outcome == Outcome::Done { '+' } else { '!' };
+        let mut line = format!(
             "  {mark} {name}: {} in {}",
             outcome.word(),
-            seconds(took)
-        ));
-        self.ended.push(Ended {
-            name: name.to_owned(),
-            took,
-            outcome,
-        });
+            seconds(ended.took)
+        );
+        if ended.processor.as_secs() > 0 {
+            line = format!(
+                "{line}, with {} of processor time",
+                seconds(ended.processor)
+            );
+        }
+        say(&line);
+        self.ended.push(ended);
+    }
+
+    /// The processor time of the programs that all stages ran.
+    pub fn processor_time(&self) -> Duration {
+        self.ended.iter().map(|ended| ended.processor).sum()
     }
 
     /// Adds the stages of work that ran in parallel.
@@ -154,6 +172,8 @@ struct Latest {
     logged_at: Instant,
     message: String,
     position: Option<(u64, u64)>,
+    /// The processor time of the stage's programs that have ended.
+    processor: Duration,
 }
 
 impl Stage {
@@ -162,6 +182,7 @@ impl Stage {
             logged_at: Instant::now(),
             message: String::new(),
             position: None,
+            processor: Duration::ZERO,
         }));
         let pulse = (!interactive()).then(|| pulse(name.to_owned(), Arc::clone(&latest)));
         let bar = if interactive() {
@@ -194,6 +215,10 @@ impl Stage {
 
     fn remember(&self, change: impl FnOnce(&mut Latest)) {
         change(&mut self.latest.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    pub(crate) fn add_processor_time(&self, time: Duration) {
+        self.remember(|latest| latest.processor += time);
     }
 
     /// Tells what the stage does right now; a log gets it as a line of its own.
@@ -276,7 +301,7 @@ fn bar_style() -> ProgressStyle {
 }
 
 /// A duration as people say it: tenths of a second while short, minutes when long.
-fn seconds(took: Duration) -> String {
+pub fn seconds(took: Duration) -> String {
     let whole = took.as_secs();
     if whole < 100 {
         format!("{:.1} s", took.as_secs_f64())
@@ -311,6 +336,7 @@ mod tests {
             logged_at: Instant::now(),
             message: String::new(),
             position: None,
+            processor: Duration::ZERO,
         };
         let took = Duration::from_secs(30);
         assert_eq!(latest.line("x", took), "    x: goes on after 30.0 s");

@@ -13,6 +13,8 @@ use reqwest::{Certificate, Client, Identity};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::CommandOutput;
+
 /// How long one answer may take.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -49,19 +51,29 @@ impl Api {
         })
     }
 
-    fn read(&self, path: &str) -> Result<Value> {
+    fn get(&self, path: &str) -> Result<CommandOutput> {
         let url = format!("{}{path}", self.server);
-        let text = self.runtime.block_on(async {
-            let answer = self.client.get(url).send().await?.error_for_status()?;
-            answer.text().await
-        })?;
-        Ok(serde_json::from_str(&text)?)
+        self.runtime.block_on(async {
+            let answer = self.client.get(url).send().await?;
+            let (status, text) = (answer.status(), answer.text().await?);
+            let success = status.is_success();
+            let (stdout, stderr) = if success {
+                (text, String::new())
+            } else {
+                (String::new(), format!("{status}: {text}"))
+            };
+            Ok(CommandOutput {
+                success,
+                stdout,
+                stderr,
+            })
+        })
     }
 }
 
-/// Reads an object or a list by its path; `None` where the kubeconfig holds no certificate.
-pub(crate) fn read(kubeconfig: &Path, path: &str) -> Option<Result<Value>> {
+/// Does what `kubectl get --raw` does; `None` where the kubeconfig holds no certificate.
+pub(crate) fn get(kubeconfig: &Path, path: &str) -> Option<Result<CommandOutput>> {
     static API: OnceLock<Option<Api>> = OnceLock::new();
     let api = API.get_or_init(|| Api::new(kubeconfig).ok());
-    api.as_ref().map(|api| api.read(path))
+    api.as_ref().map(|api| api.get(path))
 }

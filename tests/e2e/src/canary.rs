@@ -96,7 +96,8 @@ fn places_of_pod(
     let containers = ["initContainers", "containers"].map(|it| pod["spec"][it].as_array());
     for container in containers.into_iter().flatten().flatten() {
         let container = text(&container["name"]);
-        let log = cluster.kubectl(&["logs", "-n", namespace, &name, "-c", &container])?;
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/log?container={container}");
+        let log = cluster.kubectl(&["get", "--raw", &path])?;
         if container == "store" {
             places.push((format!("{STORE_LOG} {name}"), log));
         } else {
@@ -111,7 +112,7 @@ fn places_of_pod(
     };
     for route in routes {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{name}:8080/proxy{route}");
-        // kubectl prints the text of a refusal or a failed probe as an error.
+        // The text of a refusal or a failed probe comes as an error.
         let said = cluster.try_kubectl(&["get", "--raw", &path], None)?;
         answers.extend([said.stdout, said.stderr]);
     }

@@ -62,7 +62,17 @@ impl TestCluster {
 
     /// Runs kubectl and gives back what it said, whether it succeeded or not.
     pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<CommandOutput> {
-        run(self.command(args), stdin).with_context(|| format!("kubectl {}", args.join(" ")))
+        let of_machines = ["cordon", "drain", "taint"];
+        if let Some(verb) = args.iter().find(|it| of_machines.contains(it)) {
+            ensure_alone(verb)?;
+        }
+        let direct = match args {
+            ["get", "--raw", path] => api::get(&self.kubeconfig, path),
+            _ => None,
+        };
+        direct
+            .unwrap_or_else(|| run(self.command(args), stdin))
+            .with_context(|| format!("kubectl {}", args.join(" ")))
     }
 
     /// Deletes pods and waits until they are gone. kubectl's own wait goes by name, and may wait for
@@ -119,12 +129,8 @@ impl TestCluster {
 
     /// Reads an object or a list by its path at the API server.
     pub fn read(&self, path: &str) -> Result<Value> {
-        match api::read(&self.kubeconfig, path) {
-            Some(read) => read.with_context(|| path.to_owned()),
-            None => Ok(serde_json::from_str(
-                &self.kubectl(&["get", "--raw", path])?,
-            )?),
-        }
+        let text = self.kubectl(&["get", "--raw", path])?;
+        Ok(serde_json::from_str(&text)?)
     }
 
     /// Applies a manifest, which must be accepted.
@@ -139,6 +145,15 @@ impl TestCluster {
 pub fn variable(name: &str) -> Result<String> {
     std::env::var(name)
         .with_context(|| format!("{name} is not set: run these tests by `cargo xtask test`"))
+}
+
+/// Refuses an action on the whole cluster in a test that shares the cluster with others.
+pub(crate) fn ensure_alone(action: &str) -> Result<()> {
+    ensure!(
+        variable("DYNOMITE_E2E_SHARED").is_err(),
+        "{action} would disturb other tests: give this test the need `cluster` in jobs.txt"
+    );
+    Ok(())
 }
 
 /// Runs a command to its end.

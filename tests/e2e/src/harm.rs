@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::cluster::{run, variable};
+use crate::cluster::{ensure_alone, run, variable};
 use crate::wait_for;
 
 /// The nodes of the embedded cluster.
@@ -106,9 +106,8 @@ fn of_pod(pod_uid: &str, wanted: impl Fn(&str) -> bool) -> Result<Vec<u32>> {
             continue;
         };
         // A process may exit meanwhile; it is then skipped.
-        let groups = fs::read_to_string(entry.path().join("cgroup")).unwrap_or_default();
-        let name = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
-        if groups.contains(pod_uid) && wanted(name.trim()) {
+        let read = |file| fs::read_to_string(entry.path().join(file)).unwrap_or_default();
+        if wanted(read("comm").trim()) && read("cgroup").contains(pod_uid) {
             pids.push(pid);
         }
     }
@@ -163,6 +162,9 @@ pub fn processor_time(pid: u32) -> Result<Duration> {
 
 /// `cargo xtask cluster ...` on the embedded cluster.
 pub fn cluster(args: &[&str]) -> Result<String> {
+    if !matches!(args, ["exec", "--", ..] | ["status" | "load", ..]) {
+        ensure_alone(&format!("`cluster {}`", args.join(" ")))?;
+    }
     let mut command = Command::new(variable("DYNOMITE_E2E_XTASK")?);
     command.arg("cluster").args(args);
     let output = run(command, None)?;

@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::TestCluster;
+use crate::cluster::variable;
 
 /// A namespace that goes away with the test, unless the test fails: then it
-/// stays to be looked at, until `xtask` starts the next module.
+/// stays to be looked at, until its job ends.
 #[derive(Debug)]
 pub struct Namespace {
     cluster: TestCluster,
@@ -18,16 +19,14 @@ pub struct Namespace {
 impl Namespace {
     /// Makes the namespace; what an earlier run left of it goes first.
     pub fn create(cluster: &TestCluster, name: &str) -> Result<Self> {
-        cluster.kubectl(&[
-            "delete",
-            "namespace",
-            name,
-            "--ignore-not-found",
-            "--timeout=120s",
-        ])?;
+        let job = variable("DYNOMITE_E2E_JOB").unwrap_or_else(|_| "other".to_owned());
         let manifest = format!(
-            "{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}, labels: {{dynomite.io/test: e2e, pod-security.kubernetes.io/enforce: restricted}}}}}}"
+            "{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}, labels: {{dynomite.io/test: {job}, pod-security.kubernetes.io/enforce: restricted}}}}}}"
         );
+        if cluster.read(&format!("/api/v1/namespaces/{name}")).is_ok() {
+            let gone = ["--ignore-not-found", "--timeout=120s"];
+            cluster.kubectl(&[&["delete", "namespace", name], &gone[..]].concat())?;
+        }
         cluster.apply("default", &manifest)?;
         Ok(Self {
             cluster: cluster.clone(),

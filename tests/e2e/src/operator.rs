@@ -1,5 +1,6 @@
 //! The operator as its users install it: by helm.
 
+use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -7,13 +8,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{TestCluster, run, variable};
+use crate::cluster::{TestCluster, ensure_alone, run, variable};
 use crate::{harm, wait_for};
 
 /// The namespace of the release.
 pub const NAMESPACE: &str = "dynomite-system";
 /// The name of the release.
 pub const RELEASE: &str = "dynomite";
+/// Names a file that is empty unless the operator is installed with the usual values.
+const MARK: &str = "DYNOMITE_E2E_OPERATOR_MARK";
 /// How long an operator may take to come up.
 const READY_WITHIN: Duration = Duration::from_mins(3);
 
@@ -34,33 +37,52 @@ impl Operator {
             variable("DYNOMITE_E2E_OPERATOR_IMAGE")?,
             variable("DYNOMITE_E2E_ENGINE_IMAGE")?,
         ];
-        Self::install(cluster, &variable("DYNOMITE_E2E_ROOT")?, images)
+        let operator = Self::new(cluster, &variable("DYNOMITE_E2E_ROOT")?, images)?;
+        // Tests that start together wait here for the first, which installs it.
+        let mark = File::open(variable(MARK)?)?;
+        mark.lock()?;
+        if mark.metadata()?.len() == 0 {
+            operator.install(&[])?;
+            fs::write(variable(MARK)?, "installed")?;
+        }
+        Ok(operator)
     }
 
     /// Installs an earlier release, from its own chart.
     pub fn earlier(cluster: &TestCluster) -> Result<Self> {
         let root = variable("DYNOMITE_E2E_EARLIER_ROOT").context("give --from COMMIT")?;
         let image = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
-        Self::install(cluster, &root, [image.clone(), image])
-    }
-
-    fn install(cluster: &TestCluster, root: &str, images: [String; 2]) -> Result<Self> {
-        let operator = Self {
-            cluster: cluster.clone(),
-            helm: variable("DYNOMITE_E2E_HELM")?.into(),
-            chart: PathBuf::from(root).join("charts/dynomite-operator"),
-            images,
-        };
-        let namespace = format!(
-            "{{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}"
-        );
-        cluster.apply("default", &namespace)?;
+        let operator = Self::new(cluster, &root, [image.clone(), image])?;
         operator.upgrade(&[])?;
         Ok(operator)
     }
 
+    fn new(cluster: &TestCluster, root: &str, images: [String; 2]) -> Result<Self> {
+        Ok(Self {
+            cluster: cluster.clone(),
+            helm: variable("DYNOMITE_E2E_HELM")?.into(),
+            chart: PathBuf::from(root).join("charts/dynomite-operator"),
+            images,
+        })
+    }
+
+    /// Announces that the test changes the installation, so the next [`Self::ensure`] runs Helm.
+    pub fn begin_change(&self) -> Result<()> {
+        ensure_alone("a change of the operator")?;
+        Ok(fs::write(variable(MARK)?, "")?)
+    }
+
     /// `helm upgrade --install`, with further values as `name=value`.
     pub fn upgrade(&self, values: &[&str]) -> Result<()> {
+        self.begin_change()?;
+        self.install(values)
+    }
+
+    fn install(&self, values: &[&str]) -> Result<()> {
+        let namespace = format!(
+            "{{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}"
+        );
+        self.cluster.apply("default", &namespace)?;
         let [image, engine] = &self.images;
         let (repository, tag) = image.rsplit_once(':').context("the image has a tag")?;
         // Its tag stays when its content changes: only another annotation replaces an operator that
@@ -114,12 +136,12 @@ impl Operator {
 
     /// Sets the number of operators, and waits until they are there or gone.
     pub fn scale(&self, replicas: u32) -> Result<()> {
+        self.begin_change()?;
         let count = format!("--replicas={replicas}");
         self.cluster
             .kubectl(&["scale", "-n", NAMESPACE, &self.deployment()?, &count])?;
         wait_for("the operators to be there or gone", READY_WITHIN, || {
-            let pods = self.cluster.json(&["get", "pods", "-n", NAMESPACE])?;
-            let running = pods["items"].as_array().map_or(0, Vec::len);
+            let running = self.pods()?.len();
             Ok(if running == replicas as usize {
                 Ok(())
             } else {
@@ -135,6 +157,7 @@ impl Operator {
 
     /// Kills the operators, with SIGKILL: Kubernetes starts them again.
     pub fn kill(&self) -> Result<()> {
+        self.begin_change()?;
         for pod in self.pods()? {
             let uid = pod["metadata"]["uid"].as_str();
             harm::kill(uid.context("a pod has a UID")?, harm::OPERATOR)?;
@@ -150,7 +173,8 @@ impl Operator {
 
     /// The operator's pods.
     pub fn pods(&self) -> Result<Vec<Value>> {
-        let pods = self.cluster.json(&["get", "pods", "-n", NAMESPACE])?;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods");
+        let pods = self.cluster.read(&path)?;
         Ok(pods["items"].as_array().cloned().unwrap_or_default())
     }
 

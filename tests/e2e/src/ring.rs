@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::cluster::{TestCluster, variable};
-use crate::{Namespace, wait_for};
+use crate::cluster::{TestCluster, run, variable};
+use crate::{Namespace, harm, wait_for};
 
 /// Where a node's store listens for its engine.
 const STORE_SOCKET: &str = "/run/dynomite/store.sock";
@@ -138,7 +139,7 @@ impl<'a> TestRing<'a> {
 
     /// Waits with `kubectl wait`, as a user would. A timeout error describes the ring.
     pub fn wait_ready(&self) -> Result<()> {
-        // A whole ring starts here, perhaps while the other cluster starts one too.
+        // A whole ring starts here, perhaps while other tests start theirs.
         let limit = format!("--timeout={}s", 2 * READY_WITHIN.as_secs());
         let ring = format!("dyn/{}", self.name);
         let args = [
@@ -166,10 +167,13 @@ impl<'a> TestRing<'a> {
 
     /// The messages of the ring's Events that have this reason.
     pub fn events(&self, reason: &str) -> Result<Vec<String>> {
+        self.events_of(&self.name, reason)
+    }
+
+    fn events_of(&self, object: &str, reason: &str) -> Result<Vec<String>> {
         let events = self.cluster.read(&format!(
-            "/api/v1/namespaces/{}/events?fieldSelector=reason%3D{reason},involvedObject.name%3D{}",
-            self.namespace(),
-            self.name
+            "/api/v1/namespaces/{}/events?fieldSelector=reason%3D{reason},involvedObject.name%3D{object}",
+            self.namespace()
         ))?;
         let events = events["items"].as_array().into_iter().flatten();
         Ok(events
@@ -274,9 +278,49 @@ impl<'a> TestRing<'a> {
 
     /// Runs redis-cli in a node's store, past its engine, and gives back what it prints.
     pub fn redis_cli(&self, pod: &str, args: &[&str]) -> Result<String> {
-        let exec = ["exec", pod, "-n", self.namespace(), "-c", "store", "--"];
-        let all = [&exec[..], &["redis-cli", "-s", STORE_SOCKET], args].concat();
-        Ok(self.cluster.kubectl(&all)?.trim().to_owned())
+        let client = [&["redis-cli", "-s", STORE_SOCKET], args].concat();
+        let found = self.pod(pod)?;
+        let uid = found["metadata"]["uid"].as_str().context("a UID")?;
+        // `kubectl exec` takes twenty times the processor time, but also reaches other machines.
+        let Some(store) = harm::processes(uid, harm::STORE)?.into_iter().min() else {
+            let exec = ["exec", pod, "-c", "store", "--"];
+            let printed = self.namespace.kubectl(&[&exec[..], &client].concat())?;
+            return Ok(printed.trim().to_owned());
+        };
+        let mut command = Command::new("nsenter");
+        command.args(["--mount", "--target", &store.to_string()]);
+        command
+            .args(client)
+            .env("PATH", "/usr/local/bin:/usr/bin:/bin");
+        let said = run(command, None)?;
+        ensure!(said.success, "redis-cli in {pod}: {}", said.stderr.trim());
+        Ok(said.stdout.trim().to_owned())
+    }
+
+    fn pod(&self, name: &str) -> Result<Value> {
+        let namespace = self.namespace();
+        self.cluster
+            .read(&format!("/api/v1/namespaces/{namespace}/pods/{name}"))
+    }
+
+    /// Why a pod is no endpoint, in one line: the kubelet's failed probes, and the ring's view.
+    pub fn why_away(&self, pod: &str) -> Result<String> {
+        let probes = self.events_of(pod, "Unhealthy")?;
+        let ring = self.get()?;
+        let racks = ring["status"]["racks"].as_array().into_iter().flatten();
+        let mut nodes = racks.flat_map(|rack| rack["nodes"].as_array().into_iter().flatten());
+        let node = nodes
+            .find(|node| node["name"] == pod)
+            .context("no such node")?;
+        let deleted = self
+            .pod(pod)
+            .map(|mut it| it["metadata"]["deletionTimestamp"].take());
+        Ok(format!(
+            "{pod} is {} ({}), deleted at {:?}, with the probes {probes:?}",
+            node["phase"],
+            node["message"],
+            deleted.ok()
+        ))
     }
 
     /// Token by node name, as status has it.
@@ -321,9 +365,7 @@ impl<'a> TestRing<'a> {
 
     /// A pod's address.
     pub fn address(&self, pod: &str) -> Result<String> {
-        let pod = self
-            .cluster
-            .json(&["get", "pod", pod, "-n", self.namespace()])?;
+        let pod = self.pod(pod)?;
         let address = pod["status"]["podIP"].as_str();
         Ok(address.context("the pod has no address")?.to_owned())
     }
@@ -374,18 +416,13 @@ impl<'a> TestRing<'a> {
             .unwrap_or_default();
         let mut targets = Vec::new();
         for rack in racks.iter().filter_map(|rack| rack["name"].as_str()) {
-            let service = format!("{}-{rack}", self.name);
-            let path = "jsonpath={.spec.clusterIP}";
-            let args = [
-                "get",
-                "service",
-                &service,
-                "-n",
+            let service = self.cluster.read(&format!(
+                "/api/v1/namespaces/{}/services/{}-{rack}",
                 self.namespace(),
-                "-o",
-                path,
-            ];
-            targets.push(format!("{}:8102", self.cluster.kubectl(&args)?));
+                self.name
+            ))?;
+            let address = service["spec"]["clusterIP"].as_str();
+            targets.push(format!("{}:8102", address.context("a Service's address")?));
         }
         Ok(targets)
     }

@@ -104,14 +104,33 @@ impl Hierarchies {
         }
     }
 
+    /// Lets `group` yield to all others: by the least weight, and at once where the kernel can.
+    pub(super) fn make_idle(&self, group: &str) {
+        for root in &self.roots {
+            for (file, value) in [("cpu.shares", "2"), ("cpu.weight", "1"), ("cpu.idle", "1")] {
+                // Only speed depends on this, and each kernel lacks some of the files.
+                let _ = fs::write(root.join(group).join(file), value);
+            }
+        }
+    }
+
+    /// The file through which a process gets the weight of `group`.
+    pub(super) fn processors_entrance(&self, group: &str) -> Option<PathBuf> {
+        let mut directories = self.roots.iter().map(|root| root.join(group));
+        let has_share = |it: &PathBuf| SHARES.iter().any(|(file, _)| it.join(file).is_file());
+        Some(directories.find(has_share)?.join("cgroup.procs"))
+    }
+
     /// Puts a process and its children to come into `group`, where [`Self::members`] finds them
     /// and the group's weight applies.
     pub(super) fn enter(&self, group: &str, pid: u32) -> Result<()> {
         // In cgroup v1 the processors have a hierarchy of their own.
-        let has_shares = |root: &&Path| root.join(group).join("cpu.shares").is_file();
-        let processors = self.roots.iter().map(PathBuf::as_path).find(has_shares);
-        for root in processors.into_iter().chain([self.tracking()]) {
-            let procs = root.join(group).join("cgroup.procs");
+        let tracking = self.tracking().join(group).join("cgroup.procs");
+        for procs in self
+            .processors_entrance(group)
+            .into_iter()
+            .chain([tracking])
+        {
             fs::write(&procs, pid.to_string())
                 .with_context(|| format!("writing {}", procs.display()))?;
         }

@@ -170,6 +170,8 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
             "kube-controller-manager",
             &[
                 ("cluster-cidr", PODS),
+                // Everything here reads EndpointSlices, so the older Endpoints would only cost time.
+                ("controllers", "*,-endpoints-controller"),
                 ("allocate-node-cidrs", "false"),
                 ("root-ca-file", &format!("{pki}/ca.crt")),
                 (

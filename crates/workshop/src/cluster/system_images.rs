@@ -54,6 +54,7 @@ fn pack(reference: &str, program: &Path, arguments: &[&str], archive: &Path) -> 
     let mut tree = Tree::new();
     tree.add_copy(&path, program)?;
     let spec = ImageSpec {
+        compression: oci::Compression::fast(),
         references: vec![reference.to_owned()],
         tree,
         user: "65532:65532".to_owned(),

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::oci::{self, ImageSpec, sha256};
+use super::oci::{self, Compression, ImageSpec, sha256};
 use super::static_build::BuildDirectories;
 use super::tree::{LayerEntry, Tree};
 use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
@@ -33,7 +33,13 @@ pub fn build(stage: &Stage) -> Result<ImageRecord> {
     let directories = BuildDirectories::of_checkout();
     process::run(&mut directories.cargo_build(&BINARIES, &[])?, stage)?;
     let tree = with_programs(&directories, &BINARIES)?;
-    pack("dynomite-operator", OURS, tree, stage)
+    pack(
+        "dynomite-operator",
+        OURS,
+        tree,
+        Compression::default(),
+        stage,
+    )
 }
 
 /// Writes the image of a release to the archive `out`, and returns the image's digest.
@@ -76,16 +82,11 @@ fn add_certificates(tree: &mut Tree) -> Result<()> {
     Ok(())
 }
 
-/// Compiles the programs of the development build. After the tests were built, nothing is left to do.
-pub fn compile_quick(stage: &Stage) -> Result<()> {
-    compile(&workspace::root(), &workspace::target(), stage)
-}
-
 /// Packs the programs of the development build.
 pub fn build_quick(stage: &Stage) -> Result<()> {
-    compile_quick(stage)?;
+    compile(&workspace::root(), &workspace::target(), stage)?;
     let tree = development_tree(&workspace::target(), stage)?;
-    pack("dynomite-operator", OURS, tree, stage).map(drop)
+    pack("dynomite-operator", OURS, tree, Compression::fast(), stage).map(drop)
 }
 
 /// Where an earlier commit is checked out.
@@ -99,7 +100,14 @@ pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
     let target = earlier_checkout(commit).join("target");
     compile(&check_out(commit, stage)?, &target, stage)?;
     let tree = development_tree(&target, stage)?;
-    pack("dynomite-earlier", EARLIER, tree, stage).map(drop)
+    pack(
+        "dynomite-earlier",
+        EARLIER,
+        tree,
+        Compression::fast(),
+        stage,
+    )
+    .map(drop)
 }
 
 /// Unpacks an earlier commit, and returns its folder.
@@ -150,7 +158,7 @@ fn development_tree(target: &Path, stage: &Stage) -> Result<Tree> {
             Command::new("strip").arg("-o").arg(&stripped).arg(&built),
             stage,
         )?;
-        // `.cargo/static-programs` says why the engine is not static here.
+        // `.cargo/development-rustc` says why the engine is not static here.
         if name == "dynomite" {
             elf::add_libraries(&mut tree, &stripped)?;
         } else {
@@ -170,15 +178,32 @@ pub fn build_engine(engine: &Path, stage: &Stage) -> Result<()> {
     let mut tree = base();
     tree.add_copy("usr/local/bin/dynomite", &engine)?;
     elf::add_libraries(&mut tree, &engine)?;
-    pack("dynomite-other", OTHER_ENGINE, tree, stage).map(drop)
+    pack(
+        "dynomite-other",
+        OTHER_ENGINE,
+        tree,
+        Compression::fast(),
+        stage,
+    )
+    .map(drop)
 }
 
-fn pack(name: &str, reference: &str, tree: Tree, stage: &Stage) -> Result<ImageRecord> {
+fn pack(
+    name: &str,
+    reference: &str,
+    tree: Tree,
+    compression: Compression,
+    stage: &Stage,
+) -> Result<ImageRecord> {
     let inputs = sha256(format!("{reference}\n{}", sha256(&tree.to_tar()?)).as_bytes());
     if let Some(record) = unchanged(name, &inputs) {
         return Ok(record);
     }
-    store(name, &spec(name, reference, tree), inputs, stage)
+    let spec = ImageSpec {
+        compression,
+        ..spec(name, reference, tree)
+    };
+    store(name, &spec, inputs, stage)
 }
 
 fn spec(name: &str, reference: &str, tree: Tree) -> ImageSpec {
@@ -189,6 +214,7 @@ fn spec(name: &str, reference: &str, tree: Tree) -> ImageSpec {
         ("version", env!("CARGO_PKG_VERSION")),
     ];
     ImageSpec {
+        compression: Compression::default(),
         references: vec![reference.to_owned()],
         tree,
         user: format!("{USER}:{USER}"),

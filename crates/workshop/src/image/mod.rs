@@ -25,8 +25,7 @@ use crate::stage::{Stage, Stages};
 use crate::{prebuilt, process, workspace};
 pub use debian::source as debian_source;
 pub use dynomite::{
-    BINARIES, PUBLIC_AUTHORITIES, build_earlier, check_out, compile_quick, earlier_checkout,
-    write_release,
+    BINARIES, PUBLIC_AUTHORITIES, build_earlier, check_out, earlier_checkout, write_release,
 };
 pub use elf::dependency_list;
 use oci::ImageSpec;

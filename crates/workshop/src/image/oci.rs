@@ -6,7 +6,8 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use flate2::{Compression, GzBuilder};
+pub use flate2::Compression;
+use flate2::GzBuilder;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -25,6 +26,8 @@ pub struct ImageSpec {
     pub command: Vec<String>,
     /// `org.opencontainers.image.*` labels.
     pub labels: BTreeMap<String, String>,
+    /// Only an image that may reach a registry is worth more than the fastest level.
+    pub compression: Compression,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +46,7 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 /// the first through `index.json`, the second through `manifest.json`.
 pub fn write(spec: &ImageSpec, out: &Path) -> Result<Written> {
     let plain = spec.tree.to_tar()?;
-    let layer = Blob::new(compress(&plain)?);
+    let layer = Blob::new(compress(&plain, spec.compression)?);
     let config = Blob::of(&config(spec, &sha256(&plain)))?;
     let manifest = Blob::of(&json!({
         "schemaVersion": 2,
@@ -163,10 +166,8 @@ impl Blob {
 }
 
 /// Compresses with no file name and no time in the header.
-fn compress(plain: &[u8]) -> Result<Vec<u8>> {
-    let mut encoder = GzBuilder::new()
-        .mtime(0)
-        .write(Vec::new(), Compression::new(6));
+fn compress(plain: &[u8], compression: Compression) -> Result<Vec<u8>> {
+    let mut encoder = GzBuilder::new().mtime(0).write(Vec::new(), compression);
     encoder.write_all(plain)?;
     Ok(encoder.finish()?)
 }
@@ -202,6 +203,7 @@ mod tests {
         let mut tree = Tree::new();
         tree.add_text("etc/passwd", "root:x:0:0::/:/bin/false\n");
         ImageSpec {
+            compression: Compression::default(),
             references: vec!["localhost/example:dev".to_owned()],
             tree,
             user: "65532:65532".to_owned(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 
 use super::debian::DebianPackages;
-use super::oci::{ImageSpec, sha256};
+use super::oci::{Compression, ImageSpec, sha256};
 use super::tree::{LayerEntry, Tree};
 use super::{store, unchanged};
 use crate::stage::Stage;
@@ -75,6 +75,7 @@ pub fn base(user: &str) -> Tree {
 /// An image that runs `server` by default.
 pub fn spec(references: Vec<String>, tree: Tree, server: &str, version: &str) -> ImageSpec {
     ImageSpec {
+        compression: Compression::fast(),
         references,
         tree,
         user: format!("{USER}:{USER}"),

@@ -86,6 +86,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         };
         image::build(&images, stages)?;
     }
+    plugin::build(stages)?;
     let cluster = cluster::ensure_up(&arguments.cluster, stages)?;
     if image.is_none() {
         cluster::load(&cluster, &archives(), stages)?;
@@ -126,7 +127,6 @@ fn show(
     keys: u32,
     stages: &mut Stages,
 ) -> Result<Report> {
-    plugin::build(stages)?;
     installation::install_operator(cluster, image, stages)?;
     let ring = stages.run("ring", |stage| {
         installation::apply_example(cluster, stage)?;

@@ -1,35 +1,48 @@
 //! Runs a schedule on one or several clusters.
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::thread::{self, ScopedJoinHandle};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::environment::{Variables, down, environment};
-use super::schedule::{API, Job, Schedule};
+use super::admission::{self, Size};
+use super::environment::{Variables, down, environment, forget_operator};
+use super::schedule::{Job, Need, Schedule, Work};
 use super::test_programs::Level;
 use super::urgency::Urgency;
 use super::{Lane, Part, Run, guides, rights};
-use crate::cluster::{self, ClusterOptions, ClusterOrigin, RunningCluster};
+use crate::cluster::{self, ClusterOptions, RunningCluster};
 use crate::demo::{self, installation};
 use crate::image::{self, Name};
-use crate::process;
-use crate::stage::Stage;
+use crate::stage::{Stage, say};
+use crate::{filesystem, process, workspace};
 
 /// A cluster normally outweighs all other programs. Beside other clusters or unit tests, that would
-/// starve the tests' own clients.
-const SHARED_WEIGHT: u32 = 3;
+/// starve the tests' own clients. So it does that only for a job with the need [`Need::Speed`].
+const SHARED_WEIGHT: u32 = 1;
+const SPEED_WEIGHT: u32 = 10;
+
+/// Clusters start one after the other, because the first fetches the tools of all.
+static STARTING: Mutex<()> = Mutex::new(());
+
+/// A cluster with what its tests must know of it.
+struct Site<'a> {
+    options: &'a ClusterOptions,
+    cluster: &'a RunningCluster,
+    variables: Variables,
+}
 
 impl Run<'_> {
-    /// Builds the images of a schedule, and returns whether they are all there.
-    pub(super) fn build_images(&mut self, schedule: &Schedule) -> bool {
+    /// Builds the images of a schedule.
+    pub(super) fn build_images(&mut self, schedule: &Schedule) -> Option<()> {
         let names = if schedule.has_ring_tests() {
             Vec::new()
         } else if self.wants(Part::Guides) || self.wants(Part::Demo) {
             vec![Name::Ours, Name::Redis, Name::Valkey8]
         } else {
-            return true;
+            return Some(());
         };
         let images = image::Arguments {
             names,
@@ -38,93 +51,74 @@ impl Run<'_> {
             fresh: false,
         };
         let built = image::build(&images, &mut self.stages);
-        if let Some(commit) = self
-            .arguments
-            .from
-            .as_ref()
-            .filter(|_| schedule.has_ring_tests())
-        {
-            self.stage("image of an earlier commit", |stage| {
+        self.note("images", built)?;
+        match &self.arguments.from {
+            Some(commit) => self.stage("image of an earlier commit", |stage| {
                 image::build_earlier(commit, stage)
-            });
+            }),
+            None => Some(()),
         }
-        self.note("images", built).is_some()
-    }
-
-    pub(super) fn follow(&mut self, schedule: Schedule) {
-        if schedule.is_empty() {
-            return;
-        }
-        let arguments = self.arguments;
-        self.with_cluster(&arguments.cluster, |run, cluster| {
-            let is_whole = arguments.wants(Part::E2e) && arguments.filter.is_none();
-            let is_embedded = matches!(cluster.origin, ClusterOrigin::Embedded(_));
-            if is_whole && is_embedded && arguments.clusters > 1 && !arguments.long {
-                run.share(schedule, cluster);
-            } else {
-                if !schedule.has_ring_tests() {
-                    cluster.set_weight(SHARED_WEIGHT);
-                }
-                let jobs = schedule.pristine.into_iter().chain(schedule.timed);
-                run.work_off(jobs.chain(schedule.shared), &arguments.cluster, cluster);
-            }
-            // Only a whole run that passes has used every right.
-            if is_whole && is_embedded && run.failures.is_empty() {
-                run.read_audit_log(cluster);
-                let used = std::mem::take(&mut run.rights);
-                run.stage("rights granted are used", |_| rights::check(&used));
-            }
-        });
     }
 
     /// Spreads the jobs over several clusters, because a test mostly waits for Kubernetes.
-    fn share(&mut self, schedule: Schedule, first: &RunningCluster) {
+    pub(super) fn follow(&mut self, schedule: Schedule) {
         let arguments = self.arguments;
-        // This downloads the tests' tools, which two lanes must not do at once.
-        let tools = environment(arguments, &arguments.cluster, first, &mut self.stages);
-        if self.note("tools", tools).is_none() {
-            return;
-        }
-        let Schedule {
-            mut pristine,
-            timed,
-            shared,
-        } = schedule;
-        self.work_off(timed, &arguments.cluster, first);
-        let shared = &Mutex::new(shared);
-        let mut lanes: Vec<Lane<'_, '_>> = vec![Box::new(move |run| {
-            first.set_weight(SHARED_WEIGHT);
-            run.work_off(drain(shared), &arguments.cluster, first);
-        })];
-        for number in 2..=arguments.clusters {
-            let own = std::mem::take(&mut pristine);
+        let is_embedded = arguments.cluster.provider == Some(cluster::ClusterProvider::Embedded);
+        let several = is_embedded && schedule.has_ring_tests();
+        let clusters = if several { arguments.clusters } else { 1 };
+        let clusters = schedule.len().min(clusters.into());
+        let schedule = &Mutex::new(schedule);
+        let lane = |number: usize| -> Lane<'_, '_> {
             let mut options = arguments.cluster.clone();
-            options.name = Some(format!("{}-{number}", options.name()));
-            lanes.push(Box::new(move |run| {
-                run.with_cluster(&options, |run, cluster| {
-                    cluster.set_weight(SHARED_WEIGHT);
-                    run.work_off(own.into_iter().chain(drain(shared)), &options, cluster);
-                    run.read_audit_log(cluster);
-                });
-            }));
+            // The first cluster runs many jobs at once, while the others run one after the other.
+            let needs: &[Need] = if number == 1 {
+                &[Need::New, Need::Namespace, Need::Cluster, Need::Speed]
+            } else {
+                options.name = Some(format!("{}-{number}", options.name()));
+                &[Need::Speed, Need::Cluster, Need::Namespace]
+            };
+            let next = move || {
+                let mut schedule = schedule.lock().unwrap_or_else(PoisonError::into_inner);
+                schedule.take(needs)
+            };
+            Box::new(move |run| run.with_cluster(&options, |run, site| run.work_off(next, site)))
+        };
+        self.side_by_side((1..=clusters).map(lane).collect());
+        // Only a whole run that passes has used every right.
+        let is_whole = arguments.wants(Part::E2e) && arguments.is_whole();
+        if is_whole && is_embedded && self.failures.is_empty() {
+            let used = std::mem::take(&mut self.rights);
+            self.stage("rights granted are used", |_| rights::check(&used));
         }
-        self.side_by_side(lanes);
     }
 
     /// Gives `work` a cluster with the images. The cluster is ended only if this run started it.
-    fn with_cluster(
-        &mut self,
-        options: &ClusterOptions,
-        work: impl FnOnce(&mut Self, &RunningCluster),
-    ) {
+    fn with_cluster(&mut self, options: &ClusterOptions, work: impl FnOnce(&mut Self, &Site<'_>)) {
         let name = format!("cluster {}", options.name());
         let was_up = cluster::find(options).is_ok();
+        let starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
         let up = cluster::ensure_up(options, &mut self.stages).and_then(|cluster| {
+            cluster.set_weight(SHARED_WEIGHT);
             cluster::load(&cluster, &self.archives(), &mut self.stages)?;
-            Ok(cluster)
+            let variables = if self.wants(Part::Api) {
+                environment(self.arguments, options, &cluster, &mut self.stages)?
+            } else {
+                Vec::new()
+            };
+            Ok((cluster, variables))
         });
-        if let Some(cluster) = self.note(&name, up) {
-            work(self, &cluster);
+        drop(starting);
+        if let Some((cluster, variables)) = self.note(&name, up) {
+            let site = Site {
+                options,
+                cluster: &cluster,
+                variables,
+            };
+            work(self, &site);
+            if let Some(log) = cluster.audit_log() {
+                let used = self.note("audit log", rights::used(&log));
+                self.rights.extend(used.unwrap_or_default());
+            }
         }
         if !was_up {
             self.stage(&format!("{name} down"), |stage| down(options, stage));
@@ -141,38 +135,63 @@ impl Run<'_> {
         }
     }
 
-    fn work_off(
-        &mut self,
-        jobs: impl IntoIterator<Item = Job>,
-        options: &ClusterOptions,
-        cluster: &RunningCluster,
-    ) {
-        let mut variables = None;
-        for job in jobs {
-            match job {
-                Job::Guides => {
-                    for page in guides::KUBERNETES_PAGES {
-                        self.first_installation(page, cluster, |run, helm| {
-                            let follow =
-                                |stage: &Stage| guides::on_kubernetes(page, cluster, helm, stage);
-                            run.stages.run(page, follow)
-                        });
-                    }
+    fn work_off(&mut self, next: impl Fn() -> Option<Job>, site: &Site<'_>) {
+        let admission = self.admission;
+        thread::scope(|scope| {
+            let mut beside: Vec<ScopedJoinHandle<'_, Self>> = Vec::new();
+            while let Some(job) = next() {
+                if job.need != Need::Namespace {
+                    self.join(std::mem::take(&mut beside));
+                    self.alone(&job, site);
+                    continue;
                 }
-                Job::Demo => self.first_installation("demo", cluster, |run, _| {
-                    demo::rehearse(cluster, &mut run.stages)
-                }),
-                Job::Module { name, tests } => {
-                    let variables = variables.get_or_insert_with(|| {
-                        let found = environment(self.arguments, options, cluster, &mut self.stages);
-                        self.note("tools", found)
-                    });
-                    if let Some(variables) = variables {
-                        self.note("remove leftover rings", remove_leftovers(cluster));
-                        self.module(&name, &tests, variables);
+                let admitted = loop {
+                    if beside.iter().all(ScopedJoinHandle::is_finished) {
+                        break admission.wait(Size::Ordinary);
                     }
+                    match admission.spare() {
+                        Some(admitted) => break admitted,
+                        None => thread::sleep(admission::PAUSE),
+                    }
+                };
+                let mut run = self.fork();
+                beside.push(scope.spawn(move || {
+                    run.job(&job, site);
+                    drop(admitted);
+                    run
+                }));
+            }
+            self.join(beside);
+        });
+    }
+
+    fn alone(&mut self, job: &Job, site: &Site<'_>) {
+        let (demand, weight) = match job.need {
+            Need::Speed => (Size::Large, SPEED_WEIGHT),
+            _ => (Size::Ordinary, SHARED_WEIGHT),
+        };
+        let _admitted = self.admission.wait(demand);
+        site.cluster.set_weight(weight);
+        self.job(job, site);
+        site.cluster.set_weight(SHARED_WEIGHT);
+    }
+
+    fn job(&mut self, job: &Job, site: &Site<'_>) {
+        let cluster = site.cluster;
+        match &job.work {
+            Work::Guides => {
+                for page in guides::KUBERNETES_PAGES {
+                    self.first_installation(page, cluster, |run, helm| {
+                        let follow =
+                            |stage: &Stage| guides::on_kubernetes(page, cluster, helm, stage);
+                        run.stages.run(page, follow)
+                    });
                 }
             }
+            Work::Demo => self.first_installation("demo", cluster, |run, _| {
+                demo::rehearse(cluster, &mut run.stages)
+            }),
+            Work::Tests { name, tests } => self.tests(name, tests, job.need, site),
         }
     }
 
@@ -183,6 +202,7 @@ impl Run<'_> {
         cluster: &RunningCluster,
         test: impl FnOnce(&mut Self, &Path) -> Result<()>,
     ) {
+        let begun = Instant::now();
         let result = cluster::helm(&mut self.stages).and_then(|helm| {
             ensure!(
                 !installation::exists(cluster)?,
@@ -192,49 +212,58 @@ impl Run<'_> {
             self.stage("remove rings and operator", |stage| installation::remove(cluster, &helm, stage));
             result
         });
-        self.count(name, result);
+        self.count(name, begun, result);
     }
 
-    fn module(&mut self, name: &str, tests: &[String], variables: &Variables) {
-        let title = format!("cluster tests: {name}");
-        // A test of rings may harm the whole cluster. The API server has room for several tests.
-        let threads = if name == API { "4" } else { "1" };
+    fn tests(&mut self, name: &str, tests: &[String], need: Need, site: &Site<'_>) {
+        let (title, label) = (format!("cluster tests: {name}"), name.replace("::", "."));
+        // Without an operator there are no rings, so the API server has room for several tests.
+        let threads = if need == Need::New { "4" } else { "1" };
+        let failures = self.failures.len();
         for program in self.programs_of(Level::Cluster) {
             self.test_program(&title, &program, Urgency::Normal, |command| {
                 command
                     .args(["--test-threads", threads, "--exact"])
                     .args(tests)
-                    .envs(variables.iter().cloned());
+                    .envs(site.variables.iter().cloned())
+                    .env("DYNOMITE_E2E_JOB", &label)
+                    .envs((need == Need::Namespace).then_some(("DYNOMITE_E2E_SHARED", "1")));
             });
         }
-    }
-
-    fn read_audit_log(&mut self, cluster: &RunningCluster) {
-        if let Some(log) = cluster.audit_log() {
-            let used = self.note("audit log", rights::used(&log));
-            self.rights.extend(used.unwrap_or_default());
+        if self.failures.len() > failures {
+            self.note("evidence", keep_evidence(site.cluster, &label));
+            if need != Need::Namespace {
+                self.note("operator", forget_operator(site.options));
+            }
         }
+        // Its rings would take processor time from all later tests.
+        let own = format!("--selector=dynomite.io/test={label}");
+        let delete = ["delete", "namespace", "--wait=false", &own];
+        let deleted = process::read(site.cluster.kubectl().args(delete));
+        self.note("remove the rings of a job", deleted);
     }
 }
 
-/// Deletes the rings that earlier modules shared or left after a failure. They would take processor time
-/// from all later tests.
-fn remove_leftovers(cluster: &RunningCluster) -> Result<()> {
-    let delete = [
-        "delete",
-        "namespace",
-        "--selector=dynomite.io/test=e2e",
-        "--wait=false",
-    ];
-    process::read(cluster.kubectl().args(delete)).map(drop)
-}
-
-/// Takes one job at a time, so that other clusters can take the next.
-fn drain(queue: &Mutex<VecDeque<Job>>) -> impl Iterator<Item = Job> {
-    std::iter::from_fn(|| {
-        queue
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop_front()
-    })
+/// Saves the objects, Events and logs of the whole cluster, because the cause may be a neighbour.
+fn keep_evidence(cluster: &RunningCluster, label: &str) -> Result<()> {
+    let directory = workspace::target().join(format!("failed-{label}"));
+    filesystem::empty_directory(&directory)?;
+    let mut dump = cluster.kubectl();
+    dump.args([
+        "cluster-info",
+        "dump",
+        "--all-namespaces",
+        "--output-directory",
+    ]);
+    // A pod that ends meanwhile fails the command, and the rest is still worth having.
+    process::succeeds(dump.arg(&directory))?;
+    let rings = ["get", "dyn,dynb,dynr", "--all-namespaces", "--output=yaml"];
+    if let Ok(rings) = process::read(cluster.kubectl().args(rings)) {
+        std::fs::write(directory.join("rings.yaml"), rings)?;
+    }
+    say(&format!(
+        "The cluster's objects and logs: {}",
+        directory.display()
+    ));
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! The environment variables by which tests and a child `xtask` find cluster, images and tools.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -43,7 +44,7 @@ pub(super) fn environment(
         // kubectl runs thousands of times, and would spend a quarter of its time collecting garbage.
         ("GOGC", "400".into()),
         ("DYNOMITE_E2E_HELM_3", helm_3.into()),
-        ("DYNOMITE_E2E_PLUGIN", plugin::build(stages)?.into()),
+        ("DYNOMITE_E2E_PLUGIN", plugin::program().into()),
         (
             "DYNOMITE_E2E_PROMETHEUS",
             promtool.with_file_name("prometheus").into(),
@@ -67,9 +68,12 @@ pub(super) fn environment(
         ),
     ];
     environment.extend(same_cluster(options));
-    if arguments.long {
-        environment.push(("DYNOMITE_TEST_LONG", "1".into()));
-    }
+    environment.push((
+        "DYNOMITE_E2E_OPERATOR_MARK",
+        forget_operator(options)?.into(),
+    ));
+    let seeds = arguments.length_and_seeds().into_iter();
+    environment.extend(seeds.map(|(name, value)| (name, value.into())));
     if arguments.optimised {
         environment.push(("DYNOMITE_E2E_OPTIMISED", "1".into()));
     }
@@ -78,11 +82,18 @@ pub(super) fn environment(
         environment.push(("DYNOMITE_E2E_EARLIER_ROOT", checkout.into()));
         environment.push(("DYNOMITE_E2E_EARLIER_IMAGE", image::EARLIER.into()));
     }
-    if let Some(chaos) = &arguments.chaos {
-        environment.push(("DYNOMITE_CHAOS_MINUTES", chaos.minutes.to_string().into()));
-        environment.push(("DYNOMITE_CHAOS_SEED", chaos.seed.to_string().into()));
+    if let Some(minutes) = arguments.chaos_minutes {
+        environment.push(("DYNOMITE_CHAOS_MINUTES", minutes.to_string().into()));
     }
     Ok(environment)
+}
+
+/// Empties the file in which tests mark that the operator is installed with the usual values, so that
+/// the next test installs it. Returns the file's path.
+pub(super) fn forget_operator(options: &cluster::ClusterOptions) -> Result<PathBuf> {
+    let mark = workspace::target().join(format!("operator-of-{}", options.name()));
+    std::fs::write(&mark, "")?;
+    Ok(mark)
 }
 
 /// The environment variables by which a child `xtask` finds the same cluster.

@@ -1,13 +1,15 @@
 //! The parts of a test run that need no cluster: lints, unit tests, charts, installation, a release.
 
 use std::process::Command;
+use std::time::Instant;
 
 use anyhow::Result;
 use workshop::checker::{self, CHECKER_VARIABLE};
 
+use super::admission::Size;
 use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
-use super::{Part, Run, chart, checkov, deny, guides, workflows};
+use super::{Arguments, Part, Run, chart, checkov, deny, guides, workflows};
 use crate::stage::Stage;
 use crate::{book, cluster, downloads, image, process, release, storage_services, tidy, workspace};
 
@@ -18,6 +20,9 @@ const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--
 impl Run<'_> {
     /// Fetches the stores and the checker for the unit tests.
     pub(super) fn fetch_unit_tools(&mut self) {
+        if !self.wants(Part::Unit) {
+            return;
+        }
         let stores = workshop::stores::servers(self.arguments.long, &mut self.stages);
         self.inputs.stores = self.note("stores", stores).unwrap_or_default();
         let checker = checker::ensure(&mut self.stages);
@@ -41,28 +46,78 @@ impl Run<'_> {
         }
     }
 
+    /// Builds the unit tests, and then runs all checks that need no cluster side by side.
+    pub(super) fn local_checks(&mut self) {
+        if self
+            .phase("build the unit tests", Self::build_tests)
+            .is_none()
+        {
+            self.tally.failed += 1;
+            return;
+        }
+        self.side_by_side(vec![
+            Box::new(Self::with_time_limits),
+            Box::new(|run| run.phase("simulations and pure tests", |run| run.unit(Level::Pure))),
+            Box::new(|run| run.phase("lints, charts and examples", Self::static_checks)),
+        ]);
+    }
+
+    fn build_tests(&mut self) -> Option<()> {
+        let mut cargo = Urgency::Idle.command(process::development_cargo("test"));
+        cargo.arg("--no-run");
+        if !self.wants(Part::Unit) {
+            if !self.wants(Part::Services) {
+                return Some(());
+            }
+            cargo.arg("--test=services");
+        }
+        self.inputs.programs = self.stage("build tests", |stage| {
+            test_programs::build(&mut cargo, stage)
+        })?;
+        Some(())
+    }
+
+    fn with_time_limits(&mut self) {
+        let has_tests = self.wants(Part::Unit);
+        let _admitted = has_tests.then(|| self.admission.wait(Size::Large));
+        self.side_by_side(vec![
+            Box::new(|run| run.phase("rings on loopback", |run| run.unit(Level::Rings))),
+            Box::new(|run| {
+                run.phase("other tests with IO", |run| {
+                    run.unit(Level::Io);
+                    if run.wants(Part::Guides) {
+                        run.plain_guide();
+                    }
+                });
+            }),
+        ]);
+    }
+
     /// Runs the unit tests of one level, one program after the other.
-    pub(super) fn unit(&mut self, level: Level) {
+    fn unit(&mut self, level: Level) {
         if !self.wants(Part::Unit) {
             return;
         }
         let (arguments, inputs) = (self.arguments, self.inputs.clone());
         let stores = std::env::join_paths(&inputs.stores.each).unwrap_or_default();
-        let prepare = |command: &mut Command| {
-            command
-                .args(&arguments.filter)
-                .envs(arguments.long.then_some(("DYNOMITE_TEST_LONG", "1")))
-                .envs(inputs.checker.iter().map(|it| (CHECKER_VARIABLE, it)))
-                .envs(inputs.stores.named.iter().cloned())
-                .envs((!stores.is_empty()).then_some(("DYNOMITE_STORES", &stores)));
-        };
         let urgency = if level == Level::Pure {
             Urgency::Idle
         } else {
             Urgency::Normal
         };
         for program in self.programs_of(level) {
-            self.test_program(&program.name, &program, urgency, prepare);
+            let selection = selection(arguments, &program);
+            let Some(selection) = self.note(&program.name, selection).flatten() else {
+                continue;
+            };
+            self.test_program(&program.name, &program, urgency, |command| {
+                command
+                    .args(selection)
+                    .envs(arguments.length_and_seeds())
+                    .envs(inputs.checker.iter().map(|it| (CHECKER_VARIABLE, it)))
+                    .envs(inputs.stores.named.iter().cloned())
+                    .envs((!stores.is_empty()).then_some(("DYNOMITE_STORES", &stores)));
+            });
             if program.name == SIDECAR && arguments.filter.is_none() {
                 self.snapshots_with_further_stores(&program);
             }
@@ -71,7 +126,11 @@ impl Run<'_> {
 
     /// Most tests of snapshots take the first store only.
     fn snapshots_with_further_stores(&mut self, sidecar: &Program) {
-        for (number, store) in (1..).zip(self.inputs.stores.each.clone()).skip(1) {
+        let mut stores: Vec<_> = (1..).zip(self.inputs.stores.each.clone()).skip(1).collect();
+        if let Some(portion) = self.arguments.portion {
+            stores = portion.of(stores);
+        }
+        for (number, store) in stores {
             let server = store.file_name().unwrap_or_default().display();
             let name = format!("snapshots with store {number}, {server}");
             self.test_program(&name, sidecar, Urgency::Normal, |command| {
@@ -81,11 +140,11 @@ impl Run<'_> {
     }
 
     /// The checks of sources and charts. Those that call cargo would wait for each other anyway.
-    pub(super) fn static_checks(&mut self) {
+    fn static_checks(&mut self) {
         if self.wants(Part::Lint) {
             self.lint();
         }
-        if self.wants(Part::Unit) && self.arguments.filter.is_none() {
+        if self.wants(Part::Unit) && self.arguments.is_whole() {
             self.counted(
                 "examples in documentation",
                 test_programs::run_documentation,
@@ -119,11 +178,12 @@ impl Run<'_> {
     }
 
     /// Follows the guide for plain machines with the programs of the development build.
-    pub(super) fn plain_guide(&mut self) {
+    fn plain_guide(&mut self) {
+        let begun = Instant::now();
         let followed = self.stages.run(guides::PLAIN_PAGE, |stage| {
             guides::on_plain_machine(&workspace::target().join("debug"), stage)
         });
-        self.count(guides::PLAIN_PAGE, followed);
+        self.count(guides::PLAIN_PAGE, begun, followed);
     }
 
     /// The parts that must first install large tools, or compile everything again.
@@ -144,8 +204,8 @@ impl Run<'_> {
             self.stage("cargo package", package);
         }
         if self.wants(Part::Install) {
-            let followed = self.install();
-            self.count("cargo install", followed);
+            let (begun, followed) = (Instant::now(), self.install());
+            self.count("cargo install", begun, followed);
         }
     }
 
@@ -171,6 +231,15 @@ impl Run<'_> {
             });
         }
     }
+}
+
+/// The arguments that select a program's tests, unless a shard has none of them.
+fn selection(arguments: &Arguments, program: &Program) -> Result<Option<Vec<String>>> {
+    let Some(portion) = arguments.portion else {
+        return Ok(Some(Vec::from_iter(arguments.filter.clone())));
+    };
+    let tests = portion.of(program.tests()?);
+    Ok((!tests.is_empty()).then(|| [vec!["--exact".to_owned()], tests].concat()))
 }
 
 fn clippy(stage: &Stage) -> Result<()> {

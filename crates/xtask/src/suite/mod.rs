@@ -1,11 +1,15 @@
-//! `cargo xtask test`: compiles once, and then runs the chosen parts side by side.
+//! `cargo xtask test`: builds what a cluster needs, and then runs the chosen parts side by side.
 //!
-//! - `test_programs`: builds and runs the test programs; `urgency`: their share of the processors
+//! - `arguments`, `shards`: what runs
+//! - `test_programs`: builds and runs the test programs
+//! - `admission`, `urgency`: their share of the processors
 //! - `local_checks`: lints and unit tests, with `deny`, `chart`, `checkov` and `workflows`
 //! - `guides`: the first pages of the manual, each as a `page_script`
 //! - `schedule`, `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
-//! - `tally`, `failure_report`: the results
+//! - `tally`, `times`, `failure_report`: the results
 
+mod admission;
+mod arguments;
 mod chart;
 mod checkov;
 mod cluster_jobs;
@@ -17,21 +21,26 @@ mod local_checks;
 mod page_script;
 mod rights;
 mod schedule;
+mod shards;
 mod tally;
 mod test_programs;
+mod times;
 mod urgency;
 mod workflows;
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use workshop::processor_time::MachineTime;
 use workshop::stores::StoreServers;
 
-use crate::cluster::{self, KubernetesRelease};
 use crate::stage::{Stage, Stages, say};
-use crate::{image, process};
+use crate::{cluster, filesystem, image, process, workspace};
+use admission::Admission;
+pub(crate) use arguments::{Arguments, Part};
 pub(crate) use deny::check_advisories;
 pub(crate) use environment::down;
 use environment::environment;
@@ -40,82 +49,6 @@ use tally::Tally;
 pub(crate) use test_programs::build_program;
 use test_programs::{Level, Program};
 use urgency::Urgency;
-
-/// Parts of the test run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Part {
-    /// Formatting, clippy, tidy, the book, cargo-deny.
-    Lint,
-    /// The tests that need no cluster: unit, property, scenario, simulation.
-    Unit,
-    /// The charts, rendered.
-    Chart,
-    /// The commands of README and of the first guides, as they stand in the pages.
-    Guides,
-    /// Rings on a real cluster; includes `api` and `demo`.
-    E2e,
-    /// The definitions at a real API server.
-    Api,
-    /// The demo, with its faults.
-    Demo,
-    /// Third-party object storage on loopback.
-    Services,
-    /// checkov on the chart and the manifests.
-    Hardening,
-    /// The workflows, and a release of a tiny program.
-    Release,
-    /// `cargo package`, which compiles each crate from its archive.
-    Package,
-    /// `cargo install --git` of the last commit, and the guide for plain machines with its programs.
-    Install,
-}
-
-/// The arguments of `cargo xtask test`.
-#[derive(Clone, Default, clap::Args)]
-pub(crate) struct Arguments {
-    /// Runs only these parts; the default is lint, unit, chart and guides.
-    #[arg(value_enum)]
-    parts: Vec<Part>,
-    /// Runs only the tests with this text in their name; `faults::` selects a module.
-    #[arg(long, value_name = "NAME")]
-    filter: Option<String>,
-    /// Gives tests more rounds and adds the slow tests. Without named parts, runs all parts.
-    #[arg(long)]
-    long: bool,
-    /// Tests the optimised image of a release, which compiles everything again; `--long` implies it.
-    #[arg(long)]
-    optimised: bool,
-    /// How many clusters share the tests of `e2e`. Each cluster needs most of a processor.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=8))]
-    clusters: u8,
-    /// Runs the end-to-end tests with this `dynomite` binary as the engine.
-    #[arg(long, value_name = "PATH")]
-    engine: Option<PathBuf>,
-    /// Builds the operator of this earlier commit too, and upgrades a ring that it has made; with
-    /// `--long` the first release.
-    #[arg(long, value_name = "COMMIT")]
-    from: Option<String>,
-    #[arg(skip)]
-    chaos: Option<Chaos>,
-    #[command(flatten)]
-    cluster: cluster::ClusterOptions,
-}
-
-impl Arguments {
-    fn wants(&self, part: Part) -> bool {
-        let is_named = |part| self.parts.contains(&part);
-        match part {
-            _ if is_named(part) => true,
-            Part::Api if is_named(Part::E2e) => true,
-            Part::Demo if is_named(Part::E2e) => self.filter.is_none(),
-            Part::Services if is_named(Part::Unit) => self.long,
-            _ if !self.parts.is_empty() => false,
-            _ if self.filter.is_some() => matches!(part, Part::Unit | Part::Api | Part::E2e),
-            Part::Lint | Part::Unit | Part::Chart | Part::Guides => true,
-            _ => self.long,
-        }
-    }
-}
 
 /// The arguments of `cargo xtask chaos`.
 #[derive(Clone, Debug, clap::Args)]
@@ -136,8 +69,6 @@ pub(crate) struct Chaos {
     cluster: cluster::ClusterOptions,
 }
 
-/// The earliest commit from which rings, volumes and backups must stay usable.
-pub(crate) const FIRST_RELEASE: &str = "d68b99e";
 /// The test that harms a ring at random.
 const CHAOS: &str = "ring_survives_chaos";
 /// The same without one order.
@@ -155,7 +86,9 @@ pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
         filter: Some(test.to_owned()),
         engine: chaos.engine.clone(),
         cluster: chaos.cluster.clone(),
-        chaos: Some(chaos.clone()),
+        chaos_minutes: Some(chaos.minutes),
+        seed: Some(chaos.seed),
+        clusters: 1,
         optimised: true,
         ..Arguments::default()
     })
@@ -193,41 +126,42 @@ pub(crate) fn program(
 
 /// Runs the parts, prints times and counts, fails if anything did.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut arguments = Arguments {
-        cluster: arguments.cluster.for_tests(),
-        ..arguments.clone()
-    };
-    if arguments.long {
-        arguments.optimised = true;
-        arguments
-            .cluster
-            .kubernetes
-            .get_or_insert(KubernetesRelease::Newest);
-        arguments.from.get_or_insert(FIRST_RELEASE.to_owned());
-    }
-    if [Part::Guides, Part::Demo, Part::Api]
-        .into_iter()
-        .any(|part| arguments.wants(part))
-    {
-        cluster::check_prerequisites(&arguments.cluster)
+    let runs = arguments.runs();
+    let mut on_cluster = [Part::Guides, Part::Demo, Part::Api].into_iter();
+    if on_cluster.any(|part| runs.iter().any(|it| it.wants(part))) {
+        cluster::check_prerequisites(&runs[0].cluster)
             .context("this run needs a cluster, unlike `cargo xtask test lint unit`")?;
     }
-    let mut run = Run::new(&arguments, Inputs::default());
-    run.all();
-    println!();
-    run.stages.summary();
-    for report in &run.failures {
+    let seed = runs[0].seed;
+    let seeds =
+        seed.map(|seed| format!("The seeds begin at {seed}; `--seed {seed}` repeats them."));
+    if let Some(seeds) = &seeds {
+        say(seeds);
+    }
+    let (begun, machine, admission) = (Instant::now(), MachineTime::now(), Admission::new());
+    let mut all = Run::new(arguments, &admission, Inputs::default());
+    for arguments in &runs {
+        let mut run = Run::new(arguments, &admission, Inputs::default());
+        run.all();
+        all.absorb(run);
+    }
+    let times = std::mem::take(&mut all.tally.times);
+    println!(
+        "\n{}",
+        times.report(begun, MachineTime::now().since(machine))
+    );
+    for report in &all.failures {
         println!("\nFAILED {}", failure_report::summary(report));
     }
-    println!("\n{}", run.tally);
+    println!("\n{}. {}", all.tally, seeds.unwrap_or_default());
     ensure!(
-        run.failures.is_empty(),
+        all.failures.is_empty(),
         "{} stages failed",
-        run.failures.len()
+        all.failures.len()
     );
     if let Some(filter) = &arguments.filter {
         ensure!(
-            run.tally.passed > 0,
+            all.tally.passed > 0,
             "no test of these parts has `{filter}` in its name"
         );
     }
@@ -237,6 +171,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// A run under way. A part that fails does not stop the next, so that one run tells everything.
 struct Run<'a> {
     arguments: &'a Arguments,
+    admission: &'a Admission,
     stages: Stages,
     tally: Tally,
     failures: Vec<String>,
@@ -258,9 +193,10 @@ struct Inputs {
 type Lane<'work, 'a> = Box<dyn FnOnce(&mut Run<'a>) + Send + 'work>;
 
 impl<'a> Run<'a> {
-    fn new(arguments: &'a Arguments, inputs: Inputs) -> Self {
+    fn new(arguments: &'a Arguments, admission: &'a Admission, inputs: Inputs) -> Self {
         Self {
             arguments,
+            admission,
             stages: Stages::new(),
             tally: Tally::default(),
             failures: Vec::new(),
@@ -303,7 +239,8 @@ impl<'a> Run<'a> {
     }
 
     /// Records the result of a test that is not part of a test program.
-    fn count(&mut self, name: &str, result: Result<()>) {
+    fn count(&mut self, name: &str, begun: Instant, result: Result<()>) {
+        self.tally.times.add_test(name.to_owned(), begun.elapsed());
         match self.note(name, result) {
             Some(()) => self.tally.passed += 1,
             None => self.tally.failed += 1,
@@ -322,62 +259,64 @@ impl<'a> Run<'a> {
             .ok()
     }
 
-    fn all(&mut self) {
-        if self.wants(Part::Lint) {
-            self.stage("format", format);
+    /// Runs work that the report of times shows as one row.
+    fn phase<T>(&mut self, name: &'static str, work: impl FnOnce(&mut Self) -> T) -> T {
+        let (begun, before) = (Instant::now(), self.stages.processor_time());
+        let result = work(self);
+        let processor = self.stages.processor_time().saturating_sub(before);
+        if !processor.is_zero() {
+            self.tally.times.add_phase(name, begun, processor);
         }
-        let Some(schedule) = self.prepare() else {
+        result
+    }
+
+    /// Cluster tests take longest and mostly wait. So they start as early as they can, and all work
+    /// without a time limit takes the processor time that they leave.
+    fn all(&mut self) {
+        let Some(schedule) = self.phase("build for the cluster", Self::prepare) else {
             // After a compile error, all later messages would be noise.
             self.tally.failed += 1;
             return;
         };
-        let has_images = self.build_images(&schedule);
-        let runs_alone = schedule.has_ring_tests();
-        let on_cluster = move |run: &mut Run<'_>| {
-            if has_images {
-                run.follow(schedule);
-                if run.wants(Part::Guides) {
-                    run.plain_guide();
-                }
-            }
-        };
-        // The first two lanes mostly wait, and the next two take the processor time that is left.
-        let mut lanes: Vec<Lane<'_, '_>> = vec![
-            Box::new(|run| run.unit(Level::Rings)),
-            Box::new(|run| run.unit(Level::Io)),
-            Box::new(|run| run.unit(Level::Pure)),
-            Box::new(Self::static_checks),
-        ];
-        if runs_alone {
-            // Busy clusters would starve the unit tests until they time out.
-            self.side_by_side(lanes);
-            on_cluster(self);
-        } else {
-            lanes.push(Box::new(on_cluster));
-            self.side_by_side(lanes);
-        }
-        self.slow_checks();
+        // Without a cluster, the group would only make this run yield to other people's programs.
+        let idle_group = schedule.has_ring_tests().then(cluster::IdleGroup::create);
+        self.side_by_side(vec![
+            Box::new(|run| run.phase("tests on clusters", |run| run.follow(schedule))),
+            Box::new(Self::local_checks),
+        ]);
+        drop(idle_group);
+        self.phase("slow checks", Self::slow_checks);
     }
 
-    /// Compiles the test programs while their tools are fetched, and chooses the cluster tests.
+    /// Builds the images and the cluster tests, and chooses among those.
     fn prepare(&mut self) -> Option<Schedule> {
+        if self.wants(Part::Lint) {
+            self.stage("format", format);
+        }
         let arguments = self.arguments;
-        let mut stages = Stages::new();
+        let mut fetching = self.fork();
         let built = thread::scope(|scope| {
-            if self.wants(Part::Unit) {
-                scope.spawn(|| self.fetch_unit_tools());
-            }
-            stages.run("build tests", |stage| build_tests(arguments, stage))
+            scope.spawn(|| fetching.fetch_unit_tools());
+            self.stage("build programs", |stage| {
+                build_for_cluster(arguments, stage)
+            })
         });
-        self.stages.absorb(stages);
-        self.inputs.programs = self.note("build tests", built)?;
-        let listed: Result<Vec<_>> = self
-            .programs_of(Level::Cluster)
-            .iter()
-            .map(Program::tests)
-            .collect();
-        let tests = self.note("list the cluster tests", listed)?.concat();
-        Some(Schedule::new(arguments, &tests))
+        self.inputs = fetching.inputs.clone();
+        self.absorb(fetching);
+        self.inputs.programs = built?;
+        let listed = self.inputs.programs.iter().map(Program::tests);
+        let schedule = listed.collect::<Result<Vec<_>>>().and_then(|tests| {
+            let table = filesystem::read_text(&workspace::root().join(schedule::JOBS))?;
+            Schedule::new(arguments, &table, &tests.concat())
+        });
+        let schedule = self.note("list the cluster tests", schedule)?;
+        self.build_images(&schedule)?;
+        Some(schedule)
+    }
+
+    /// A run for another thread, which [`Self::absorb`] takes back.
+    fn fork(&self) -> Self {
+        Self::new(self.arguments, self.admission, self.inputs.clone())
     }
 
     /// Runs the lanes at the same time, and merges their results.
@@ -385,49 +324,42 @@ impl<'a> Run<'a> {
         thread::scope(|scope| {
             let mut threads = Vec::new();
             for lane in lanes {
-                let mut run = Run::new(self.arguments, self.inputs.clone());
+                let mut run = self.fork();
                 threads.push(scope.spawn(move || {
                     lane(&mut run);
                     run
                 }));
             }
-            for thread in threads {
-                match thread.join() {
-                    Ok(run) => self.absorb(run),
-                    Err(_) => self.failures.push("a thread of xtask panicked".to_owned()),
-                }
-            }
+            self.join(threads);
         });
+    }
+
+    fn join(&mut self, threads: Vec<ScopedJoinHandle<'_, Self>>) {
+        for thread in threads {
+            match thread.join() {
+                Ok(run) => self.absorb(run),
+                Err(_) => self.failures.push("a thread of xtask panicked".to_owned()),
+            }
+        }
     }
 
     fn absorb(&mut self, other: Self) {
         self.stages.absorb(other.stages);
-        self.tally.absorb(&other.tally);
+        self.tally.absorb(other.tally);
         self.failures.extend(other.failures);
         self.rights.extend(other.rights);
     }
 }
 
-/// Builds the test programs of the chosen parts, and the programs that they start.
-fn build_tests(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program>> {
-    if arguments.wants(Part::Unit) {
-        return test_programs::build(&[], stage);
-    }
-    if arguments.wants(Part::Guides) {
-        image::compile_quick(stage)?;
-    }
-    let targets = [
-        (Part::Api, "--test=cluster"),
-        (Part::Services, "--test=services"),
-    ];
-    let wanted = targets
-        .into_iter()
-        .filter(|(part, _)| arguments.wants(*part));
-    let targets: Vec<_> = wanted.map(|(_, target)| target).collect();
-    if targets.is_empty() {
+/// Builds all that runs on a cluster or beside it. Later, cargo is busy with the unit tests.
+fn build_for_cluster(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program>> {
+    let has_tests = arguments.wants(Part::Api);
+    if !(has_tests || arguments.wants(Part::Guides) || arguments.wants(Part::Demo)) {
         return Ok(Vec::new());
     }
-    test_programs::build(&targets, stage)
+    let [operator, sidecar, engine] = image::BINARIES.map(|(_, name)| name);
+    let mut cargo = process::build_programs(&[operator, sidecar, engine, "kubectl-dynomite"]);
+    test_programs::build(cargo.args(has_tests.then_some("--test=cluster")), stage)
 }
 
 fn format(stage: &Stage) -> Result<()> {

@@ -1,107 +1,137 @@
-//! Which cluster tests run, in which order, and on which cluster.
+//! Which cluster tests run, and in which order. `jobs.txt` beside the tests groups them into jobs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+
+use anyhow::{Result, bail, ensure};
 
 use super::{Arguments, Part};
 
+/// The table of jobs, in the checkout.
+pub(super) const JOBS: &str = "tests/e2e/tests/cluster/jobs.txt";
 /// The module that needs an API server with our definitions, and no operator.
-pub(super) const API: &str = "api";
+const API: &str = "api::";
 /// The module that needs the image of an earlier commit.
-const UPGRADES: &str = "earlier";
+const UPGRADES: &str = "earlier::";
 /// Marks the tests that run only with `--long`, or when a filter names their function.
 const LONG: &str = "_in_long_runs";
 
-/// These modules assert how soon rings return, so they run before a second cluster starts.
-const TIMED: [&str; 2] = ["chaos", "many"];
+/// What a job needs to itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// A cluster on which no other job has left its operator.
+    New,
+    /// A cluster, and the first claim on the processors.
+    Speed,
+    Cluster,
+    Namespace,
+}
 
-/// The order of the other modules. The slowest come first, so that no cluster finishes long after the others.
-const ORDER: [&str; 11] = [
-    "snapshots",
-    "kvrocks",
-    "rescale",
-    "access",
-    "plugin",
-    "changes",
-    "recovery",
-    "applications",
-    "clients",
-    "faults",
-    "datacenters",
-];
-
-/// Work that has a cluster to itself.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Job {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Work {
     Guides,
     Demo,
-    /// The chosen tests of one module of the cluster tests.
-    Module {
+    /// Cluster tests that run in one process, and their name for people.
+    Tests {
         name: String,
         tests: Vec<String>,
     },
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Schedule {
-    /// These jobs need a cluster on which no other test has left its operator.
-    pub(super) pristine: Vec<Job>,
-    pub(super) timed: Vec<Job>,
-    /// Each free cluster takes the next of these jobs.
-    pub(super) shared: VecDeque<Job>,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Job {
+    pub(super) need: Need,
+    pub(super) work: Work,
 }
+
+/// The jobs that have not started yet.
+#[derive(Debug, Default)]
+pub(super) struct Schedule(VecDeque<Job>);
 
 impl Schedule {
     /// Chooses among `tests`, the full names of all cluster tests.
-    pub(super) fn new(arguments: &Arguments, tests: &[String]) -> Self {
-        let mut schedule = Self::default();
-        for (part, job) in [(Part::Guides, Job::Guides), (Part::Demo, Job::Demo)] {
-            schedule
-                .pristine
-                .extend(arguments.wants(part).then_some(job));
-        }
-        let mut modules: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for test in tests.iter().filter(|test| is_chosen(arguments, test)) {
-            modules.entry(module(test)).or_default().push(test.clone());
-        }
-        let mut modules = Vec::from_iter(modules);
-        modules.sort_by_key(|(name, _)| {
-            ORDER
-                .iter()
-                .position(|it| it == name)
-                .unwrap_or(ORDER.len())
-        });
-        for (name, tests) in modules {
-            let job = Job::Module {
-                name: name.to_owned(),
-                tests,
-            };
-            match name {
-                API => schedule.pristine.push(job),
-                _ if TIMED.contains(&name) => schedule.timed.push(job),
-                _ => schedule.shared.push_back(job),
+    pub(super) fn new(arguments: &Arguments, table: &str, tests: &[String]) -> Result<Self> {
+        let mut jobs = Vec::new();
+        for (need, name, mut tests) in group(table, tests)? {
+            tests.retain(|test| is_chosen(arguments, test));
+            if !tests.is_empty() {
+                let work = Work::Tests { name, tests };
+                jobs.push(Job { need, work });
             }
         }
-        schedule
+        if let Some(portion) = arguments.portion {
+            jobs = portion.of(jobs);
+        }
+        if let Some(times) = arguments.repeat {
+            // The copies of a job use the same namespace, so each needs a cluster.
+            for job in jobs.iter_mut().filter(|job| job.need == Need::Namespace) {
+                job.need = Need::Cluster;
+            }
+            jobs = vec![jobs; times].concat();
+        }
+        let pages = [(Part::Guides, Work::Guides), (Part::Demo, Work::Demo)];
+        let pages = pages.into_iter().filter(|(part, _)| arguments.wants(*part));
+        let need = Need::New;
+        let pages = pages.map(|(_, work)| Job { need, work });
+        Ok(Self(pages.chain(jobs).collect()))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.pristine.is_empty() && !self.has_ring_tests()
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
     pub(super) fn has_ring_tests(&self) -> bool {
-        !(self.timed.is_empty() && self.shared.is_empty())
+        self.0.iter().any(|job| job.need != Need::New)
+    }
+
+    /// Takes the next job of the first of these needs that has one left.
+    pub(super) fn take(&mut self, needs: &[Need]) -> Option<Job> {
+        let first = |need: &Need| self.0.iter().position(|job| job.need == *need);
+        self.0.remove(needs.iter().find_map(first)?)
     }
 }
 
-fn module(test: &str) -> &str {
-    test.split_once("::").map_or(test, |(module, _)| module)
+/// The need, the name and the tests of each job.
+fn group(table: &str, tests: &[String]) -> Result<Vec<(Need, String, Vec<String>)>> {
+    let (mut left, mut jobs) = (tests.to_vec(), Vec::new());
+    let mut take = |beginning: &str| -> Vec<String> {
+        let taken = left.extract_if(.., |test| test.starts_with(beginning));
+        taken.collect()
+    };
+    for line in table.lines().filter(|line| !line.starts_with('#')) {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let (need, beginnings) = match words.split_first() {
+            None => continue,
+            Some((&"new", rest @ [_, ..])) => (Need::New, rest),
+            Some((&"speed", rest @ [_, ..])) => (Need::Speed, rest),
+            Some((&"cluster", rest @ [_, ..])) => (Need::Cluster, rest),
+            Some((&"namespace", rest @ [_, ..])) => (Need::Namespace, rest),
+            Some(_) => {
+                bail!("{JOBS}: `{line}` must be new, speed, cluster or namespace, and then tests")
+            }
+        };
+        let mut own = Vec::new();
+        for beginning in beginnings {
+            let found = take(beginning);
+            ensure!(
+                !found.is_empty() || tests.is_empty(),
+                "{JOBS}: no test is left for `{beginning}`: correct it, or take it out"
+            );
+            own.extend(found);
+        }
+        jobs.push((need, beginnings[0].trim_end_matches(':').to_owned(), own));
+    }
+    for (module, _) in tests.iter().filter_map(|test| test.split_once("::")) {
+        let own = take(&format!("{module}::"));
+        jobs.push((Need::Namespace, module.to_owned(), own));
+    }
+    Ok(jobs)
 }
 
 fn is_chosen(arguments: &Arguments, test: &str) -> bool {
-    let is_wanted = match module(test) {
-        API => arguments.wants(Part::Api),
-        UPGRADES => arguments.wants(Part::E2e) && arguments.from.is_some(),
-        _ => arguments.wants(Part::E2e),
+    let is_wanted = if test.starts_with(API) {
+        arguments.wants(Part::Api)
+    } else {
+        arguments.wants(Part::E2e) && (arguments.from.is_some() || !test.starts_with(UPGRADES))
     };
     let fits = arguments.long || !test.contains(LONG);
     is_wanted
@@ -117,59 +147,65 @@ mod tests {
 
     use super::*;
 
+    const TABLE: &str = "# A comment.\n\nnew api::\ncluster chaos::b earlier::\nnamespace z::\n";
     const TESTS: [&str; 6] = [
         "api::a",
         "chaos::b",
         "chaos::c_in_long_runs",
         "earlier::d",
         "new::e",
-        "snapshots::inner::f",
+        "z::inner::f",
     ];
 
-    fn chosen(options: &str) -> String {
+    fn schedule(options: &str, table: &str) -> Result<Schedule> {
         let words = ["xtask", "test"]
             .into_iter()
             .chain(options.split_whitespace());
         let crate::Command::Test(arguments) = crate::Arguments::parse_from(words).command else {
             panic!("another command was parsed");
         };
-        let schedule = Schedule::new(&arguments, &TESTS.map(str::to_owned));
-        let jobs = schedule
-            .pristine
-            .iter()
-            .chain(&schedule.timed)
-            .chain(&schedule.shared);
-        let names = jobs.map(|job| match job {
-            Job::Module { tests, .. } => tests.join(" "),
-            other => format!("{other:?}"),
-        });
-        names.collect::<Vec<_>>().join(" ")
+        Schedule::new(&arguments.runs()[0], table, &TESTS.map(str::to_owned))
     }
 
     #[test]
-    fn the_two_commands_of_ci_run_each_ordinary_test_once() {
-        assert_eq!(chosen(""), "Guides");
-        assert_eq!(
-            chosen("e2e"),
-            "Demo api::a chaos::b snapshots::inner::f new::e"
-        );
-    }
-
-    #[test]
-    fn parts_and_filters_select_tests() {
-        for (options, tests) in [
+    fn parts_filters_and_shards_select_jobs() {
+        for (options, expected) in [
+            ("", "Guides"),
             ("lint unit", ""),
             ("api", "api::a"),
-            ("--filter inner", "snapshots::inner::f"),
+            (
+                "guides e2e",
+                "Guides Demo api::a z::inner::f new::e chaos::b",
+            ),
+            ("--filter inner", "z::inner::f"),
+            ("--filter inner --repeat 2", "z::inner::f z::inner::f"),
             ("e2e --filter chaos::", "chaos::b"),
             ("e2e --filter chaos::c", "chaos::c_in_long_runs"),
-            (
-                "e2e --long --filter chaos::",
-                "chaos::b chaos::c_in_long_runs",
-            ),
+            ("--long --filter chaos::", "chaos::c_in_long_runs chaos::b"),
             ("e2e --filter earlier --from abc", "earlier::d"),
+            ("--long --shard 7", "api::a chaos::c_in_long_runs"),
+            ("--long --shard 10", "earlier::d"),
         ] {
-            assert_eq!(chosen(options), tests, "{options}");
+            let mut schedule = schedule(options, TABLE).unwrap();
+            let needs = [Need::New, Need::Namespace, Need::Cluster];
+            let names = std::iter::from_fn(|| schedule.take(&needs)).map(|job| match job.work {
+                Work::Tests { tests, .. } => tests.join("+"),
+                other => format!("{other:?}"),
+            });
+            assert_eq!(names.collect::<Vec<_>>().join(" "), expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_line_of_the_table_is_named() {
+        for (table, word) in [
+            ("cluster renamed::", "renamed::"),
+            ("cluster chaos::\nnamespace chaos::b", "chaos::b"),
+            ("alone chaos::", "alone"),
+            ("cluster", "and then tests"),
+        ] {
+            let error = schedule("e2e", table).unwrap_err().to_string();
+            assert!(error.contains(word), "{error}");
         }
     }
 }

@@ -2,14 +2,18 @@
 
 use std::fmt;
 
+use super::times::Times;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) passed: u64,
     pub(crate) failed: u64,
+    pub(super) times: Times,
 }
 
 impl Tally {
-    pub(crate) fn absorb(&mut self, other: &Self) {
+    pub(crate) fn absorb(&mut self, other: Self) {
+        self.times.absorb(other.times);
         self.passed += other.passed;
         self.failed += other.failed;
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Instant;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
@@ -95,15 +95,10 @@ pub(crate) fn build_program(name: &str, stage: &Stage) -> Result<PathBuf> {
         .with_context(|| format!("{CLUSTER_PACKAGE} has no program {name}"))
 }
 
-/// Builds the test programs that the cargo arguments `what` select.
-pub(crate) fn build(what: &[&str], stage: &Stage) -> Result<Vec<Program>> {
-    let said = process::run(
-        process::development_cargo("test")
-            .arg("--no-run")
-            .args(what)
-            .args(["--message-format", "json-render-diagnostics"]),
-        stage,
-    )?;
+/// Runs a cargo command that builds, and returns the test programs among its results.
+pub(super) fn build(cargo: &mut Command, stage: &Stage) -> Result<Vec<Program>> {
+    let json = ["--message-format", "json-render-diagnostics"];
+    let said = process::run(cargo.args(json), stage)?;
     Ok(said.lines().filter_map(program).collect())
 }
 
@@ -139,9 +134,7 @@ impl Program {
         let names = listed
             .lines()
             .filter_map(|line| line.strip_suffix(": test"));
-        let names: Vec<_> = names.map(str::to_owned).collect();
-        ensure!(!names.is_empty(), "{} lists no test", self.name);
-        Ok(names)
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// Runs the program and counts its tests. The error reports the tests that failed.
@@ -157,16 +150,21 @@ impl Program {
             .current_dir(&self.directory)
             // The message says what failed, and backtraces push it out of the end that is shown.
             .env("RUST_BACKTRACE", "0")
-            .env("CARGO_MANIFEST_DIR", &self.directory);
+            .env("CARGO_MANIFEST_DIR", &self.directory)
+            // The test harness tells the time of each test only as an unstable feature.
+            .env("RUSTC_BOOTSTRAP", "1")
+            .args(["-Zunstable-options", "--report-time"]);
         prepare(&mut command);
-        let mut begun = Instant::now();
         let output = process::follow(&mut urgency.command(command), stage, |line| {
-            // Cluster tests run one at a time and take minutes, so report each result.
-            if self.level == Level::Cluster && line.starts_with("test ") && line.contains(" ... ") {
-                stage.note(&format!("{line} after {} s", begun.elapsed().as_secs()));
-                begun = Instant::now();
-            } else if line.ends_with("FAILED") {
+            let Some((test, took)) = timed(line) else {
+                return;
+            };
+            tally.times.add_test(format!("{}: {test}", self.name), took);
+            if line.contains(" ... FAILED") {
                 say(&format!("    {}: {line}", stage.name()));
+            } else if self.level == Level::Cluster {
+                // Cluster tests take minutes, so report each result.
+                stage.note(line);
             }
         })?;
         tally.add(&output.text, output.success);
@@ -183,6 +181,16 @@ impl Program {
         let tail = format!("{}\nAll of it: {}", output.tail(), log.display());
         bail!(failure_report::report(&self.name, &output.text, &tail))
     }
+}
+
+/// The name and the time in a line like `test roll::a ... ok <1.250s>`.
+fn timed(line: &str) -> Option<(&str, Duration)> {
+    let (name, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
+    let seconds = result.rsplit_once('<')?.1.strip_suffix("s>")?;
+    Some((
+        name,
+        Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?,
+    ))
 }
 
 /// Runs the examples in documentation, which only cargo can.
@@ -207,6 +215,14 @@ mod tests {
             "executable": "/t/debug/deps/x",
         })
         .to_string()
+    }
+
+    #[test]
+    fn a_result_tells_its_time() {
+        let expected = Some(("roll::a", Duration::from_millis(1250)));
+        assert_eq!(timed("test roll::a ... ok <1.250s>"), expected);
+        assert_eq!(timed("test roll::a ... FAILED <1.250s>"), expected);
+        assert_eq!(timed("test result: ok. 1 passed; finished in 1.25s"), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::cluster::IdleGroup;
 use crate::process;
 
 /// Whether work yields to the tests that have time limits.
@@ -13,13 +14,19 @@ pub(super) enum Urgency {
 }
 
 impl Urgency {
-    /// Wraps the command in `nice` if it must yield and `nice` is installed.
+    /// Wraps the command in `nice` if it must yield, and puts it into the [`IdleGroup`] if that exists.
     pub(super) fn command(self, command: Command) -> Command {
         if self == Self::Normal || process::find("nice").is_none() {
             return command;
         }
         let mut nice = Command::new("nice");
-        nice.args(["-n", "19"]).arg(command.get_program());
+        nice.args(["-n", "19"]);
+        if let Some(entrance) = IdleGroup::entrance() {
+            // dash would drop variables such as CARGO_BIN_EXE_dynomite-sidecar.
+            nice.args(["bash", "-c", r#"echo $$ > "$0"; exec "$@""#])
+                .arg(entrance);
+        }
+        nice.arg(command.get_program());
         nice.args(command.get_args());
         if let Some(directory) = command.get_current_dir() {
             nice.current_dir(directory);

@@ -52,7 +52,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
         // The roll soon replaces these pods, and their logs with them.
         assert!(
             away.len() <= 1,
-            "{away:?} are away at once:\n{}\n{}",
+            "several nodes are away at once: {:?}\n{}\n{}",
+            away.iter().map(|it| ring.why_away(it)).collect::<Vec<_>>(),
             away.iter().map(|it| ring.logs(it)).collect::<String>(),
             ring.describe()
         );

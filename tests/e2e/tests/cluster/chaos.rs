@@ -157,7 +157,7 @@ fn classical_mode_survives_chaos_in_long_runs() -> Result<()> {
 
 fn survive(order: Option<&str>) -> Result<()> {
     let minutes = number("DYNOMITE_CHAOS_MINUTES", 5)?;
-    let seed = number("DYNOMITE_CHAOS_SEED", 1)?;
+    let seed = number("DYNOMITE_TEST_SEED", 1)?;
     println!("{minutes} minutes of harm, seed {seed}");
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
@@ -467,6 +467,7 @@ impl World<'_> {
                 self.missed_writes_are_noticed();
             }
             Harm::RestartOperator => {
+                self.operator.begin_change()?;
                 for pod in self.operator.pods()? {
                     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
                     let namespace = dynomite_e2e::operator::NAMESPACE;

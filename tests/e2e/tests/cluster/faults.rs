@@ -382,7 +382,7 @@ fn node_is_replaced_on_a_persons_word_in_long_runs() -> Result<()> {
 }
 
 #[test]
-fn node_with_a_lost_volume_is_replaced_in_long_runs() -> Result<()> {
+fn node_with_a_lost_volume_is_replaced() -> Result<()> {
     let victim = "ring-dc1-a-1";
     replaced(&[victim], "lost", |_| {
         let fixture = fixture()?;
@@ -489,7 +489,7 @@ impl Drop for Cordoned<'_> {
 }
 
 #[test]
-fn drained_zone_leaves_the_others_serving_and_returns_warm_in_long_runs() -> Result<()> {
+fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
     let fixture = fixture()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
@@ -497,7 +497,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm_in_long_runs() -> Res
     let writer = Load::hammer(&targets, "drain")?;
     {
         let _cordoned = Cordoned(fixture, "node3");
-        // Our own pods only: the rest of the zone serves other tests.
+        // The operator and the name server stay, because later tests need them.
         let drain = [
             "drain",
             "node3",

@@ -1,7 +1,7 @@
 //! The tests that need a cluster. They are one program, because each program takes seconds to link.
 //!
-//! `cargo xtask test e2e` runs one module at a time on each cluster, and the tests of a module in
-//! alphabetical order. So a module may share a ring between its tests, and may harm the whole cluster.
+//! `jobs.txt` says which tests run in one process, in alphabetical order, so that they may share a ring.
+//! It also says which tests may harm the whole cluster.
 
 mod access;
 mod api;

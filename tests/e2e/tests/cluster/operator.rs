@@ -60,6 +60,7 @@ fn ring_lives_on_while_the_release_is_gone_in_long_runs() -> Result<()> {
     let ring = TestRing::manifest(&cluster, &namespace, SMALL)?;
     ring.wait_ready()?;
     let pods = ring.pod_uids()?;
+    operator.begin_change()?;
     let mut uninstall = operator.helm();
     uninstall.args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"]);
     let output = run(uninstall, None)?;

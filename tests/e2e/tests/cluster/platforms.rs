@@ -36,7 +36,7 @@ fn read(file: &str) -> Result<Value> {
 #[test]
 fn helm_3_takes_the_definitions_over_and_helm_4_upgrades_its_release() -> Result<()> {
     let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
+    Operator::ensure(&cluster)?.begin_change()?;
     let helm_3 = |args: &[&str]| {
         let mut helm = Command::new(variable("DYNOMITE_E2E_HELM_3")?);
         helm.current_dir(path("charts")?)

@@ -1,0 +1,76 @@
+//! The processor time that a program or the whole machine has used, as Linux counts it.
+
+use std::fs;
+use std::process::Child;
+use std::time::Duration;
+
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+
+/// The unit of all times in `/proc`, whatever the kernel's own timer is.
+const TICK_MILLIS: u64 = 10;
+
+fn sum<'a>(ticks: impl IntoIterator<Item = &'a str>) -> Duration {
+    let ticks = ticks.into_iter().filter_map(|it| it.parse::<u64>().ok());
+    Duration::from_millis(ticks.sum::<u64>() * TICK_MILLIS)
+}
+
+/// Waits for a child's exit, and returns its time with that of all children that it has waited for.
+/// The caller still collects the exit status.
+pub(crate) fn until_exit(child: &Child) -> Option<Duration> {
+    let keep_entry = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    waitid(WaitId::Pid(Pid::from_child(child)), keep_entry).ok()?;
+    let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // The program's name may have spaces. The four times are fields 14 to 17.
+    let (_, fields) = stat.rsplit_once(')')?;
+    Some(sum(fields.split_whitespace().skip(11).take(4)))
+}
+
+/// The times of all processors together since the machine started.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MachineTime {
+    pub busy: Duration,
+    pub idle: Duration,
+}
+
+impl MachineTime {
+    /// All times are zero if the machine does not tell them.
+    pub fn now() -> Self {
+        let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+        let fields: Vec<_> = stat.split_whitespace().skip(1).take(8).collect();
+        let [user, nice, system, idle, disk, irq, soft_irq, stolen] = fields[..] else {
+            return Self::default();
+        };
+        Self {
+            busy: sum([user, nice, system, irq, soft_irq, stolen]),
+            idle: sum([idle, disk]),
+        }
+    }
+
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        Self {
+            busy: self.busy.saturating_sub(earlier.busy),
+            idle: self.idle.saturating_sub(earlier.idle),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_grandchilds_work_counts_for_the_child_and_for_the_machine() {
+        let before = MachineTime::now();
+        // The inner shell works until the kernel ends it for having used a second.
+        let script = "sh -c 'ulimit -t 1; while :; do :; done' 2>/dev/null; exit 7";
+        let mut child = Command::new("sh").args(["-c", script]).spawn().unwrap();
+        let used = until_exit(&child).unwrap();
+        assert_eq!(child.wait().unwrap().code(), Some(7));
+        assert!((500..2000).contains(&used.as_millis()), "{used:?}");
+        let machine = MachineTime::now().since(before);
+        assert!(machine.busy > used / 2, "{machine:?}");
+    }
+}
