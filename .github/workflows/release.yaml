@@ -36,6 +36,13 @@ jobs:
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --optimised
 
+  long:
+    name: Long tests
+    permissions:
+      contents: read
+    uses: ./.github/workflows/long.yaml
+
+  # No cache goes into what is published.
   build:
     name: Build for ${{ matrix.architecture }}
     strategy:
@@ -69,7 +76,7 @@ jobs:
 
   publish:
     name: Sign and publish
-    needs: [test, build]
+    needs: [test, long, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -84,6 +91,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
+          pattern: "{amd64,arm64}"
           path: target/release-files
           merge-multiple: true
       - run: cargo xtask release assemble --repository "ghcr.io/${GITHUB_REPOSITORY,,}"

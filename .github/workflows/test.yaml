@@ -23,10 +23,22 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
+        with:
+          cache-directories: ~/.cache/dynomite-operator
+          cache-on-failure: true
       # The default store comes from Debian's packages.
       - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - name: Let the cache read what root has built
+        if: always()
+        run: sudo chown --recursive "$USER" target ~/.cache ~/.cargo
+      - if: failure()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: failed-tests
+          path: target/failed-*
 
   plugin:
     name: Plugin on ${{ matrix.runner }}
@@ -40,6 +52,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: cargo run --locked --package kubectl-dynomite -- --help
 
   image:
