@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::TestCluster;
 use crate::cluster::{ensure_alone, run, variable};
+use crate::holds;
 use crate::wait_for;
 
 /// The nodes of the embedded cluster.
@@ -76,11 +78,7 @@ pub fn kill_and_see_others(pod_uid: &str, names: &[&str], limit: Duration) -> Re
     wait_for(&format!("others in the place of {names:?}"), limit, || {
         let now = processes(pod_uid, names)?;
         let others = !now.is_empty() && now.iter().all(|pid| !old.contains(pid));
-        Ok(if others {
-            Ok(())
-        } else {
-            Err(format!("{now:?}"))
-        })
+        Ok(holds(others, format!("{now:?}")))
     })
 }
 
@@ -219,6 +217,31 @@ impl Drop for Off {
     fn drop(&mut self) {
         if let Err(error) = cluster(&["node", &self.0, "start"]) {
             eprintln!("node {} could not be started again: {error:#}", self.0);
+        }
+    }
+}
+
+/// Machines that take no new pods until this is dropped.
+#[derive(Debug)]
+pub struct Cordon<'a>(&'a TestCluster);
+
+impl<'a> Cordon<'a> {
+    /// Cordons the machines that have a label, such as `kubernetes.io/hostname=node3`.
+    pub fn of(cluster: &'a TestCluster, label: &str) -> Result<Self> {
+        cluster.kubectl(&["cordon", "--selector", label])?;
+        Ok(Self(cluster))
+    }
+
+    /// Cordons all machines.
+    pub fn all(cluster: &'a TestCluster) -> Result<Self> {
+        Self::of(cluster, "kubernetes.io/os")
+    }
+}
+
+impl Drop for Cordon<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.kubectl(&["uncordon", "--selector=kubernetes.io/os"]) {
+            eprintln!("the machines stay cordoned: {error:#}");
         }
     }
 }

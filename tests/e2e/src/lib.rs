@@ -45,7 +45,15 @@ pub use operator::Operator;
 pub use ring::TestRing;
 pub use shared_ring::SharedRing;
 pub use storage::ObjectStorage;
-pub use wait::wait_for;
+pub use wait::{holds, wait_for};
+
+/// The cluster with its operator, and a new namespace for one test.
+pub fn prepare(namespace: &str) -> anyhow::Result<(TestCluster, Namespace)> {
+    let cluster = TestCluster::from_env()?;
+    Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, namespace)?;
+    Ok((cluster, namespace))
+}
 
 /// Whether this is a run with `--long`, in which some tests do more. A test that only such a run
 /// includes has a name that ends in `_in_long_runs`.

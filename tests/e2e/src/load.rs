@@ -73,6 +73,13 @@ impl Load {
         Self::start(args)?.result()
     }
 
+    /// Fails unless all keys of a `fill` have their values through `target`.
+    pub fn verify(target: &str, keys: &str) -> Result<()> {
+        let read = Self::run(&["verify", "--target", target, "--keys", keys])?;
+        ensure!(read.wrong == 0, "through {target}: {:?}", read.examples);
+        Ok(())
+    }
+
     /// Starts a load; returns once it says that it is under way.
     pub fn start(args: &[&str]) -> Result<Self> {
         Self::start_program("dynomite-load", args)

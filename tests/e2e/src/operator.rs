@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::cluster::{TestCluster, ensure_alone, run, variable};
-use crate::{harm, wait_for};
+use crate::{harm, holds, wait_for};
 
 /// The namespace of the release.
 pub const NAMESPACE: &str = "dynomite-system";
@@ -44,6 +44,9 @@ impl Operator {
         if mark.metadata()?.len() == 0 {
             operator.install(&[])?;
             fs::write(variable(MARK)?, "installed")?;
+        } else {
+            // The test before may have switched its machine off.
+            operator.wait_available()?;
         }
         Ok(operator)
     }
@@ -142,11 +145,10 @@ impl Operator {
             .kubectl(&["scale", "-n", NAMESPACE, &self.deployment()?, &count])?;
         wait_for("the operators to be there or gone", READY_WITHIN, || {
             let running = self.pods()?.len();
-            Ok(if running == replicas as usize {
-                Ok(())
-            } else {
-                Err(format!("{running} pods"))
-            })
+            Ok(holds(
+                running == replicas as usize,
+                format!("{running} pods"),
+            ))
         })?;
         if replicas > 0 {
             self.wait_available()

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::cluster::{TestCluster, run, variable};
-use crate::{Namespace, harm, wait_for};
+use crate::{Namespace, harm, holds, wait_for};
 
 /// Where a node's store listens for its engine.
 const STORE_SOCKET: &str = "/run/dynomite/store.sock";
@@ -247,11 +247,7 @@ impl<'a> TestRing<'a> {
         wait_for(&format!("the ring to say {reason}"), limit, || {
             let ready = self.condition("Ready")?;
             let is_shown = ready.0 != "True" && ready.1 == reason && ready.2.contains(word);
-            Ok(if is_shown {
-                Ok(())
-            } else {
-                Err(format!("{ready:?}"))
-            })
+            Ok(holds(is_shown, format!("{ready:?}")))
         })
         .map_err(|error| error.context(self.describe()))
     }
@@ -265,13 +261,10 @@ impl<'a> TestRing<'a> {
             let (ready, reconciling) = (said(&ring, "Ready"), said(&ring, "Reconciling"));
             let seen = ring["status"]["observedGeneration"] == ring["metadata"]["generation"];
             let settled = ready.0 == "True" && reconciling.0 == "False" && seen;
-            Ok(if settled && endpoints == pods && now == pods {
-                Ok(())
-            } else {
-                Err(format!(
-                    "{now} pods, {endpoints} endpoints, {ready:?}, {reconciling:?}"
-                ))
-            })
+            Ok(holds(
+                settled && endpoints == pods && now == pods,
+                format!("{now} pods, {endpoints} endpoints, {ready:?}, {reconciling:?}"),
+            ))
         })
         .map_err(|error| error.context(self.describe()))
     }
@@ -363,6 +356,20 @@ impl<'a> TestRing<'a> {
             .collect())
     }
 
+    /// How often the containers of each pod were restarted, all together.
+    pub fn restarts(&self) -> Result<BTreeMap<String, u64>> {
+        let count = |pod: &Value| {
+            let lists = ["containerStatuses", "initContainerStatuses"];
+            let all = lists
+                .iter()
+                .filter_map(|list| pod["status"][list].as_array());
+            let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+            let counts = all.flatten().filter_map(|it| it["restartCount"].as_u64());
+            (name.to_owned(), counts.sum())
+        };
+        Ok(self.pods()?.iter().map(count).collect())
+    }
+
     /// A pod's address.
     pub fn address(&self, pod: &str) -> Result<String> {
         let pod = self.pod(pod)?;
@@ -397,11 +404,10 @@ impl<'a> TestRing<'a> {
         wait_for(&what, limit, || {
             let names = self.endpoints(&self.name)?;
             let found = names.iter().any(|name| name == pod);
-            Ok(if found == there {
-                Ok(())
-            } else {
-                Err(format!("endpoints: {}", names.join(" ")))
-            })
+            Ok(holds(
+                found == there,
+                format!("endpoints: {}", names.join(" ")),
+            ))
         })
         .map_err(|error| error.context(self.describe()))
     }

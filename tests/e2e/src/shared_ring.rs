@@ -45,8 +45,6 @@ impl SharedRing {
 
     /// kubectl in the ring's namespace.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
-        let mut all = vec!["-n", self.namespace.name.as_str()];
-        all.extend(args);
-        self.cluster.kubectl(&all)
+        self.namespace.kubectl(args)
     }
 }

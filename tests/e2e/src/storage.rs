@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 
-use crate::{Namespace, TestCluster, wait_for};
+use crate::{Namespace, TestCluster, holds, wait_for};
 
 /// The bucket.
 pub const BUCKET: &str = "backups";
@@ -75,11 +75,7 @@ impl<'a> ObjectStorage<'a> {
             storage.shell(&format!("s3.bucket.create -name {BUCKET}"))?;
             let names = storage.look("/buckets")?;
             let found = names.iter().any(|name| name == BUCKET);
-            Ok(if found {
-                Ok(())
-            } else {
-                Err(format!("there are {names:?}"))
-            })
+            Ok(holds(found, format!("there are {names:?}")))
         })?;
         Ok(storage)
     }

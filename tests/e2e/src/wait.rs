@@ -1,5 +1,6 @@
 //! Waiting for conditions, with an end and a reason.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -31,4 +32,9 @@ pub fn wait_for<T>(
         }
         std::thread::sleep((asked.elapsed() * 2).clamp(PERIOD, LONGEST_PAUSE));
     }
+}
+
+/// A look's answer for [`wait_for`], from a condition and the state to quote if it never holds.
+pub fn holds(condition: bool, state: impl Display) -> Result<(), String> {
+    condition.then_some(()).ok_or_else(|| state.to_string())
 }

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
-use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{TestRing, prepare, wait_for};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
@@ -215,9 +215,7 @@ fn manifest(nodes_per_rack: usize) -> Value {
 fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result<Vec<String>> {
     let begin = Instant::now();
     let reached = |step: &str| println!("{name}: {step} after {} s", begin.elapsed().as_secs());
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, name)?;
+    let (cluster, namespace) = prepare(name)?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest(nodes).to_string())?;
     install_all(chosen)?;
     reached("installed");

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::json;
 
 const WITHIN: Duration = Duration::from_mins(2);
@@ -17,9 +17,7 @@ fn with_ring(
     name: &str,
     test: impl Fn(&TestCluster, &Namespace, &TestRing<'_>) -> Result<()>,
 ) -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, name)?;
+    let (cluster, namespace) = prepare(name)?;
     let ring = TestRing::small(&cluster, &namespace, "ring", &RACKS, "Volume")?;
     ring.wait_settled(PODS.len(), WITHIN)?;
     Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
@@ -74,11 +72,7 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
         })?;
         wait_for("the foreign field to leave the status", WITHIN, || {
             let left = namespace.kubectl(&["get", "dyn/ring", "-o=jsonpath={.status.refresh}"])?;
-            Ok(if left.trim().is_empty() {
-                Ok(())
-            } else {
-                Err(left)
-            })
+            Ok(holds(left.trim().is_empty(), left))
         })?;
         is_whole_without(ring, &alarms)?;
         ensure!(ring.pod_uids()? == pods, "a pod was replaced");

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::ring::open_example;
-use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, long, wait_for};
+use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, holds, long, wait_for};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "e2e-changes";
@@ -63,11 +63,10 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
             .filter(|(name, uid)| before.get(*name) == Some(*uid))
             .count();
         let done = old == 0 && now.len() == 6 && endpoints.len() == 6;
-        Ok(if done {
-            Ok(())
-        } else {
-            Err(format!("{old} old pods, {} endpoints", endpoints.len()))
-        })
+        Ok(holds(
+            done,
+            format!("{old} old pods, {} endpoints", endpoints.len()),
+        ))
     })
     .map_err(|error| error.context(ring.describe()))?;
     println!("six nodes rolled in {:.0} s", begin.elapsed().as_secs_f64());
@@ -88,31 +87,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
             .values()
             .all(|uid| !before.values().any(|old| old == uid));
         let settled = ring.condition("Reconciling")?.0 == "False";
-        Ok(if status == "True" && rolled && settled {
-            Ok(())
-        } else {
-            Err(message)
-        })
+        Ok(holds(status == "True" && rolled && settled, message))
     })
-}
-
-/// How often each container of the ring was restarted, all together, by pod.
-fn restarts(ring: &TestRing) -> Result<Vec<(String, u64)>> {
-    let of = |pod: &Value, list: &str| -> u64 {
-        let all = pod["status"][list].as_array().into_iter().flatten();
-        all.filter_map(|c| c["restartCount"].as_u64()).sum()
-    };
-    let mut counts: Vec<_> = ring
-        .pods()?
-        .iter()
-        .map(|pod| {
-            let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-            let count = of(pod, "containerStatuses") + of(pod, "initContainerStatuses");
-            (name.to_owned(), count)
-        })
-        .collect();
-    counts.sort();
-    Ok(counts)
 }
 
 #[test]
@@ -121,7 +97,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
     const MAX_MEMORY: u64 = 320 * 1024 * 1024 / 100 * 65;
     let fixture = fixture()?;
     let ring = fixture.ring()?;
-    let (before, restarted) = (ring.pod_uids()?, restarts(&ring)?);
+    let (before, restarted) = (ring.pod_uids()?, ring.restarts()?);
     let targets = ring.rack_targets()?.join(",");
     let args = ["hammer", "--targets", &targets, "--prefix", "grow"];
     let writer = Load::start(&args)?;
@@ -146,11 +122,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
         .map_err(|error| error.context(ring.describe()))?;
         wait_for("the store to use it", REPAIRED_WITHIN, || {
             let max = has(pod)?;
-            Ok(if max == MAX_MEMORY {
-                Ok(())
-            } else {
-                Err(max.to_string())
-            })
+            Ok(holds(max == MAX_MEMORY, max))
         })?;
     }
     let wrote = writer.stop()?;
@@ -163,16 +135,12 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
         }
         let settled = ring.condition("Reconciling")?.0 == "False";
         let all = limits.iter().all(|limit| limit.contains("256Mi"));
-        Ok(if all && settled {
-            Ok(())
-        } else {
-            Err(format!("{limits:?}"))
-        })
+        Ok(holds(all && settled, format!("{limits:?}")))
     })
     .map_err(|error| error.context(ring.describe()))?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?, before, "no pod was replaced");
-    assert_eq!(restarts(&ring)?, restarted, "no container was restarted");
+    assert_eq!(ring.restarts()?, restarted, "no container was restarted");
     Ok(())
 }
 
@@ -193,11 +161,7 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
         || {
             let ready = ring.condition("Ready")?;
             let told = ready.1 == "SuccessorRefused" && ready.2.contains("Ask for less memory");
-            Ok(if told {
-                Ok(())
-            } else {
-                Err(format!("{ready:?}"))
-            })
+            Ok(holds(told, format!("{ready:?}")))
         },
     )
     .map_err(|error| error.context(ring.describe()))?;
@@ -208,11 +172,7 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
         let endpoints = ring.endpoints(&ring.name)?.len();
         let ready = ring.condition("Ready")?;
         let healed = endpoints == 6 && ready.0 == "True";
-        Ok(if healed {
-            Ok(())
-        } else {
-            Err(format!("{ready:?}"))
-        })
+        Ok(holds(healed, format!("{ready:?}")))
     })
     .map_err(|error| error.context(ring.describe()))
 }
@@ -225,12 +185,8 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
     let text = open_example("three-zones.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
     let ring = TestRing::manifest(&fixture.cluster, &namespace, &text)?;
     ring.wait_ready()?;
-    let kubectl = |args: &[&str]| {
-        let mut all = vec!["-n", namespace.name.as_str()];
-        all.extend(args);
-        fixture.cluster.kubectl(&all)
-    };
-    let (before, restarted) = (ring.pod_uids()?, restarts(&ring)?);
+    let kubectl = |args: &[&str]| namespace.kubectl(args);
+    let (before, restarted) = (ring.pod_uids()?, ring.restarts()?);
     let sets = || {
         kubectl(&[
             "get",
@@ -258,11 +214,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
             let templates = asked("statefulset", path)?;
             let all = claims.iter().chain(&templates).all(|size| size == "1100Mi");
             let made = claims.len() == 3 && templates.len() == 3;
-            Ok(if all && made {
-                Ok(())
-            } else {
-                Err(format!("{claims:?} {templates:?}"))
-            })
+            Ok(holds(all && made, format!("{claims:?} {templates:?}")))
         },
     )
     .map_err(|error| error.context(ring.describe()))?;
@@ -278,16 +230,12 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
             let path = "jsonpath={.items[*].metadata.ownerReferences[0].uid}";
             let owners = asked("pods", path)?;
             let adopted = owners.len() == 3 && owners.iter().all(|uid| new.contains(uid.as_str()));
-            Ok(if adopted {
-                Ok(())
-            } else {
-                Err(format!("{owners:?}"))
-            })
+            Ok(holds(adopted, format!("{owners:?}")))
         },
     )?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?, before, "no pod was replaced");
-    assert_eq!(restarts(&ring)?, restarted, "no container was restarted");
+    assert_eq!(ring.restarts()?, restarted, "no container was restarted");
     let word = "kubectl.kubernetes.io/restartedAt=2026-01-01T00:00:00Z";
     kubectl(&["annotate", "dyn", "ring", word])?;
     wait_for("every pod to be another one", ROLLED_WITHIN, || {
@@ -298,11 +246,10 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
             .filter(|(name, uid)| before.get(*name) == Some(*uid));
         let old = old.count();
         assert!(endpoints >= 2, "more than one node was away at a time");
-        Ok(if old == 0 && endpoints == 3 {
-            Ok(())
-        } else {
-            Err(format!("{old} old pods, {endpoints} endpoints"))
-        })
+        Ok(holds(
+            old == 0 && endpoints == 3,
+            format!("{old} old pods, {endpoints} endpoints"),
+        ))
     })
     .map_err(|error| error.context(ring.describe()))?;
     racks_come_and_go(&ring)?;
@@ -334,12 +281,7 @@ fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     ring.patch(&json!({"spec": {"racks": racks}}))?;
     ring.wait_settled(4, ROLLED_WITHIN)?;
     let own = ring.rack_targets()?[3].clone();
-    let read = Load::run(&["verify", "--target", &own, "--keys", KEYS])?;
-    assert_eq!(
-        read.wrong, 0,
-        "the new rack has all keys: {:?}",
-        read.examples
-    );
+    Load::verify(&own, KEYS)?;
     let peers = |pod: &str| -> Result<String> {
         let target = format!(
             "http://{}:8080/REST/v1/admin/cluster_describe",
@@ -395,16 +337,11 @@ fn live_settings_restart_nothing() -> Result<()> {
     for pod in before.keys() {
         wait_for("the store to have the setting", REPAIRED_WITHIN, || {
             let said = ring.redis_cli(pod, &["config", "get", "maxmemory-policy"])?;
-            Ok(if said.contains("allkeys-lru") {
-                Ok(())
-            } else {
-                Err(said)
-            })
+            Ok(holds(said.contains("allkeys-lru"), said))
         })?;
     }
     let target = &ring.rack_targets()?[1];
-    let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
-    assert_eq!(read.wrong, 0, "{:?}", read.examples);
+    Load::verify(target, KEYS)?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?, before, "no pod was restarted");
     Ok(())
@@ -573,21 +510,16 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         "the operator to have settled",
         Duration::from_mins(1),
         || {
-            Ok(if ring.condition("Reconciling")?.0 == "False" {
-                Ok(())
-            } else {
-                Err("it reconciles".to_owned())
-            })
+            Ok(holds(
+                ring.condition("Reconciling")?.0 == "False",
+                "it reconciles",
+            ))
         },
     )?;
     let begin = Instant::now();
     let from = fs::metadata(&audit)?.len();
     wait_for("the window to pass", WINDOW * 2, || {
-        Ok(if begin.elapsed() >= WINDOW {
-            Ok(())
-        } else {
-            Err("not yet".to_owned())
-        })
+        Ok(holds(begin.elapsed() >= WINDOW, "not yet"))
     })?;
     let text = fs::read(&audit)?;
     let from = usize::try_from(from)?;
@@ -601,7 +533,10 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
             continue;
         };
         let user = event["user"]["username"].as_str().unwrap_or_default();
-        if !user.starts_with("system:serviceaccount:dynomite-system:") {
+        let namespace = event["objectRef"]["namespace"].as_str().unwrap_or_default();
+        // The ring of the job before this one may still be going.
+        let is_foreign = namespace.starts_with("e2e-") && namespace != NAMESPACE;
+        if is_foreign || !user.starts_with("system:serviceaccount:dynomite-system:") {
             continue;
         }
         let verb = event["verb"].as_str().unwrap_or_default();
@@ -635,32 +570,20 @@ fn bad_image_breaks_no_pod_and_reverting_heals() -> Result<()> {
         || {
             let ready = ring.condition("Ready")?;
             let told = ready.1 == "ImageNotPulled" && ready.2.contains("no-such-image");
-            Ok(if told {
-                Ok(())
-            } else {
-                Err(format!("{ready:?}"))
-            })
+            Ok(holds(told, format!("{ready:?}")))
         },
     )
     .map_err(|error| error.context(ring.describe()))?;
     assert_eq!(ring.endpoints(&ring.name)?.len(), 6, "no pod is broken");
-    let read = Load::run(&[
-        "verify",
-        "--target",
-        &ring.rack_targets()?[1],
-        "--keys",
-        KEYS,
-    ])?;
-    assert_eq!(read.wrong, 0, "{:?}", read.examples);
+    Load::verify(&ring.rack_targets()?[1], KEYS)?;
     ring.patch(&json!({"spec": {"store": {"image": image}}}))?;
     wait_for("the ring to heal", ROLLED_WITHIN, || {
         let endpoints = ring.endpoints(&ring.name)?.len();
         let ready = ring.condition("Ready")?;
-        Ok(if endpoints == 6 && ready.0 == "True" {
-            Ok(())
-        } else {
-            Err(format!("{ready:?}"))
-        })
+        Ok(holds(
+            endpoints == 6 && ready.0 == "True",
+            format!("{ready:?}"),
+        ))
     })
     .map_err(|error| error.context(ring.describe()))
 }
@@ -673,11 +596,7 @@ fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result
     let ring = TestRing::manifest(&fixture.cluster, &fixture.namespace, &wrong)?;
     wait_for("the other racks to serve", Duration::from_mins(2), || {
         let available = ring.condition("Available")?;
-        Ok(if available.0 == "True" {
-            Ok(())
-        } else {
-            Err(format!("{available:?}"))
-        })
+        Ok(holds(available.0 == "True", format!("{available:?}")))
     })
     .map_err(|error| error.context(ring.describe()))?;
     let said = ring.get()?.to_string();
@@ -692,25 +611,13 @@ fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result
     wait_for("the ring to be whole", Duration::from_mins(3), || {
         let ready = ring.condition("Ready")?;
         let endpoints = ring.endpoints(&ring.name)?.len();
-        Ok(if ready.0 == "True" && endpoints == 6 {
-            Ok(())
-        } else {
-            Err(format!("{ready:?}"))
-        })
+        Ok(holds(
+            ready.0 == "True" && endpoints == 6,
+            format!("{ready:?}"),
+        ))
     })
     .map_err(|error| error.context(ring.describe()))?;
-    let read = Load::run(&[
-        "verify",
-        "--target",
-        &ring.rack_targets()?[2],
-        "--keys",
-        KEYS,
-    ])?;
-    assert_eq!(
-        read.wrong, 0,
-        "the rack that came late has all keys: {:?}",
-        read.examples
-    );
+    Load::verify(&ring.rack_targets()?[2], KEYS)?;
     fixture
         .kubectl(&["delete", "dyn", &ring.name, "--timeout=60s"])
         .map(drop)
@@ -724,11 +631,7 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
     fixture.kubectl(&["delete", "dyn", &ring.name, "--timeout=60s"])?;
     wait_for("the pods to be gone", Duration::from_mins(2), || {
         let left = ring.pods()?.len();
-        Ok(if left == 0 {
-            Ok(())
-        } else {
-            Err(format!("{left} pods"))
-        })
+        Ok(holds(left == 0, format!("{left} pods")))
     })?;
     let claims = fixture.cluster.json(&[
         "get",
@@ -748,8 +651,7 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
     ring.wait_ready()?;
     assert_eq!(ring.tokens()?, tokens, "each node keeps its token");
     for target in ring.rack_targets()? {
-        let read = Load::run(&["verify", "--target", &target, "--keys", KEYS])?;
-        assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+        Load::verify(&target, KEYS)?;
     }
     Ok(())
 }

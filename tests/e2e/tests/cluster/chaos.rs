@@ -28,7 +28,9 @@ use dynomite_e2e::ring::open_example;
 use dynomite_e2e::ring::said;
 use dynomite_e2e::small_disk::{self, SmallDisks};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
-use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, holds, wait_for,
+};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "e2e-chaos";
@@ -588,11 +590,10 @@ impl World<'_> {
             small_disk::fill(uid)?;
             let findings = self.node(pod)?["findings"].to_string();
             let told = ["StoreCannotSave", "the data volume is full"];
-            Ok(if told.iter().any(|words| findings.contains(words)) {
-                Ok(())
-            } else {
-                Err(findings)
-            })
+            Ok(holds(
+                told.iter().any(|words| findings.contains(words)),
+                findings,
+            ))
         })
     }
 
@@ -605,11 +606,7 @@ impl World<'_> {
         }
         let noticed = wait_for("missed writes to be noticed", DIFFERS_WITHIN, || {
             let level = self.ring.condition("ReplicasLevel")?;
-            Ok(if level.0 == "False" {
-                Ok(())
-            } else {
-                Err(level.2)
-            })
+            Ok(holds(level.0 == "False", level.2))
         });
         if noticed.is_err() {
             println!("no replica has missed a write");
@@ -639,14 +636,13 @@ impl World<'_> {
             let staying = pods.len() == 6 && !pods.iter().any(|pod| leaving(&pod));
             let told = ready.0 == "True" && reconciling.0 == "False" && level;
             let whole = told && endpoints == 6 && staying;
-            Ok(if whole {
-                Ok(())
-            } else {
-                Err(format!(
+            Ok(holds(
+                whole,
+                format!(
                     "{endpoints} endpoints, Ready {}: {}; Reconciling {}: {}",
                     ready.0, ready.2, reconciling.0, reconciling.2
-                ))
-            })
+                ),
+            ))
         })
     }
 
@@ -741,11 +737,10 @@ impl World<'_> {
             let status = self.cluster.json(&args)?["status"].clone();
             let phase = status["phase"].as_str().unwrap_or_default();
             ensure!(phase != "Failed" && phase != "RolledBack", "{status}");
-            Ok(if phase == "Completed" {
-                Ok(())
-            } else {
-                Err(format!("{phase}: {}", status["message"]))
-            })
+            Ok(holds(
+                phase == "Completed",
+                format!("{phase}: {}", status["message"]),
+            ))
         })?;
         for (rack, state) in self.read(file)? {
             ensure!(

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing};
+use dynomite_e2e::{Load, TestCluster, TestRing, prepare};
 
 /// A pod that stays, with Redis' own programs in it.
 fn client_pod(image: &str) -> String {
@@ -34,9 +34,7 @@ spec:
 
 #[test]
 fn clients_of_others_work_through_the_service() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-clients")?;
+    let (cluster, namespace) = prepare("e2e-clients")?;
     let ring = TestRing::example(&cluster, &namespace, "memory-only.yaml")?;
     cluster.apply(
         &namespace.name,

@@ -13,7 +13,8 @@ use dynomite_e2e::data::{self, DataDigest};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, recording, wait_for,
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, holds, prepare,
+    recording, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -66,11 +67,7 @@ impl World<'_> {
             let status = &made["status"];
             let phase = status["phase"].as_str().unwrap_or_default();
             ensure!(phase != "Failed" && phase != "RolledBack", "{status}");
-            Ok(if phase == "Completed" {
-                Ok(())
-            } else {
-                Err(status.to_string())
-            })
+            Ok(holds(phase == "Completed", status))
         })
     }
 
@@ -291,9 +288,7 @@ fn no_write_is_lost(load: Load) -> Result<()> {
 
 #[test]
 fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-earlier-rescaled")?;
+    let (cluster, namespace) = prepare("e2e-earlier-rescaled")?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
     ring.wait_ready()?;
     let world = World {

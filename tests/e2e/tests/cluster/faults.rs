@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::data::level;
-use dynomite_e2e::harm::{self, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
+use dynomite_e2e::harm::{self, Cordon, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::{
-    CommandOutput, EndpointWatch, Load, SharedRing, Tally, TestCluster, TestRing, wait_for,
+    CommandOutput, EndpointWatch, Load, SharedRing, Tally, TestCluster, TestRing, holds, wait_for,
 };
 use dynomite_e2e::{canary, order};
 use serde_json::json;
@@ -208,7 +208,7 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
         resident < limit_mib * 1024,
         "the sidecar's {figure} is {resident} KiB"
     );
-    let restarts = restarts(&ring, victim)?;
+    let restarts = ring.restarts()?[victim];
     let ready = |ring: &TestRing| -> Result<serde_json::Value> {
         let pods = ring.pods()?;
         let pod = pods.iter().find(|p| p["metadata"]["name"] == victim);
@@ -219,11 +219,7 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     // The ring knows that a node is ready before Kubernetes does.
     wait_for("Kubernetes to call the pod ready", NOTICED_WITHIN, || {
         let ready = ready(&ring)?;
-        Ok(if ready["status"] == "True" {
-            Ok(())
-        } else {
-            Err(ready.to_string())
-        })
+        Ok(holds(ready["status"] == "True", &ready))
     })?;
     let before = ready(&ring)?["lastTransitionTime"].clone();
     harm::replace_sidecar(&uid, signal)?;
@@ -248,26 +244,11 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
         );
     }
     assert_eq!(
-        self::restarts(&ring, victim)?,
+        ring.restarts()?[victim],
         restarts,
         "no container was restarted"
     );
     Ok(())
-}
-
-fn restarts(ring: &TestRing, pod: &str) -> Result<u64> {
-    let pods = ring.pods()?;
-    let pod = pods
-        .iter()
-        .find(|p| p["metadata"]["name"] == pod)
-        .context("the pod is there")?;
-    let of = |list: &str| {
-        let all = pod["status"][list].as_array().cloned().unwrap_or_default();
-        all.iter()
-            .filter_map(|c| c["restartCount"].as_u64())
-            .sum::<u64>()
-    };
-    Ok(of("containerStatuses") + of("initContainerStatuses"))
 }
 
 #[test]
@@ -285,8 +266,7 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back_in_long_runs() -> Result<()
             ring.wait_endpoint(victim, false, Duration::from_mins(2))?;
         }
         for target in &ring.rack_targets()?[..2] {
-            let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
-            assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+            Load::verify(target, KEYS)?;
         }
         let (available, reason, _) = ring.condition("Available")?;
         assert_eq!(available, "True", "two racks are a quorum: {reason}");
@@ -309,8 +289,7 @@ fn lost_packets_cost_time_and_no_write_in_long_runs() -> Result<()> {
     for way in [Way::In, Way::Out] {
         let _loss = OneWay::losing("node3", way, 20)?;
         for target in &ring.rack_targets()?[..2] {
-            let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
-            assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+            Load::verify(target, KEYS)?;
         }
     }
     ring.wait_settled(6, SETTLED_WITHIN)?;
@@ -477,17 +456,6 @@ fn eviction_takes_one_replica_at_a_time() -> Result<()> {
     .map(drop)
 }
 
-/// A Kubernetes node that takes no pods until this is dropped.
-struct Cordoned<'a>(&'a SharedRing, &'static str);
-
-impl Drop for Cordoned<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.kubectl(&["uncordon", self.1]) {
-            eprintln!("{} is still cordoned: {error:#}", self.1);
-        }
-    }
-}
-
 #[test]
 fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
     let fixture = fixture()?;
@@ -496,7 +464,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
     let targets = ring.rack_targets()?[..2].join(",");
     let writer = Load::hammer(&targets, "drain")?;
     {
-        let _cordoned = Cordoned(fixture, "node3");
+        let _cordoned = Cordon::of(&fixture.cluster, "kubernetes.io/hostname=node3")?;
         // The operator and the name server stay, because later tests need them.
         let drain = [
             "drain",
@@ -512,8 +480,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
         assert!(!left && names.len() == 4, "{}", ring.describe());
         assert_eq!(ring.condition("Available")?.0, "True");
         for target in &ring.rack_targets()?[..2] {
-            let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
-            assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+            Load::verify(target, KEYS)?;
         }
     }
     ring.wait_settled(6, SETTLED_WITHIN)?;
@@ -557,11 +524,7 @@ fn ring_lives_without_operator_and_api_server_in_long_runs() -> Result<()> {
         );
         // The API server stays away for the whole time, with the load going on.
         wait_for("the time without an API server to pass", away * 2, || {
-            Ok(if begin.elapsed() >= away {
-                Ok(())
-            } else {
-                Err("not yet".to_owned())
-            })
+            Ok(holds(begin.elapsed() >= away, "not yet"))
         })?;
     }
     let wrote = witnesses.judge()?;

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{
-    Load, Namespace, Operator, TestCluster, TestRing, data, long, operator, power, wait_for,
-};
+use dynomite_e2e::{Load, TestCluster, TestRing, data, long, operator, power, prepare, wait_for};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -23,9 +21,7 @@ const KEYS: &str = "200";
 #[test]
 fn small_rings_that_were_off_together_come_back_together_in_long_runs() -> Result<()> {
     let count = if long() { 20 } else { 5 };
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-many")?;
+    let (cluster, namespace) = prepare("e2e-many")?;
     let apply = || -> Result<Vec<TestRing<'_>>> {
         let ring = |i| TestRing::small(&cluster, &namespace, &format!("ring{i}"), &RACKS, "Volume");
         (0..count).map(ring).collect()

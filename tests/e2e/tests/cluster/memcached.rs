@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::harm::{self, CutOff, ENGINE};
-use dynomite_e2e::{Load, Namespace, Operator, Tally, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Tally, TestCluster, TestRing, prepare, wait_for};
 use serde_json::{Value, json};
 
 const EXAMPLE: &str = include_str!("../../../../deploy/examples/memcached.yaml");
@@ -54,9 +54,7 @@ fn ensure_warm(tally: &Tally) -> Result<()> {
 
 #[test]
 fn a_roll_under_load_keeps_the_cache_warm_and_a_backup_is_refused() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-memcached")?;
+    let (cluster, namespace) = prepare("e2e-memcached")?;
     let ring = start(&cluster, &namespace, "DC_ONE")?;
     let backup = json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
@@ -101,9 +99,7 @@ fn heals(
 
 #[test]
 fn crashes_and_a_partition_bring_no_value_back_in_long_runs() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-memcached-faults")?;
+    let (cluster, namespace) = prepare("e2e-memcached-faults")?;
     let ring = start(&cluster, &namespace, "DC_QUORUM")?;
     let running = load(&ring, "300")?;
     let pods: Vec<_> = ring.pod_uids()?.into_iter().collect();

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm;
 use dynomite_e2e::operator::{NAMESPACE, RELEASE};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
 
 /// The smallest ring with a replica: two racks of one node, in memory.
@@ -79,11 +79,7 @@ fn ring_lives_on_while_the_release_is_gone_in_long_runs() -> Result<()> {
         || {
             let ring = ring.get()?;
             let seen = ring["status"]["observedGeneration"] == ring["metadata"]["generation"];
-            Ok(if seen {
-                Ok(())
-            } else {
-                Err(ring["status"].to_string())
-            })
+            Ok(holds(seen, &ring["status"]))
         },
     )
     .map_err(|error| error.context(operator.log().unwrap_or_default()))?;

@@ -8,7 +8,7 @@ use dynomite_e2e::data::{fill, level};
 use dynomite_e2e::harm::{self, ENGINE};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
-use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, ObjectStorage, TestCluster, TestRing, prepare, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for the ring to recover from a change or a fault.
@@ -71,9 +71,7 @@ fn under_load(ring: &TestRing, prefix: &str, change: impl FnOnce() -> Result<()>
 
 #[test]
 fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-order")?;
+    let (cluster, namespace) = prepare("e2e-order")?;
     let classical = manifest(&["a", "b", "c"], "DC_QUORUM", "Classical");
     let ring = TestRing::manifest(&cluster, &namespace, &classical.to_string())?;
     ring.wait_ready()?;
@@ -128,9 +126,7 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
 
 #[test]
 fn a_new_ring_in_one_order_is_rolled_and_restored_in_long_runs() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-order-new")?;
+    let (cluster, namespace) = prepare("e2e-order-new")?;
     ObjectStorage::start(&cluster, &namespace)?;
     let mut ordered = manifest(&["a", "b"], "DC_ONE", "One");
     ordered["spec"]["backup"] = json!({"stores": [{

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, operator, wait_for};
+use dynomite_e2e::{Operator, TestCluster, TestRing, holds, operator, prepare, wait_for};
 use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_mins(3);
@@ -103,9 +103,7 @@ fn kustomize_renames_the_secrets_and_rings_that_a_resource_names() -> Result<()>
 
 #[test]
 fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-platforms")?;
+    let (cluster, namespace) = prepare("e2e-platforms")?;
     namespace.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"])?;
     wait_for("the quota to count", WITHIN, || {
         let used = namespace.kubectl(&["get", "quota", "limits", "-o=jsonpath={.status.used}"])?;
@@ -137,11 +135,7 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
     assert_eq!(service["spec"]["type"], "LoadBalancer");
     wait_for("the own Service to have all nodes", WITHIN, || {
         let nodes = ring.endpoints("redis")?;
-        Ok(if nodes.len() == 3 {
-            Ok(())
-        } else {
-            Err(format!("{nodes:?}"))
-        })
+        Ok(holds(nodes.len() == 3, format!("{nodes:?}")))
     })?;
 
     let mut cases = vec![(refused, "Progressing"), (ring.get()?, "Healthy")];
@@ -163,9 +157,7 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
 /// Spreading the ring as a whole would also allow two replicas of one token on a machine.
 #[test]
 fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-spread")?;
+    let (cluster, namespace) = prepare("e2e-spread")?;
     let mut manifest = read("deploy/examples/three-zones.yaml")?;
     manifest["spec"]["racks"] = json!([{"name": "a"}, {"name": "b"}, {"name": "c"}]);
     let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
@@ -245,11 +237,7 @@ fn assert_flux_health(cluster: &TestCluster, cases: &[(Value, &str)]) -> Result<
         let said = cluster
             .try_kubectl(&["create", "configmap", name, "--dry-run=server"], None)?
             .stderr;
-        Ok(if said.contains(&expected) {
-            Ok(())
-        } else {
-            Err(said)
-        })
+        Ok(holds(said.contains(&expected), said))
     })?;
     cluster
         .kubectl(&[
@@ -280,9 +268,7 @@ fn literal(value: &Value) -> String {
 #[test]
 fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions_in_long_runs()
 -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-store-image")?;
+    let (cluster, namespace) = prepare("e2e-store-image")?;
     let ring = TestRing::small(&cluster, &namespace, "ring", &["a"], "Volume")?;
     ring.wait_ready()?;
     ring.redis_cli("ring-a-0", &["SET", "key", "kept"])?;

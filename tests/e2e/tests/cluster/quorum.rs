@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::ring::READY_WITHIN;
-use dynomite_e2e::{Load, Namespace, Operator, Tally, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Tally, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for exchanging or adding racks.
@@ -57,9 +57,7 @@ fn assert_whole(tally: &Tally) {
 
 #[test]
 fn racks_that_cannot_start_yet_fail_no_write_in_long_runs() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-quorum")?;
+    let (cluster, namespace) = prepare("e2e-quorum")?;
     let ring = ring(&cluster, &namespace, &["a", "b", "c"])?;
     let writer = write(&cluster, &ring, "ring-a", "0")?;
     let mut racks = named(&["a", "b", "c"]);
@@ -81,9 +79,7 @@ fn racks_that_cannot_start_yet_fail_no_write_in_long_runs() -> Result<()> {
 
 #[test]
 fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-racks")?;
+    let (cluster, namespace) = prepare("e2e-racks")?;
     let ring = ring(&cluster, &namespace, &["a"])?;
     let writer = write(&cluster, &ring, "ring-a", "0")?;
     let racks = ["a", "b", "c"];
@@ -113,11 +109,7 @@ fn counted(cluster: &TestCluster, ring: &TestRing, racks: &[&str]) -> Result<()>
             );
             let report = cluster.read(&path)?;
             let used = &report["engine"]["quorumRacks"];
-            Ok(if *used == json!(racks) {
-                Ok(())
-            } else {
-                Err(format!("{pod}: {used}"))
-            })
+            Ok(holds(*used == json!(racks), format!("{pod}: {used}")))
         })
         .with_context(|| ring.describe())?;
     }

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::harm::{self, Off, OneWay, Way};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::harm::{self, Cordon, Off, OneWay, Way};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::json;
 
 /// Within what time a ring that was off is whole again.
@@ -19,9 +19,7 @@ struct Place {
 
 impl Place {
     fn new(name: &str) -> Result<Self> {
-        let cluster = TestCluster::from_env()?;
-        Operator::ensure(&cluster)?;
-        let namespace = Namespace::create(&cluster, name)?;
+        let (cluster, namespace) = prepare(name)?;
         Ok(Self { cluster, namespace })
     }
 
@@ -42,36 +40,6 @@ fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
     Ok(())
 }
 
-/// Cordons all Kubernetes nodes until it is dropped.
-struct Closed<'a> {
-    cluster: &'a TestCluster,
-    nodes: Vec<String>,
-}
-
-impl<'a> Closed<'a> {
-    fn new(cluster: &'a TestCluster) -> Result<Self> {
-        let names = cluster.kubectl(&["get", "nodes", "-o", "name"])?;
-        let nodes = names.lines().map(str::to_owned).collect();
-        let closed = Self { cluster, nodes };
-        closed.say("cordon")?;
-        Ok(closed)
-    }
-
-    fn say(&self, word: &str) -> Result<()> {
-        let mut args = vec![word];
-        args.extend(self.nodes.iter().map(String::as_str));
-        self.cluster.kubectl(&args).map(drop)
-    }
-}
-
-impl Drop for Closed<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = self.say("uncordon") {
-            eprintln!("the cluster's nodes take no pods: {error:#}");
-        }
-    }
-}
-
 /// Waits until a node's store has taken so many writes more.
 fn writes_go_on(ring: &TestRing<'_>, pod: &str, count: u64) -> Result<()> {
     let taken = || -> Result<u64> {
@@ -87,11 +55,7 @@ fn writes_go_on(ring: &TestRing<'_>, pod: &str, count: u64) -> Result<()> {
     let before = taken()?;
     wait_for("writes to go on", Duration::from_secs(30), || {
         let now = taken()?.saturating_sub(before);
-        Ok(if now >= count {
-            Ok(())
-        } else {
-            Err(format!("{now} writes"))
-        })
+        Ok(holds(now >= count, format!("{now} writes")))
     })
 }
 
@@ -104,7 +68,7 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     // hide a loss.
     overwrite(&place, "ring-dc1-b-0", "before")?;
     // Its successor cannot be scheduled before the other nodes are gone, so it copies no data.
-    let closed = Closed::new(&place.cluster)?;
+    let closed = Cordon::all(&place.cluster)?;
     place.kubectl(&["delete", "pod", "ring-dc1-a-0"])?;
     overwrite(&place, "ring-dc1-b-0", "after")?;
     let killed = [
@@ -197,11 +161,10 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
         let missing = format!("any longer: {}-{rack}-0", ring.name);
         wait_for("two racks to serve", BACK_WITHIN, || {
             let (heard, endpoints) = (ring.events(reason)?.concat(), ring.endpoints(&ring.name)?);
-            Ok(if heard.contains(&missing) && endpoints.len() == 2 {
-                Ok(())
-            } else {
-                Err(format!("{heard} {endpoints:?}"))
-            })
+            Ok(holds(
+                heard.contains(&missing) && endpoints.len() == 2,
+                format!("{heard} {endpoints:?}"),
+            ))
         })
         .map_err(|error| error.context(ring.describe()))?;
     }
@@ -234,11 +197,7 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
     place.kubectl(&["delete", "dyn", "ring", "--timeout=60s"])?;
     wait_for("the pods to be gone", BACK_WITHIN, || {
         let left = ring.pods()?.len();
-        Ok(if left == 0 {
-            Ok(())
-        } else {
-            Err(format!("{left} pods"))
-        })
+        Ok(holds(left == 0, format!("{left} pods")))
     })?;
     let keys = "1000";
     let ring = place.ring("ring", &RACKS, "Volume")?;
@@ -249,8 +208,7 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
     let ring = place.ring("ring", &RACKS, "Volume")?;
     comes_back(&ring, 3)?;
     for target in ring.rack_targets()? {
-        let read = Load::run(&["verify", "--target", &target, "--keys", keys])?;
-        assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+        Load::verify(&target, keys)?;
     }
     Ok(())
 }

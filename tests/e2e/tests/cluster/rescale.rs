@@ -10,7 +10,8 @@ use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, wait_for,
+    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, prepare,
+    wait_for,
 };
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
@@ -287,9 +288,7 @@ fn range_count(status: &Value) -> usize {
 
 #[test]
 fn three_racks_grow_and_shrink_under_load() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-rescale")?;
+    let (cluster, namespace) = prepare("e2e-rescale")?;
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
 
@@ -333,9 +332,7 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
 
 #[test]
 fn one_rack_with_snapshots_grows_restores_and_shrinks_in_long_runs() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-rescale-one")?;
+    let (cluster, namespace) = prepare("e2e-rescale-one")?;
     let scene = Scene::new(&cluster, &namespace, 1, "rdb")?;
     let resize = |nodes: usize| {
         let targets = scene.ring.rack_targets()?.join(",");

@@ -8,7 +8,7 @@ use dynomite_e2e::data::level;
 use dynomite_e2e::harm::{self, Off, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::restart::Restart;
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, operator, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, operator, prepare, wait_for};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -66,9 +66,7 @@ fn returns(cluster: &TestCluster, ring: &TestRing, pod: &str, since: Timestamp) 
 
 #[test]
 fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-restarts")?;
+    let (cluster, namespace) = prepare("e2e-restarts")?;
     let (ring, cache) = (
         apply(&cluster, &namespace, "ring", "Volume")?,
         apply(&cluster, &namespace, "cache", "None")?,

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_e2e::canary;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
 
 const KEYS: u64 = 10_000;
@@ -53,11 +53,7 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     wait_for("the ring to say that keys differ", limit, || {
         let level = ring.condition("ReplicasLevel")?;
         let told = level.1 == "ReplicasDiffer" && level.2.starts_with("2 keys");
-        Ok(if told {
-            Ok(())
-        } else {
-            Err(format!("{level:?}"))
-        })
+        Ok(holds(told, format!("{level:?}")))
     })?;
     let still = ring.redis_cli("ring-dc1-a-0", &["GET", "canary-raced"])?;
     ensure!(still == "canary-first", "it is only told: {still}");
@@ -65,11 +61,10 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     wait_for("the replicas to be level", limit, || {
         let level = ring.condition("ReplicasLevel")?;
         // Netflix's engine does not number writes, so the status only says that no replicas differ.
-        Ok(if level.0 == "True" || level.1 == "NotNumbered" {
-            Ok(())
-        } else {
-            Err(format!("{level:?}"))
-        })
+        Ok(holds(
+            level.0 == "True" || level.1 == "NotNumbered",
+            format!("{level:?}"),
+        ))
     })?;
     for rack in racks {
         let pod = format!("ring-{rack}-0");
@@ -208,11 +203,7 @@ fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestR
         Duration::from_secs(30),
         || {
             let now = ring.tokens()?;
-            Ok(if now == before {
-                Ok(())
-            } else {
-                Err(format!("{now:?}"))
-            })
+            Ok(holds(now == before, format!("{now:?}")))
         },
     )?;
     ring.wait_settled(6, Duration::from_mins(1))?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Namespace, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for the operator to notice and report a change.
@@ -33,19 +33,12 @@ fn manifest() -> String {
 struct World {
     cluster: TestCluster,
     namespace: Namespace,
-    _operator: Operator,
 }
 
 impl World {
     fn new(name: &str) -> Result<Self> {
-        let cluster = TestCluster::from_env()?;
-        let operator = Operator::ensure(&cluster)?;
-        let namespace = Namespace::create(&cluster, name)?;
-        Ok(Self {
-            cluster,
-            namespace,
-            _operator: operator,
-        })
+        let (cluster, namespace) = prepare(name)?;
+        Ok(Self { cluster, namespace })
     }
 
     fn ring(&self) -> Result<TestRing<'_>> {
@@ -55,9 +48,7 @@ impl World {
     }
 
     fn kubectl(&self, args: &[&str]) -> Result<String> {
-        let mut all = vec!["-n", self.namespace.name.as_str()];
-        all.extend(args);
-        self.cluster.kubectl(&all)
+        self.namespace.kubectl(args)
     }
 
     fn apply(&self, object: &Value) -> Result<()> {
@@ -92,11 +83,7 @@ fn wait_told(ring: &TestRing<'_>, words: &[&str]) -> Result<()> {
 fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &str) -> Result<()> {
     wait_for(what, CHANGED_WITHIN, || {
         let now = ring.pod_uids()?;
-        Ok(if now != *before && now.len() == 1 {
-            Ok(())
-        } else {
-            Err(format!("{now:?}"))
-        })
+        Ok(holds(now != *before && now.len() == 1, format!("{now:?}")))
     })
     .map_err(|error| error.context(ring.describe()))
 }
@@ -251,11 +238,7 @@ fn writes_of_other_tools_are_kept() -> Result<()> {
         ring.patch(&json!({"spec": {"store": {"resources": {"limits": {"memory": amount}}}}}))?;
         wait_for("the pod to have the memory", CHANGED_WITHIN, || {
             let has = memory_of(&world)?;
-            Ok(if has == format!("{amount} {amount}") {
-                Ok(())
-            } else {
-                Err(has)
-            })
+            Ok(holds(has == format!("{amount} {amount}"), has))
         })
         .map_err(|error| error.context(ring.describe()))?;
         ring.wait_settled(1, CHANGED_WITHIN)?;
@@ -300,11 +283,7 @@ fn a_size_that_was_mistyped_is_taken_back_and_a_local_store_reaches_the_pods() -
     wait_for("the pod to have the volume", CHANGED_WITHIN, || {
         let volumes = world.kubectl(&["get", "pod", POD, "-o", "jsonpath={.spec.volumes}"])?;
         let now = ring.pod_uids()?;
-        Ok(if volumes.contains("\"bk\"") && now != before {
-            Ok(())
-        } else {
-            Err(volumes)
-        })
+        Ok(holds(volumes.contains("\"bk\"") && now != before, volumes))
     })
     .map_err(|error| error.context(ring.describe()))?;
     ring.wait_settled(1, CHANGED_WITHIN)

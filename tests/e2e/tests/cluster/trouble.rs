@@ -10,7 +10,7 @@ use dynomite_api::annotations::ANNOTATION_SHAPE;
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::load::sibling;
 use dynomite_e2e::trouble::Trouble;
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to be Ready, or rolled, in spite of the faults.
@@ -118,11 +118,7 @@ fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String,
     let ring = TestRing::manifest(cluster, namespace, RING)?;
     wait_for("the ring to be Ready", DONE_WITHIN, || {
         let (status, _, message) = ring.condition("Ready")?;
-        Ok(if status == "True" {
-            Ok(())
-        } else {
-            Err(message)
-        })
+        Ok(holds(status == "True", message))
     })
     .map_err(|error| error.context(ring.describe()))?;
     let (before, volumes_before) = (ring.pod_uids()?, volumes(&ring, cluster)?);
@@ -136,11 +132,7 @@ fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String,
         let (ready, _, message) = ring.condition("Ready")?;
         let (reconciling, _, _) = ring.condition("Reconciling")?;
         let done = old == 0 && now.len() == 3 && ready == "True" && reconciling == "False";
-        Ok(if done {
-            Ok(())
-        } else {
-            Err(format!("{old} old pods; {message}"))
-        })
+        Ok(holds(done, format!("{old} old pods; {message}")))
     })
     .map_err(|error| error.context(ring.describe()))?;
     let rolled = ring.pod_uids()?;

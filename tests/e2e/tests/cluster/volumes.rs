@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::small_disk::{self, SmallDisks};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 const KEYS: &str = "500";
@@ -49,9 +49,7 @@ fn delete_class(cluster: &TestCluster, name: &str) -> Result<()> {
 #[test]
 fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can_in_long_runs() -> Result<()> {
     const CLASS: &str = "e2e-late";
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-unbound")?;
+    let (cluster, namespace) = prepare("e2e-unbound")?;
     delete_class(&cluster, CLASS)?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest("late", 2, CLASS))?;
     ring.wait_unready("VolumeNotBound", CLASS, TOLD_WITHIN)?;
@@ -75,13 +73,11 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can_in_long_runs() -> R
     cluster.kubectl(&gone)?;
     ring.wait_unready("VolumeNotBound", claim, TOLD_WITHIN)?;
     assert_eq!(ring.condition("Available")?.0, "True");
-    let read = Load::run(&["verify", "--target", &targets[0], "--keys", KEYS])?;
-    assert_eq!(read.wrong, 0, "{:?}", read.examples);
+    Load::verify(&targets[0], KEYS)?;
     make_class(&cluster, CLASS)?;
     ring.wait_settled(2, WHOLE_WITHIN)?;
     for target in &targets {
-        let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
-        assert_eq!(read.wrong, 0, "through {target}: {:?}", read.examples);
+        Load::verify(target, KEYS)?;
     }
     namespace.delete(WHOLE_WITHIN)?;
     delete_class(&cluster, CLASS)
@@ -123,11 +119,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
         let told = ["StoreCannotSave", "VolumeNearlyFull"]
             .iter()
             .all(|wanted| found.iter().any(|reason| reason == wanted));
-        Ok(if told {
-            Ok(())
-        } else {
-            Err(format!("{found:?}"))
-        })
+        Ok(holds(told, format!("{found:?}")))
     })
     .map_err(|error| error.context(ring.describe()))?;
     small_disk::free(&uids[victim])?;
@@ -151,11 +143,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
         // Netflix's engine does not number writes: only the stores can be compared.
         let told = level.0 == "True" || level.1 == "NotNumbered";
         let same = counts.iter().all(|count| count == &counts[0]);
-        Ok(if same && told {
-            Ok(())
-        } else {
-            Err(format!("{counts:?}, {level:?}"))
-        })
+        Ok(holds(same && told, format!("{counts:?}, {level:?}")))
     })?;
     for target in &targets {
         let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;

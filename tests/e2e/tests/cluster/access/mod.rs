@@ -14,7 +14,9 @@ use dynomite_e2e::dial::Dial;
 use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::mutual_tls::read_page;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
-use dynomite_e2e::{Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, wait_for};
+use dynomite_e2e::{
+    Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, holds, wait_for,
+};
 use serde_json::{Value, json};
 
 use self::scene::{CHANGED_WITHIN, DATA, Scene};
@@ -205,11 +207,7 @@ impl Scene<'_> {
             let report = report("ring-c-0")?;
             let has_copied =
                 report["proof"]["kind"] == "WarmUp" && is_later(&report["proof"]["since"]);
-            Ok(if has_copied && report["ready"] == true {
-                Ok(())
-            } else {
-                Err(report.to_string())
-            })
+            Ok(holds(has_copied && report["ready"] == true, &report))
         })?;
         self.ring.wait_settled(3, CHANGED_WITHIN)?;
         self.under_load("backing up and comparing", || {
@@ -321,11 +319,7 @@ impl Scene<'_> {
                     .filter(|(_, it)| !it.contains("timed out"))
                     .map(|(port, _)| port)
                     .collect();
-                Ok(if open == reached {
-                    Ok(())
-                } else {
-                    Err(format!("{open:?} are reached"))
-                })
+                Ok(holds(open == reached, format!("{open:?} are reached")))
             })?;
         }
         Ok(())
@@ -461,11 +455,7 @@ impl Scene<'_> {
         let wait_asked = |words: &str| {
             wait_for(words, CHANGED_WITHIN, || {
                 let asked = format!("{} are asked for", self.cluster.read(&path)?["items"]);
-                Ok(if asked.contains(words) {
-                    Ok(())
-                } else {
-                    Err(asked)
-                })
+                Ok(holds(asked.contains(words), asked))
             })
         };
         self.other
@@ -480,11 +470,7 @@ impl Scene<'_> {
         self.put_secret("other-issued-tls", &json!(issued))?;
         wait_for("the issuer's CA to be published", CHANGED_WITHIN, || {
             let trusted = self.secret("other-app")?["ca.crt"].clone();
-            Ok(if trusted == issued["ca.crt"] {
-                Ok(())
-            } else {
-                Err(trusted)
-            })
+            Ok(holds(trusted == issued["ca.crt"], trusted))
         })?;
         self.other
             .patch(&json!({"spec": {"tls": {"issuerRef": null}}}))?;

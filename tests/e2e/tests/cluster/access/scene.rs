@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::dial::Dial;
-use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for one change of access, with its overlap.
@@ -61,11 +61,10 @@ impl Scene<'_> {
                 && dynomite_e2e::ring::said(&ring, "Closed").1 == closed
                 && status["access"]["overlapUntil"].is_null()
                 && (closed != "Open" || status["access"].is_null());
-            Ok(if is_over {
-                Ok(())
-            } else {
-                Err(format!("{} {}", status["access"], status["conditions"]))
-            })
+            Ok(holds(
+                is_over,
+                format!("{} {}", status["access"], status["conditions"]),
+            ))
         })
     }
 

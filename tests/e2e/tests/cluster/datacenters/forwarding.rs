@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use dynomite_e2e::harm::{self, CutOff, STORE};
 use dynomite_e2e::ring::open_example;
 use dynomite_e2e::ring::{READY_WITHIN, said};
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Load, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-datacenters";
@@ -50,9 +50,7 @@ fn wait_level(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize
 
 #[test]
 fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, NAMESPACE)?;
+    let (cluster, namespace) = prepare(NAMESPACE)?;
     let text = open_example("two-datacenters.yaml")?;
     let text = text.replace(".default.svc", &format!(".{NAMESPACE}.svc"));
     let (near, far) = text.split_once("---\n").context("two documents")?;
@@ -102,11 +100,10 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
             keys(&near, "near-dc1-a-0", "again")?,
             keys(&near, FAR, "again")?,
         );
-        Ok(if there == here {
-            Ok(())
-        } else {
-            Err(format!("{} of {}", here.len(), there.len()))
-        })
+        Ok(holds(
+            there == here,
+            format!("{} of {}", here.len(), there.len()),
+        ))
     })?;
 
     // A restarted store uses only its own datacenter's data, here its own volume. The
@@ -139,11 +136,10 @@ fn followed(ring: &TestRing) -> Result<(BTreeSet<String>, String)> {
 fn wait_followed(near: &TestRing, wanted: &BTreeSet<String>, answers: &str) -> Result<()> {
     wait_for("the other side to be followed", REPLICATED_WITHIN, || {
         let found = followed(near)?;
-        Ok(if (&found.0, found.1.as_str()) == (wanted, answers) {
-            Ok(())
-        } else {
-            Err(format!("{found:?}, and not {wanted:?}"))
-        })
+        Ok(holds(
+            (&found.0, found.1.as_str()) == (wanted, answers),
+            format!("{found:?}, and not {wanted:?}"),
+        ))
     })
     .map_err(|error| error.context(near.describe()))
 }
@@ -184,15 +180,10 @@ fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> 
                 keys(near, FAR, "followed")?,
                 keys(near, "far-dc2-b-0", "followed")?,
             ];
-            Ok(if here.iter().all(|keys| *keys == there) {
-                Ok(())
-            } else {
-                Err(format!(
-                    "{} keys, there {:?}",
-                    there.len(),
-                    here.map(|h| h.len())
-                ))
-            })
+            Ok(holds(
+                here.iter().all(|keys| *keys == there),
+                format!("{} keys, there {:?}", there.len(), here.map(|h| h.len())),
+            ))
         },
     )?;
 

@@ -12,8 +12,9 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
+use dynomite_e2e::harm::Cordon;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
-use dynomite_e2e::{Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
+use dynomite_e2e::{Namespace, ObjectStorage, TestCluster, TestRing, prepare, wait_for};
 use serde_json::{Value, json};
 
 use browser::Browser;
@@ -30,9 +31,7 @@ const ALERTS: [&str; 3] = [
 fn shared() -> Result<(&'static TestCluster, &'static Namespace, TestRing<'static>)> {
     static PLACE: OnceLock<(TestCluster, Namespace)> = OnceLock::new();
     if PLACE.get().is_none() {
-        let cluster = TestCluster::from_env()?;
-        Operator::ensure(&cluster)?;
-        let namespace = Namespace::create(&cluster, PLUGIN.0)?;
+        let (cluster, namespace) = prepare(PLUGIN.0)?;
         ObjectStorage::start(&cluster, &namespace)?;
         PLACE.get_or_init(|| (cluster, namespace));
     }
@@ -51,24 +50,6 @@ fn shared() -> Result<(&'static TestCluster, &'static Namespace, TestRing<'stati
     let ring = TestRing::manifest(cluster, namespace, &manifest.to_string())?;
     ring.wait_ready()?;
     Ok((cluster, namespace, ring))
-}
-
-/// Keeps new pods from being scheduled until this is dropped.
-struct Cordon<'a>(&'a TestCluster);
-
-impl<'a> Cordon<'a> {
-    fn all(cluster: &'a TestCluster) -> Result<Self> {
-        cluster.kubectl(&["cordon", "--selector=kubernetes.io/os"])?;
-        Ok(Self(cluster))
-    }
-}
-
-impl Drop for Cordon<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.kubectl(&["uncordon", "--selector=kubernetes.io/os"]) {
-            eprintln!("the machines stay cordoned: {error:#}");
-        }
-    }
 }
 
 /// Sends a command for each of 500 numbers, which replace `#`, and returns the replies.
@@ -179,9 +160,7 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
 fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernations_in_long_runs()
 -> Result<()> {
     let plugin = Plugin("e2e-plugin-open");
-    let cluster = TestCluster::from_env()?;
-    Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, plugin.0)?;
+    let (cluster, namespace) = prepare(plugin.0)?;
     for (name, racks) in [
         ("lone", json!([{"name": "a"}])),
         ("pair", json!([{"name": "a"}, {"name": "b"}])),

@@ -14,8 +14,8 @@ use dynomite_e2e::data::{DataDigest, level};
 use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    EndpointWatch, Namespace, ObjectStorage, Operator, Person, TestCluster, TestRing, data, long,
-    wait_for,
+    EndpointWatch, Namespace, ObjectStorage, Person, TestCluster, TestRing, data, holds, long,
+    prepare, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -37,9 +37,7 @@ impl Fixture {
         if let Some(fixture) = FIXTURE.get() {
             return Ok(fixture);
         }
-        let cluster = TestCluster::from_env()?;
-        Operator::ensure(&cluster)?;
-        let namespace = Namespace::create(&cluster, NAMESPACE)?;
+        let (cluster, namespace) = prepare(NAMESPACE)?;
         let fixture = FIXTURE.get_or_init(|| Self { cluster, namespace });
         ObjectStorage::start(&fixture.cluster, &fixture.namespace)?;
         Ok(fixture)
@@ -57,9 +55,7 @@ impl Fixture {
     }
 
     fn kubectl(&self, args: &[&str]) -> Result<String> {
-        let mut all = vec!["-n", NAMESPACE];
-        all.extend(args);
-        self.cluster.kubectl(&all)
+        self.namespace.kubectl(args)
     }
 
     /// Waits as a user would for the end of a backup or a restore.
@@ -329,11 +325,10 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
         let all = all.unwrap_or_default();
         let found = all.iter().find(|c| c["type"] == "BackupHealthy");
         let reason = found.map(|found| text(found, "/reason"));
-        Ok(if reason == Some("VerificationFailed") {
-            Ok(())
-        } else {
-            Err(format!("{found:?}"))
-        })
+        Ok(holds(
+            reason == Some("VerificationFailed"),
+            format!("{found:?}"),
+        ))
     })?;
     fixture.kubectl(&["delete", "dynb", "harmed"])?;
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
@@ -352,11 +347,7 @@ fn wait_alive(fixture: &Fixture, pod: &str, process: &str, alive: bool) -> Resul
     let what = format!("{process} of {pod} to be {alive}");
     wait_for(&what, Duration::from_secs(30), || {
         let status = rest_status(fixture, pod)?;
-        Ok(if status["health"][process] == json!(alive) {
-            Ok(())
-        } else {
-            Err(status.to_string())
-        })
+        Ok(holds(status["health"][process] == json!(alive), &status))
     })
 }
 
@@ -474,11 +465,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     wait_for("the wish to be taken", Duration::from_secs(20), || {
         let asked = ring.get()?["metadata"]["annotations"]["dynomite.io/restore"].is_string();
         let made = fixture.kubectl(&["get", "dynr", "-o", "name"])?;
-        Ok(if !asked && made.contains(&name) {
-            Ok(())
-        } else {
-            Err(made)
-        })
+        Ok(holds(!asked && made.contains(&name), made))
     })?;
     fixture.completed("dynr", &name)?;
     ring.wait_ready()?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use dynomite_e2e::holds;
 use dynomite_e2e::wait_for;
 use serde_json::{Value, json};
 
@@ -16,11 +17,7 @@ fn wait_gone(fixture: &Fixture, backup: &Value) -> Result<()> {
     ensure!(!directory.is_empty(), "{backup}");
     wait_for("nothing to be left of it", GONE_WITHIN, || {
         let left = fixture.storage().keys(directory)?;
-        Ok(if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?}"))
-        })
+        Ok(holds(left.is_empty(), format!("{left:?}")))
     })
 }
 
