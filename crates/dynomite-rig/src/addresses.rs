@@ -1,7 +1,7 @@
 //! Addresses on loopback that no other test uses.
 
 use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Where one node listens.
 #[derive(Clone, Copy)]
@@ -13,12 +13,15 @@ pub struct Addresses {
 
 impl Addresses {
     /// Each node has a host of its own: on 127.0.0.1 a connection may take any port before the node does.
+    /// All nodes have the same ports, because some applications take one port for several hosts.
     pub fn unused() -> Self {
-        static GIVEN: AtomicU16 = AtomicU16::new(256);
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let [round, host] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let [clients, peers, admin] = [8102, 8101, 22222]
-            .map(|port| SocketAddr::from(([127, host, high, low], port + 2 * u16::from(round))));
+        /// Each process takes its hosts from a block of its own.
+        const BLOCK: u32 = 4096;
+        static GIVEN: AtomicU32 = AtomicU32::new(2);
+        let number = std::process::id() % BLOCK * BLOCK + GIVEN.fetch_add(1, Ordering::Relaxed);
+        let [_, high, middle, low] = number.to_be_bytes();
+        let [clients, peers, admin] =
+            [8102, 8101, 22222].map(|port| SocketAddr::from(([127, high, middle, low], port)));
         Self {
             clients,
             peers,
