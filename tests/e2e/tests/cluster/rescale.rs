@@ -1,5 +1,6 @@
 //! Rings that grow and shrink while they serve.
 
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +11,7 @@ use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, prepare,
+    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, holds, prepare,
     wait_for,
 };
 use dynomite_protocol::hash::{HashTag, Placement};
@@ -20,6 +21,7 @@ use dynomite_protocol::token::Token;
 use serde_json::{Value, json};
 
 use crate::order::complete;
+use crate::plugin::programs::Background;
 
 /// The time limit for one change of size.
 const RESCALED_WITHIN: Duration = Duration::from_mins(5);
@@ -240,14 +242,28 @@ impl<'a> Scene<'a> {
         let key = key.context("no name fits")?;
         self.ask(&["SETRANGE", &key, "9000000", "x"])?;
         self.set("maxBytesPerSecond", "1Mi")?;
+        // A pause would let one attempt succeed, so the client does not wait for this test's polls.
+        let replace = format!(
+            "exec -n {} {FIRST_POD} -c store -- redis-cli -p 8102 -r 3000 -i 0.05 BITOP NOT {key} {key}",
+            self.namespace.name
+        );
+        let mut client = self
+            .cluster
+            .command(&replace.split(' ').collect::<Vec<_>>());
+        let _client = Background::start(client.stdout(Stdio::null()))?;
+        wait_for("the client to change the key", RESCALED_WITHIN, || {
+            let first = self.ask(&["GETBIT", &key, "0"])?;
+            Ok(holds(first == "1", "it is unchanged"))
+        })?;
         self.scale(1)?;
         wait_for("the key to stop the move", RESCALED_WITHIN, || {
-            self.ask(&["-r", "3", "-i", "0.2", "BITOP", "NOT", &key, &key])?;
             let change = self.ring.get()?["status"]["rescale"].to_string();
             let has_failed =
                 change.contains("cannot move") && change.contains("dynomite obstacles");
             Ok(has_failed.then_some(()).ok_or(change))
         })?;
+        // The client's own command line has the key, and it outlives its kubectl.
+        harm::kill(&self.ring.pod_uids()?[FIRST_POD], &["redis-cli"])?;
         self.check_that_only_the_plugin_names(&key)
     }
 
