@@ -274,7 +274,7 @@ impl<'a> TestRing<'a> {
         let client = [&["redis-cli", "-s", STORE_SOCKET], args].concat();
         let found = self.pod(pod)?;
         let uid = found["metadata"]["uid"].as_str().context("a UID")?;
-        // `kubectl exec` takes twenty times the processor time, but also reaches other machines.
+        // `kubectl exec` takes far more processor time, but also reaches other machines.
         let Some(store) = harm::processes(uid, harm::STORE)?.into_iter().min() else {
             let exec = ["exec", pod, "-c", "store", "--"];
             let printed = self.namespace.kubectl(&[&exec[..], &client].concat())?;
