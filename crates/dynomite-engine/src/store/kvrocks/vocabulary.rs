@@ -156,7 +156,10 @@ mod tests {
         let line =
             |(names, why): &(String, &str)| format!("| `{}` | {why} |", names.to_uppercase());
         let table = rows.iter().map(line).collect::<Vec<_>>().join("\n");
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/kvrocks.md");
+        let page = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/kvrocks.md"
+        );
         let page = std::fs::read_to_string(page).unwrap();
         assert!(page.contains(&format!("---|\n{table}\n\n")), "\n{table}");
     }
