@@ -10,6 +10,7 @@
 //! - `contract/`: the desired document and its digest, the report, routes and ports; a node's
 //!   `access` and `write_order`; the `cut` of a warm-up; orders for snapshots, restores and
 //!   comparisons; REST calls; requests to object storage
+//! - `freshness`: ranks the reports of replicas after all were down, for operator and local ring
 //! - `exposition`: the text format of metrics
 //!
 //! This crate does no IO. The custom resources are behind the feature `crd`, so that the sidecar
@@ -23,6 +24,7 @@ pub mod contract;
 #[cfg(feature = "crd")]
 pub mod crd;
 pub mod exposition;
+pub mod freshness;
 pub mod settings;
 mod token;
 

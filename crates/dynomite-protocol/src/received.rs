@@ -14,7 +14,7 @@
 //! Two replicas that have received the same writes are in sync. A replica that lacks a write of
 //! another replica is behind. A write that all replicas lack puts none behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::order::OrderPosition;
@@ -74,6 +74,32 @@ pub struct Source {
 }
 
 impl Source {
+    /// How many writes, up to the number `until`, this replica lacks that at least `many` of `all` have.
+    pub fn missed_of(&self, all: &[Self], many: usize, until: u64) -> u64 {
+        // Between two of these numbers each replica has all or none.
+        let mut edges = BTreeSet::from([1]);
+        for source in all.iter().chain([self]) {
+            edges.insert(source.last + 1);
+            let gaps = source.missing.iter();
+            edges.extend(gaps.flat_map(|(first, last)| [*first, last + 1]));
+        }
+        let edges: Vec<u64> = edges.into_iter().collect();
+        let mut missed = 0_u64;
+        for stretch in edges.windows(2) {
+            let number = stretch[0];
+            let holders = all.iter().filter(|source| source.has(number)).count();
+            if holders >= many && !self.has(number) && number <= until {
+                missed = missed.saturating_add(stretch[1] - number);
+            }
+        }
+        missed
+    }
+
+    fn has(&self, number: u64) -> bool {
+        let in_gap = |gap: &(u64, u64)| gap.0 <= number && number <= gap.1;
+        number <= self.last && !self.missing.iter().any(in_gap)
+    }
+
     pub fn arrived(&mut self, number: u64) {
         if number > self.last {
             self.given(number - 1);

@@ -21,7 +21,10 @@ use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::{CompareOrder, Grant, NodePhase, NodeReport, Permission};
 use dynomite_api::crd::Afterwards;
-use jiff::{SignedDuration, Timestamp};
+use dynomite_api::freshness::{
+    Basis, Freshest, Volume, clock_lag, ended_empty, freshest, missing_from, was_emptied,
+};
+use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::cluster::Cluster;
@@ -30,9 +33,7 @@ use crate::kubectl;
 use crate::plan::{Action, EventKind};
 use crate::pod_status;
 use crate::reason;
-use crate::recovery::freshness::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::recovery::merge;
-use crate::recovery::replica_data::{clock_is_off, clock_lag, ended_empty, seconds, volume};
 use crate::recreated_ring::{earlier_racks, has_served_itself};
 use crate::restore;
 use crate::ring::{Node, Ring};
@@ -42,6 +43,9 @@ use crate::warm_up::{accepted_by_person, may_get_proof};
 
 /// The wait for a missing replica if a majority has every acknowledged write.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
+
+/// The clock difference that messages mention.
+const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
 
 /// Kind, reason and message of an Event.
 type EventText = (EventKind, &'static str, String);
@@ -302,12 +306,12 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let reports = heard.iter().filter_map(|node| Some((*node, node.heard()?)));
         let reports: Vec<(&'r Node<'a>, &NodeReport)> = reports.collect();
         let keys = |report: &NodeReport| report.store.as_ref().map_or(0, |store| store.keys);
-        let some_keys = reports.iter().any(|(_, report)| keys(report) > 0);
-        let has_lost = |report: &NodeReport| some_keys && keys(report) == 0 && !ended_empty(report);
-        let (emptied, full): (Vec<_>, Vec<_>) = reports.into_iter().partition(|(_, r)| has_lost(r));
+        let has_lost = |report| was_emptied(report, reports.iter().map(|(_, report)| *report));
+        let (emptied, full): (Vec<_>, Vec<_>) =
+            reports.iter().copied().partition(|it| has_lost(it.1));
         let volumes = full
             .iter()
-            .filter_map(|(node, report)| volume(pass, &node.name, report));
+            .filter_map(|(node, report)| Volume::of(&node.name, report, pass.now));
         let volumes: Vec<Volume<'_>> = volumes.collect();
         let counted = &pass.ring.counted;
         let witnesses = full.iter().filter(|(node, report)| {
@@ -337,12 +341,12 @@ impl<'r, 'a> Candidates<'r, 'a> {
         });
         let until = best.and_then(|(_, known)| known.map(|(_, until)| until));
         let later = emptied.iter().filter(|(node, report)| {
-            volume(pass, &node.name, report).map(|volume| volume.until) > until
+            Volume::of(&node.name, report, pass.now).map(|volume| volume.until) > until
         });
         let off = full
             .iter()
             .chain(&emptied)
-            .filter(|(_, report)| clock_is_off(pass, report));
+            .filter(|(_, report)| clock_lag(report, pass.now).abs() > CLOCK_OFF);
         Self {
             token,
             best,
@@ -410,7 +414,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         }
         let since = node.heard().and_then(|report| {
             let since = report.unproven.as_ref()?.since;
-            since.checked_add(clock_lag(pass, report)).ok()
+            since.checked_add(clock_lag(report, pass.now)).ok()
         });
         // An acknowledged write is on as many replicas as the consistency asks for.
         let (racks, needed) = write_quorum(pass);
@@ -528,6 +532,11 @@ impl<'r, 'a> Candidates<'r, 'a> {
                 .map_or_else(String::new, |(node, _)| acceptance(pass, node)),
         }
     }
+}
+
+/// A time for people: to the second.
+fn seconds(time: Timestamp) -> Timestamp {
+    time.round(Unit::Second).unwrap_or(time)
 }
 
 /// The command that accepts a node's data. A used annotation must be removed first, so that it

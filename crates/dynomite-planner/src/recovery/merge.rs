@@ -1,10 +1,10 @@
 //! When every replica lacks some writes, the freshest takes the rest from the others before it serves.
 
 use dynomite_api::contract::{CompareOrder, Merge};
+use dynomite_api::freshness::clock_lag;
 use jiff::{SignedDuration, Timestamp};
 
 use super::decision::{GRACE, write_quorum};
-use super::replica_data::clock_lag;
 use crate::digest;
 use crate::reason;
 use crate::repair::schedule;
@@ -49,7 +49,12 @@ pub(super) fn progress(
     let round = schedule::report_of(leader).and_then(|said| said.merge.as_ref());
     let round = round.filter(|round| round.basis == basis);
     let wait = time_limit(pass);
-    let began = round.and_then(|round| round.started_at.checked_add(clock_lag(pass, report)).ok());
+    let began = round.and_then(|round| {
+        round
+            .started_at
+            .checked_add(clock_lag(report, pass.now))
+            .ok()
+    });
     let limit = began
         .unwrap_or(pass.now)
         .checked_add(wait)

@@ -372,35 +372,9 @@ fn lacks_of_many(
         let heard = source(&replicas[x]).is_some_and(|own| own.closed_seconds.is_none());
         let coming = heard || may_come(incarnation);
         let until = if coming { sources[x].last } else { u64::MAX };
-        missed = missed.saturating_add(missed_of(&sources[x], &sources, many, until));
+        missed = missed.saturating_add(sources[x].missed_of(&sources, many, until));
     }
     missed
-}
-
-/// How many writes of one coordinator, up to a number, a replica lacks that at least `many` have.
-pub(crate) fn missed_of(own: &Source, all: &[Source], many: usize, until: u64) -> u64 {
-    // Between two of these numbers each replica has all or none.
-    let mut edges: BTreeSet<u64> = BTreeSet::from([1]);
-    for source in all.iter().chain([own]) {
-        edges.insert(source.last + 1);
-        let gaps = source.missing.iter();
-        edges.extend(gaps.flat_map(|(first, last)| [*first, last + 1]));
-    }
-    let edges: Vec<u64> = edges.into_iter().collect();
-    let mut missed = 0_u64;
-    for stretch in edges.windows(2) {
-        let number = stretch[0];
-        let holders = all.iter().filter(|source| has(source, number)).count();
-        if holders >= many && !has(own, number) && number <= until {
-            missed = missed.saturating_add(stretch[1] - number);
-        }
-    }
-    missed
-}
-
-fn has(source: &Source, number: u64) -> bool {
-    let in_gap = |gap: &(u64, u64)| gap.0 <= number && number <= gap.1;
-    number <= source.last && !source.missing.iter().any(in_gap)
 }
 
 /// A proven node of a token.

@@ -4,6 +4,7 @@
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::{Awaiting, Grant, ProofKind};
+use dynomite_api::freshness::ended_empty;
 
 use super::{gate_is_open, serve_gate};
 use crate::plan::Action;
@@ -59,7 +60,7 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
 /// pods.
 fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let written_here = node.report.as_ref().is_ok_and(|report| report.proof.before);
-    let was_empty = node.heard().is_some_and(recovery::ended_empty);
+    let was_empty = node.heard().is_some_and(ended_empty);
     pass.cluster.racks.len() == 1
         && pass.cluster.persistent()
         && !pass.ring.home.is_followed_by(node.token)

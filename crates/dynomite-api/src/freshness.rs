@@ -14,39 +14,74 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynomite_api::contract::{OrderPosition, Received, Source};
 use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::ring::missed_writes::missed_of;
+use crate::contract::{Account, NodeReport, OrderPosition, Received, Source, StoreRole};
 
 /// How far the synchronised clocks of two machines may differ.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(1);
 /// Older sidecars record whole minutes. Replicas with times this close count as having ended
 /// together.
 const MINUTES: SignedDuration = SignedDuration::from_mins(2);
+/// Clock differences are corrected in steps of this many seconds.
+const CLOCK_STEP: i64 = 10;
 
-/// The state of the data on a replica's volume. All times are by the operator's clock.
+/// The state of the data on a replica's volume. All times are by the clock of the reports' reader.
 #[derive(Clone, Debug)]
-pub(crate) struct Volume<'a> {
-    pub(crate) node: &'a str,
+pub struct Volume<'a> {
+    /// The replica's name.
+    pub node: &'a str,
     /// Since when the data had been proven; `None` where nobody noted it.
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
     /// When the account was written.
-    pub(crate) noted: Timestamp,
+    pub noted: Timestamp,
     /// Until when the files took writes.
-    pub(crate) until: Timestamp,
+    pub until: Timestamp,
     /// Whether that is right to the second. Older sidecars write whole minutes.
-    pub(crate) exact: bool,
+    pub exact: bool,
     /// Whether the node ended in order: then its account has all of its writes.
-    pub(crate) complete: bool,
+    pub complete: bool,
     /// The account of its writes.
-    pub(crate) received: Option<&'a Received>,
+    pub received: Option<&'a Received>,
     /// Keys of its store.
-    pub(crate) keys: u64,
+    pub keys: u64,
 }
 
 impl<'a> Volume<'a> {
+    /// Reads a report that was fetched at `now`.
+    pub fn of(node: &'a str, report: &'a NodeReport, now: Timestamp) -> Option<Self> {
+        // A store that still has a donor may hold half of a copy instead of what its files have.
+        let store = report.store.as_ref();
+        let store = store.filter(|store| store.role == StoreRole::Primary)?;
+        let lag = clock_lag(report, now);
+        let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
+        let Some(account) = account(report) else {
+            // The first release recorded whole minutes only.
+            let until = ours(report.proof.served_until?);
+            return Some(Self {
+                node,
+                since: None,
+                noted: until,
+                until,
+                exact: false,
+                complete: false,
+                received: None,
+                keys: store.keys,
+            });
+        };
+        Some(Self {
+            node,
+            since: account.since.map(ours),
+            noted: ours(account.at),
+            until: ours(account.until()),
+            exact: true,
+            complete: account.complete,
+            received: account.received.as_ref(),
+            keys: store.keys,
+        })
+    }
+
     /// The writes of the volume, by coordinator.
     fn sources(&self) -> &'a BTreeMap<String, Source> {
         static NONE: BTreeMap<String, Source> = BTreeMap::new();
@@ -58,14 +93,44 @@ impl<'a> Volume<'a> {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Freshest<'a> {
-    pub(crate) node: &'a str,
-    pub(crate) basis: Basis,
+fn account(report: &NodeReport) -> Option<&Account> {
+    report.unproven.as_ref()?.account.as_ref()
 }
 
+/// Whether a store that is empty now was empty when the node noted its writes last.
+pub fn ended_empty(report: &NodeReport) -> bool {
+    account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
+}
+
+/// Whether a node has lost its data, while one of `replicas` still has keys. Its account then
+/// describes files that are gone.
+pub fn was_emptied<'a>(
+    report: &NodeReport,
+    mut replicas: impl Iterator<Item = &'a NodeReport>,
+) -> bool {
+    let has_keys = |report: &NodeReport| report.store.as_ref().is_some_and(|it| it.keys > 0);
+    !has_keys(report) && !ended_empty(report) && replicas.any(has_keys)
+}
+
+/// How far a node's clock is behind that of the reader, who has fetched the report at `now`. The
+/// result is rounded, because messages must not change with each second.
+pub fn clock_lag(report: &NodeReport, now: Timestamp) -> SignedDuration {
+    let lag = now.duration_since(report.at).as_secs();
+    SignedDuration::from_secs(lag / CLOCK_STEP * CLOCK_STEP)
+}
+
+/// The replica that the others should copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Freshest<'a> {
+    /// Its name.
+    pub node: &'a str,
+    /// Why it was chosen.
+    pub basis: Basis,
+}
+
+/// Why a replica counts as the freshest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Basis {
+pub enum Basis {
     /// It lacks no write that another replica has noted.
     AllWrites,
     /// Each replica lacks writes, and this replica lacks the fewest, with their number.
@@ -75,7 +140,7 @@ pub(crate) enum Basis {
 }
 
 /// The replica with the freshest data; `None` for an empty list.
-pub(crate) fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
+pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let current = current(volumes);
     let by_name = |volume: &&&Volume<'a>| Reverse(volume.node);
     if let Some(placed) = in_one_history(&current) {
@@ -169,7 +234,7 @@ fn current<'v, 'a>(volumes: &'v [Volume<'a>]) -> Vec<&'v Volume<'a>> {
 }
 
 /// The other replicas that are not superseded, each with the number of its writes that `own` lacks.
-pub(crate) fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a str, u64)> {
+pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a str, u64)> {
     let others = current(volumes)
         .into_iter()
         .filter(|other| other.node != own.node);
@@ -207,7 +272,8 @@ fn lacks(own: &Volume<'_>, all: &[&Volume<'_>]) -> u64 {
             })
         });
         let theirs: Vec<Source> = theirs.collect();
-        missed_of(&held.cloned().unwrap_or_default(), &theirs, 1, u64::MAX)
+        let held = held.cloned().unwrap_or_default();
+        held.missed_of(&theirs, 1, u64::MAX)
     });
     count.fold(0, u64::saturating_add)
 }
