@@ -2,7 +2,7 @@
 //!
 //! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
 //!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
-//! - [`SidecarRing`] starts a [`Shape`] with real sidecars instead, each process under a [`Launcher`].
+//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars.
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
@@ -40,6 +40,7 @@ pub use authority::{Authority, HOST, Identity, PEER};
 pub use connection::Connection;
 pub use datacenters::Datacenters;
 pub use dir::Dir;
+pub use dynomite_local::{Launcher, NodeProcess};
 pub use groups::{Groups, NEW, OLD, tag_of};
 pub use load::{CLOCK, Load, Writes, burst};
 pub use moved_data::{BusyCollections, fill_range, wait_for_range};
@@ -49,6 +50,6 @@ pub use provider::Provider;
 pub use relay::Relay;
 pub use ring::{Member, Ring};
 pub use shape::Shape;
-pub use sidecars::{Launcher, NodeProcess, SidecarNode, SidecarRing, probe};
+pub use sidecars::{SidecarRing, probe};
 pub use store::{REPLICA_BUFFER, Store};
 pub use turn::{Alone, alone};

@@ -12,8 +12,9 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use dynomite_api::contract::Persistence;
 use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample};
-use dynomite_rig::{Addresses, Engine, Launcher, NodeProcess, Shape, SidecarRing, probe, stores};
+use dynomite_rig::{Addresses, Launcher, NodeProcess, SidecarRing, probe, stores};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -39,9 +40,13 @@ fn launch(name: &str, run_dir: &Path) -> Command {
     command
 }
 
+fn start(command: &mut Command) -> Launcher {
+    Launcher::start(command).unwrap()
+}
+
 fn launch_script(run_dir: &Path, grace: u64, script: &str) -> Launcher {
     let words = ["--grace", &grace.to_string(), "--", "sh", "-c", script];
-    Launcher::start(launch("store", run_dir).args(words))
+    start(launch("store", run_dir).args(words))
 }
 
 fn ended(launcher: &mut Launcher) -> bool {
@@ -199,7 +204,7 @@ fn leftover_children_of_a_program_are_killed_and_reaped() {
 #[test]
 fn a_program_that_is_not_there_is_told() {
     let dir = tempfile::tempdir().unwrap();
-    let _launcher = Launcher::start(launch("store", dir.path()).args(["--", "/no/such/program"]));
+    let _launcher = start(launch("store", dir.path()).args(["--", "/no/such/program"]));
     let (mut sidecar, _) = Sidecar::connect(dir.path());
     sidecar.say(&json!({"command": "start"}));
     let exited = sidecar.next();
@@ -212,7 +217,7 @@ fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
     let dir = tempfile::tempdir().unwrap();
     // `run` ends at once, because its data lies nowhere.
     let (log, writer) = std::io::pipe().unwrap();
-    let mut launcher = Launcher::start(
+    let mut launcher = start(
         launch("sidecar", dir.path())
             .args(["--", "--data-dir", "/dev/null/nowhere"])
             .args(["--listen", "127.0.0.1", "--plain-port", "0"])
@@ -239,7 +244,7 @@ fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
 fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
     let dir = tempfile::tempdir().unwrap();
     let address = SocketAddr::new(Addresses::unused().clients.ip(), 8080);
-    let launcher = Launcher::start(
+    let launcher = start(
         launch("sidecar", &dir.path().join("run"))
             .args(["--", "--listen", &address.ip().to_string()])
             .args(["--secure-port", "0", "--replication-port", "0"])
@@ -311,28 +316,15 @@ fn a_launcher_shows_that_its_program_works_until_the_program_is_stopped() {
 
 #[test]
 fn a_node_whose_store_is_killed_returns_with_the_data() {
-    let (sidecar, engine) = (
-        Path::new(SIDECAR),
-        Path::new(SIDECAR).with_file_name("dynomite"),
-    );
-    let Some(store) = stores::first() else {
+    let Some(programs) = stores::first().and_then(|it| SidecarRing::programs(SIDECAR, it)) else {
         return;
     };
-    if !engine.is_file() {
-        return println!("skipped: the engine is not built; run `cargo xtask test unit`");
-    }
     // The stores keep no files, so the data can only come from another node.
-    let ring = SidecarRing::start(
-        sidecar,
-        &Engine::new(engine),
-        &store,
-        Shape::THREE_AT_QUORUM,
-    );
-    let (victim, other) = (&ring.nodes()[0], &ring.nodes()[1]);
-    other.client().expect("SET before 1", "+OK");
-    victim.kill(NodeProcess::Store);
-    ring.wait_until_ready();
-    victim.store().expect("GET before", "\"1\"");
-    victim.client().expect("INCR before", ":2");
-    other.client().expect("GET before", "\"2\"");
+    let mut ring = SidecarRing::start(programs, 1, |it| it.store.persistence = Persistence::None);
+    ring.client(1).expect("SET before 1", "+OK");
+    ring.kill(0, NodeProcess::Store);
+    ring.wait_until_all_serve();
+    ring.store(0).expect("GET before", "\"1\"");
+    ring.client(0).expect("INCR before", ":2");
+    ring.client(1).expect("GET before", "\"2\"");
 }

@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use clap::Args;
 use dynomite_api::contract::DIR_RUN;
+use rustix::process::{Signal, set_parent_process_death_signal};
 
 pub(crate) use client::LauncherClient;
 pub(crate) use process::EndSignals;
@@ -65,6 +66,9 @@ pub(crate) struct Arguments {
     /// termination grace period
     #[arg(long, default_value_t = 25)]
     pub(crate) grace: u64,
+    /// Treat the end of the parent process as SIGTERM, so that no node outlives its supervisor
+    #[arg(long)]
+    pub(crate) end_with_parent: bool,
     /// The program and its arguments, where `@FILE` stands for the lines of that file; for
     /// `sidecar`, further arguments of `run`
     #[arg(last = true)]
@@ -92,6 +96,9 @@ pub(crate) async fn main(
     arguments: Arguments,
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<ExitCode> {
+    if arguments.end_with_parent {
+        set_parent_process_death_signal(Some(Signal::TERM))?;
+    }
     if arguments.name == SIDECAR {
         return watchdog::run(&arguments.run_dir, &arguments.program, plain_port).await;
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::NodeDesired;
+use dynomite_api::settings::EffectiveSettings;
 use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::Ability;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -14,7 +15,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::driver_channels::{Input, SidecarView};
 use crate::site::Site;
 
-const PAUSE: Duration = Duration::from_secs(1);
+/// A local ring waits this long for its grant at each start.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// Watches the file and sends its document to the driver.
 pub(super) struct DesiredFile {
@@ -62,7 +64,12 @@ impl DesiredFile {
             Ok(text) => text,
             Err(error) => return ReadOutcome::Refused(format!("it cannot be read: {error}")),
         };
-        let desired: NodeDesired = match serde_yaml::from_slice(&text) {
+        // A document may have fields of later releases, so a mistyped name is no error.
+        let unknown = |field: serde_ignored::Path<'_>| {
+            tracing::warn!(%field, "the desired document has an unknown field, which is ignored");
+        };
+        let document = serde_yaml::Deserializer::from_slice(&text);
+        let mut desired: NodeDesired = match serde_ignored::deserialize(document, unknown) {
             Ok(desired) => desired,
             Err(error) => {
                 let error = without_value(&error);
@@ -74,6 +81,12 @@ impl DesiredFile {
         {
             return ReadOutcome::Refused(format!("{missing}: add `order: {{kind: one}}`"));
         }
+        // The operator would replace the same harmful settings.
+        let effective = EffectiveSettings::of(&desired.store);
+        for explanation in &effective.explanations {
+            tracing::warn!(explanation, "a setting does not apply as it is written");
+        }
+        desired.store.settings = effective.settings;
         let Some(desired) = self.following(desired) else {
             return ReadOutcome::Same;
         };
@@ -95,10 +108,11 @@ impl DesiredFile {
         desired.node.pod_uid.clone_from(&self.site.pod_uid);
         if let Some(held) = &self.view.borrow().desired {
             desired.generation = held.generation;
-            if desired.digest() == held.digest() {
+            desired.cluster_generation = desired.cluster_generation.max(held.cluster_generation);
+            // The digest would miss a change of the order, the log or the users.
+            if desired == **held {
                 return None;
             }
-            desired.cluster_generation = desired.cluster_generation.max(held.cluster_generation);
             desired.generation = held.generation.saturating_add(1);
         } else {
             desired.generation = 1;

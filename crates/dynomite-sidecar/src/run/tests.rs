@@ -269,13 +269,20 @@ async fn a_node_lives() {
     assert!(!fakes.pod().store_runs && !fakes.pod().engine_runs);
 }
 
-/// The example document from the page about running without Kubernetes.
-fn document_of_the_page() -> String {
-    let page = include_str!("../../../../docs/guides/plain-machines.md");
-    let (_, document) = page.split_once("# desired.yaml\n").expect("it shows one");
-    let (document, _) = document.split_once("EOF\n").expect("it ends");
-    document.to_owned()
-}
+/// The document of a single node, as a person writes it.
+const WRITTEN_BY_HAND: &str = r#"
+cluster: {namespace: "", name: ring, uid: ring}
+clusterGeneration: 1
+generation: 1
+node: {name: one, datacenter: dc1, rack: one, token: 1383429731, host: 127.0.0.1}
+peers: []
+grant: {kind: acceptLocal, podUid: ""}
+serve: true
+consistency: {read: DC_ONE, write: DC_ONE}
+engine: {timeoutMs: 5000}
+store: {kind: redis, persistence: aof, maxMemoryBytes: 0}
+health: {intervalMs: 500, timeoutMs: 1000, failureThreshold: 2}
+"#;
 
 #[tokio::test]
 async fn a_node_without_an_operator_follows_its_file() {
@@ -298,7 +305,7 @@ async fn a_node_without_an_operator_follows_its_file() {
         assert_eq!(file.look().await, ReadOutcome::Same, "it is told once");
         looked
     };
-    let document = document_of_the_page();
+    let document = WRITTEN_BY_HAND.to_owned();
     assert_eq!(says(&document).await, ReadOutcome::Taken);
     node.until("ready", |view| view.ready).await;
     let changed = document.replace("maxMemoryBytes: 0", "maxMemoryBytes: 1048576");
@@ -330,6 +337,18 @@ async fn a_node_without_an_operator_follows_its_file() {
         "the node lives by it still"
     );
     assert!(node.view.borrow().ready);
+    let with_log = format!("{changed}log: {{backlogBytes: 1048576}}\n");
+    assert_eq!(says(&with_log).await, ReadOutcome::Taken);
+    let harmful = with_log.replace("aof,", "aof, settings: {maxmemory-clients: 1mb},");
+    assert_eq!(says(&harmful).await, ReadOutcome::Taken);
+    node.until("the safe value", |view| {
+        let settings = view
+            .desired
+            .iter()
+            .flat_map(|it| it.store.settings.values());
+        settings.eq(["0"])
+    })
+    .await;
     node.driver.abort();
 }
 

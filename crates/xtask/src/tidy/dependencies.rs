@@ -104,7 +104,11 @@ const TABLE: &[Allowed] = &[
     ),
     with_io("kubectl-dynomite", &["dynomite-api", "dynomite-protocol"]),
     with_io("dynomite-server", &["dynomite-engine", "dynomite-protocol"]),
-    with_io("dynomite-rig", &["dynomite-protocol"]),
+    with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
+    with_io(
+        "dynomite-rig",
+        &["dynomite-api", "dynomite-local", "dynomite-protocol"],
+    ),
     with_io(
         "dynomite-sim",
         &[

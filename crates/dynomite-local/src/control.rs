@@ -1,0 +1,179 @@
+//! The commands for nodes that run under another `dynomite-local`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use dynomite_api::contract::{Grant, NodeReport};
+use dynomite_local::recovery::{Replicas, Verdict};
+use dynomite_local::{NodeDir, Request, report};
+
+const PAUSE: Duration = Duration::from_millis(50);
+/// How long a supervisor may take to follow a request, and nodes to answer after their start.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// How long a supervisor that was started just before may take to begin.
+const STARTS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Whether the condition came to hold within the time.
+fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let begun = Instant::now();
+    while !holds() {
+        if begun.elapsed() >= limit {
+            return false;
+        }
+        std::thread::sleep(PAUSE);
+    }
+    true
+}
+
+/// The nodes of the ring that runs in `dir`.
+fn running(dir: &Path) -> Result<Vec<NodeDir>> {
+    let (nodes, shown) = (NodeDir::all_in(dir)?, dir.display());
+    ensure!(
+        !nodes.is_empty(),
+        "there is no ring in {shown}: run `dynomite-local start`, or name its directory with --dir"
+    );
+    ensure!(
+        nodes.iter().any(NodeDir::is_running),
+        "the ring in {shown} does not run: start it with `dynomite-local start`"
+    );
+    Ok(nodes)
+}
+
+pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
+    let look = || -> Result<Vec<(NodeDir, Option<NodeReport>)>> {
+        let with_report = |node| {
+            let report = report::of(&node);
+            (node, report)
+        };
+        Ok(running(dir)?.into_iter().map(with_report).collect())
+    };
+    let all_serve = |nodes: &[(NodeDir, Option<NodeReport>)]| {
+        let whole = nodes[0].0.desired().peers.len() < nodes.len();
+        let serves = |it: &Option<NodeReport>| it.as_ref().is_some_and(report::serves);
+        // A ring that is just being written may lack nodes. A plain machine has only its own.
+        (whole || nodes.len() == 1) && nodes.iter().all(|(_, it)| serves(it))
+    };
+    let mut nodes = look();
+    holds_within(Duration::from_secs(wait_seconds.into()), || {
+        nodes = look();
+        nodes.as_ref().is_ok_and(|it| all_serve(it))
+    });
+    let nodes = nodes?;
+    println!("{:<9} {:<21} {:>9}  STATE", "NODE", "ADDRESS", "KEYS");
+    for (node, report) in &nodes {
+        let store = report.as_ref().and_then(|it| it.store.as_ref());
+        let keys = store.map_or("?".to_owned(), |it| it.keys.to_string());
+        let (address, state) = (node.site().clients(), report::state(node, report.as_ref()));
+        println!("{:<9} {address:<21} {keys:>9}  {state}", node.name());
+    }
+    for (node, report) in &nodes {
+        for (_, text) in report::troubles(node, report.as_ref()) {
+            println!("{}: {text}", node.name());
+        }
+    }
+    let unready = nodes
+        .iter()
+        .filter(|(_, it)| it.as_ref().is_none_or(|it| !it.ready));
+    let waits = unready.filter_map(|(node, _)| Replicas::of(node).verdict(node, false).wait());
+    for wait in waits.collect::<BTreeSet<_>>() {
+        println!("{wait}");
+    }
+    ensure!(all_serve(&nodes), "not all nodes serve");
+    Ok(())
+}
+
+/// The nodes of a rack, or one node.
+fn chosen(dir: &Path, name: &str) -> Result<Vec<NodeDir>> {
+    let mut nodes = running(dir)?;
+    let mut racks: Vec<_> = nodes.iter().map(|it| it.rack().to_owned()).collect();
+    racks.dedup();
+    nodes.retain(|it| it.rack() == name || it.name() == name);
+    ensure!(
+        !nodes.is_empty(),
+        "the ring has no rack {name:?}: choose one of {}",
+        racks.join(", ")
+    );
+    Ok(nodes)
+}
+
+/// Changes a request to the chosen nodes, and waits until each shows its effect.
+fn ask(
+    nodes: &[NodeDir],
+    (request, is_asked): (Request, bool),
+    is_done: impl Fn(&NodeDir) -> bool,
+) -> Result<()> {
+    for node in nodes {
+        node.set_asked(request, is_asked)?;
+    }
+    ensure!(
+        holds_within(PATIENCE, || nodes.iter().all(&is_done)),
+        "the ring has not followed the request: see the output of `dynomite-local start`"
+    );
+    Ok(())
+}
+
+pub(crate) fn off(dir: &Path, rack: &str) -> Result<()> {
+    let is_silent = |node: &NodeDir| report::of(node).is_none();
+    ask(&chosen(dir, rack)?, (Request::Off, true), is_silent)
+}
+
+pub(crate) fn on(dir: &Path, rack: &str) -> Result<()> {
+    let answers = |node: &NodeDir| report::of(node).is_some();
+    ask(&chosen(dir, rack)?, (Request::Off, false), answers)
+}
+
+pub(crate) fn kill_store(dir: &Path, rack: &str) -> Result<()> {
+    let nodes = chosen(dir, rack)?;
+    let run = |node: &NodeDir| Some(report::of(node).filter(|it| it.ready)?.proof.since);
+    let before: Vec<_> = nodes.iter().map(run).collect();
+    // Afterwards `status` must not show the proof of the killed store.
+    let has_noticed = |node: &NodeDir| {
+        let now = run(node);
+        !node.is_asked(Request::KillStore) && (now.is_none() || !before.contains(&now))
+    };
+    ask(&nodes, (Request::KillStore, true), has_noticed)
+}
+
+pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
+    let name = node.name();
+    ensure!(
+        holds_within(STARTS_WITHIN, || node.is_running()),
+        "{name} does not run here: start it with `dynomite-local node`"
+    );
+    let mut replicas = Replicas::of(node);
+    let has_all = |it: &Replicas| !matches!(it.verdict(node, false), Verdict::Missing(_));
+    if !has_all(&replicas) {
+        // Even an accepted loss waits, because the replicas may have been started just now.
+        eprintln!("Waiting up to {} s for all replicas.", PATIENCE.as_secs());
+        holds_within(PATIENCE, || {
+            replicas = Replicas::of(node);
+            has_all(&replicas)
+        });
+    }
+    let verdict = replicas.verdict(node, accepts_loss);
+    let wait = verdict.wait().unwrap_or_default();
+    match verdict {
+        Verdict::Settled(other) => println!("{other} serves already, and its replicas copy it."),
+        Verdict::New(chosen) | Verdict::Freshest(chosen) if chosen == name => {
+            replicas.grant(node, |pod_uid| Grant::AcceptLocal { pod_uid })?;
+            let is_ready = || report::of(node).is_some_and(|it| it.ready);
+            ensure!(
+                holds_within(PATIENCE, is_ready),
+                "{name} has the permission, but does not serve yet: see its log"
+            );
+            println!("{name} serves, and its replicas copy it.");
+            if !has_all(&replicas) {
+                println!("But {}.", report::NO_MAJORITY);
+            }
+        }
+        Verdict::Missing(_) => bail!(
+            "{wait}. Start them, and try again. Only if they will never return, add --accept-loss: \
+             the writes that only they have are then lost"
+        ),
+        _ => bail!(wait),
+    }
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! Runs nodes until a signal arrives, and prints what happens to them.
+
+use std::io::Write as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use dynomite_api::contract::StoreKind;
+use dynomite_local::{Supervisor, report};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+
+/// The pauses between two looks at the nodes: while any of them does not serve, and otherwise.
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+const CALM_PAUSE: Duration = Duration::from_millis(250);
+/// A usual start takes less, and its steps are of no interest.
+const QUIET_START: Duration = Duration::from_secs(5);
+/// A wait that lasts so long is explained.
+const EXPLAINED_AFTER: Duration = Duration::from_secs(5);
+
+pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
+    let begun = Instant::now();
+    let mut supervisor = start()?;
+    let signalled = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM, SIGHUP] {
+        signal_hook::flag::register(signal, Arc::clone(&signalled))?;
+    }
+    let is_signalled = || signalled.swap(false, Ordering::Relaxed);
+    let watched = watch(&mut supervisor, begun, is_signalled);
+    say("Stopping in good order.");
+    supervisor.terminate();
+    let stopping = Instant::now();
+    while !supervisor.has_ended() {
+        sleep(BUSY_PAUSE);
+        // A closing terminal or `timeout` may send its signal twice.
+        if is_signalled() && stopping.elapsed() > Duration::from_secs(1) {
+            bail!("a second signal has killed the nodes: they recover at their next start");
+        }
+    }
+    say("Stopped.");
+    watched
+}
+
+fn watch(
+    supervisor: &mut Supervisor,
+    begun: Instant,
+    is_signalled: impl Fn() -> bool,
+) -> Result<()> {
+    let mut printed: Vec<_> = supervisor.nodes().map(|_| ("", Trouble::new())).collect();
+    let (mut waiting, mut has_served) = (Trouble::new(), false);
+    while !is_signalled() {
+        let waits = supervisor.tend()?;
+        let all_serve = supervisor.all_serve();
+        let is_shown = has_served || begun.elapsed() > QUIET_START;
+        for ((state, trouble), (node, report)) in printed.iter_mut().zip(supervisor.nodes()) {
+            let (name, now) = (node.name(), report::state(node, report));
+            if is_shown && *state != now {
+                say(&format!("{name}: {now}"));
+            }
+            if is_shown || all_serve {
+                *state = now;
+            }
+            let (words, texts): (_, Vec<_>) = report::troubles(node, report).into_iter().unzip();
+            if trouble.has_just_lasted(words) {
+                for text in texts {
+                    say(&format!("{name}: {text}"));
+                }
+            }
+        }
+        if waiting.has_just_lasted(waits.clone()) && !waits.is_empty() {
+            say(&waits.join("\n"));
+        }
+        if all_serve && !std::mem::replace(&mut has_served, true) {
+            say(&welcome(supervisor, begun.elapsed()));
+        }
+        sleep(if all_serve { CALM_PAUSE } else { BUSY_PAUSE });
+    }
+    Ok(())
+}
+
+/// Most troubles pass within seconds, so only a lasting trouble is printed.
+struct Trouble {
+    words: Vec<String>,
+    since: Instant,
+    is_printed: bool,
+}
+
+impl Trouble {
+    fn new() -> Self {
+        Self {
+            words: Vec::new(),
+            since: Instant::now(),
+            is_printed: false,
+        }
+    }
+
+    fn has_just_lasted(&mut self, words: Vec<String>) -> bool {
+        if self.words != words {
+            *self = Self {
+                words,
+                ..Self::new()
+            };
+        }
+        self.since.elapsed() > EXPLAINED_AFTER && !std::mem::replace(&mut self.is_printed, true)
+    }
+}
+
+fn welcome(supervisor: &Supervisor, took: Duration) -> String {
+    let nodes: Vec<_> = supervisor.nodes().map(|(node, _)| node).collect();
+    let address = nodes[0].site().clients();
+    if let [node] = nodes[..] {
+        return format!("{} serves at port {}.", node.name(), address.port());
+    }
+    let others = nodes[1..].iter().map(|it| it.site().clients().to_string());
+    let dir = nodes[0].path().parent().unwrap_or(nodes[0].path());
+    let (scheme, files) = match nodes[0].desired().store.kind {
+        StoreKind::Memcached => ("memcached", "Its logs are"),
+        _ => ("redis", "Its data and logs are"),
+    };
+    format!(
+        "The ring serves after {:.1} s, at\n\n    {scheme}://{address}\n\n\
+         Its other nodes take the same requests: {}.\nIts store is {}.\n{files} in {}. Ctrl-C stops it.",
+        took.as_secs_f64(),
+        others.collect::<Vec<_>>().join(", "),
+        supervisor.store().display(),
+        dir.display()
+    )
+}
+
+/// A closed terminal or pipe must not end the nodes without their shutdown.
+fn say(text: &str) {
+    let _ = writeln!(std::io::stdout(), "{text}");
+}

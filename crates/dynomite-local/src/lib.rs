@@ -1,0 +1,29 @@
+//! Runs nodes without Kubernetes, for the program `dynomite-local` and for the test rig.
+//!
+//! A node's sidecar does the same work as in a pod, but follows a file. This crate takes the place
+//! of the kubelet, and of the little of the operator that a ring needs to serve.
+//!
+//! - `layout`: the racks and hosts of a new ring, and the files that describe its nodes
+//! - `node_dir`: those files, for one node; `site`: where the node listens
+//! - `programs`: finds sidecar, engine and store
+//! - `node`: the running processes of a node, each under a `launcher`
+//! - `supervisor`: keeps nodes running, and stops them
+//! - `report`: what a node says about itself; `recovery`: which replica serves after all were down
+
+mod launcher;
+mod layout;
+mod node;
+mod node_dir;
+mod programs;
+pub mod recovery;
+pub mod report;
+mod site;
+mod supervisor;
+
+pub use launcher::Launcher;
+pub use layout::Layout;
+pub use node::{NodeProcess, Output};
+pub use node_dir::{NodeDir, Request};
+pub use programs::{Programs, kind_of};
+pub use site::{Ports, Site};
+pub use supervisor::Supervisor;

@@ -1,0 +1,176 @@
+//! The command line of `dynomite-local`. `foreground` runs nodes until Ctrl-C, and `control` has the
+//! commands for nodes that run.
+
+mod control;
+mod foreground;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use clap::{Args, Parser, Subcommand, value_parser};
+use dynomite_api::contract::StoreKind;
+use dynomite_local::{Layout, NodeDir, Output, Ports, Programs, Supervisor, kind_of};
+
+/// Each node is six processes, so a larger ring only slows a laptop down.
+const MOST_NODES_PER_RACK: i64 = 8;
+
+/// Runs a Dynomite ring without Kubernetes and without root.
+#[derive(Parser)]
+#[command(version)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Starts a ring of three racks on this machine, until Ctrl-C.
+    Start(Start),
+    /// Shows the nodes of that ring. Fails unless all serve.
+    Status {
+        #[command(flatten)]
+        ring: Ring,
+        /// Waits up to so many seconds until all nodes serve.
+        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+        wait: u32,
+    },
+    /// Kills all processes of a rack, as if its zone lost power.
+    Off(Rack),
+    /// Starts a rack again.
+    On(Rack),
+    /// Kills the stores of a rack. Their nodes heal by themselves.
+    KillStore(Rack),
+    /// For several machines: writes a directory for each node.
+    Write {
+        #[command(flatten)]
+        ring: Ring,
+        /// The name or the address of each node's machine, rack after rack.
+        #[arg(required = true, value_name = "HOST")]
+        hosts: Vec<String>,
+        /// How many nodes share the keys of a rack.
+        #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
+        nodes_per_rack: u8,
+        /// The kind of store.
+        #[arg(long, default_value = "redis", value_parser = StoreKind::ALL.map(StoreKind::name))]
+        kind: String,
+    },
+    /// For several machines: runs the node of this machine, until Ctrl-C or SIGTERM.
+    Node {
+        /// The node's directory.
+        dir: PathBuf,
+        /// The store's program, if the usual one is not on the PATH.
+        #[arg(long, value_name = "PROGRAM")]
+        store: Option<PathBuf>,
+    },
+    /// Lets a running node serve while no replica does, if it has the freshest data.
+    Serve {
+        /// The node's directory.
+        dir: PathBuf,
+        /// Gives up replicas that stay missing. The writes that only they have are lost.
+        #[arg(long)]
+        accept_loss: bool,
+    },
+}
+
+#[derive(Args)]
+struct Ring {
+    /// The ring's directory, which has all its data.
+    #[arg(long, env = "DYNOMITE_LOCAL_DIR", default_value = "dynomite-data")]
+    dir: PathBuf,
+}
+
+#[derive(Args)]
+struct Rack {
+    /// The rack, such as dc1-b, or one node, such as dc1-b-0.
+    rack: String,
+    #[command(flatten)]
+    ring: Ring,
+}
+
+#[derive(Args)]
+struct Start {
+    #[command(flatten)]
+    ring: Ring,
+    /// The port for clients; the ring takes the next three too. The default is the ring's last
+    /// port, or 8102.
+    #[arg(long, value_parser = value_parser!(u16).range(1024..=i64::from(Ports::HIGHEST)))]
+    port: Option<u16>,
+    /// The store's program: a Valkey, Redis, Kvrocks or memcached. The default is the ring's last
+    /// store, or valkey-server or redis-server on the PATH.
+    #[arg(long, value_name = "PROGRAM")]
+    store: Option<PathBuf>,
+    /// How many nodes share the keys of a rack in a new ring. The default is 1.
+    #[arg(long, value_parser = value_parser!(u8).range(1..=MOST_NODES_PER_RACK))]
+    nodes_per_rack: Option<u8>,
+}
+
+fn main() -> ExitCode {
+    match run(Arguments::parse().command) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Start(arguments) => foreground::run(|| start(&arguments)),
+        Command::Status { ring, wait } => control::status(&ring.dir, wait),
+        Command::Off(Rack { rack, ring }) => control::off(&ring.dir, &rack),
+        Command::On(Rack { rack, ring }) => control::on(&ring.dir, &rack),
+        Command::KillStore(Rack { rack, ring }) => control::kill_store(&ring.dir, &rack),
+        Command::Write {
+            ring,
+            hosts,
+            nodes_per_rack,
+            kind,
+        } => {
+            let kind = kind_of(kind.as_ref());
+            let layout = Layout::new(hosts, nodes_per_rack, kind, Ports::STANDARD)?;
+            for node in layout.write(&ring.dir)? {
+                let dir = ring.dir.join(node.name());
+                println!("{} is for {}", dir.display(), node.desired().node.host);
+            }
+            Ok(())
+        }
+        Command::Node { dir, store } => foreground::run(|| {
+            let node = NodeDir::open(&dir)?;
+            let programs = Programs::find(store.as_deref(), Some(&node))?;
+            Supervisor::start(vec![node], programs, Output::Inherited)
+        }),
+        Command::Serve { dir, accept_loss } => control::serve(&NodeDir::open(&dir)?, accept_loss),
+    }
+}
+
+/// Starts the ring in the directory, which it creates first if there is none.
+fn start(arguments: &Start) -> Result<Supervisor> {
+    let (dir, store) = (&arguments.ring.dir, arguments.store.as_deref());
+    let ports = arguments.port.map(Ports::beginning_at);
+    let mut nodes = NodeDir::all_in(dir)?;
+    let programs = Programs::find(store, nodes.first())?;
+    if nodes.is_empty() {
+        let ports = ports.unwrap_or(Ports::beginning_at(Ports::STANDARD.client));
+        let kind = kind_of(&programs.store);
+        let layout = Layout::on_loopback(arguments.nodes_per_rack.unwrap_or(1), kind, ports)?;
+        nodes = layout.write(dir)?;
+    }
+    check_size(&nodes, arguments)?;
+    let mut nodes = Layout::complete(dir, nodes)?;
+    if let Some(ports) = ports {
+        nodes.iter_mut().try_for_each(|it| it.use_ports(ports))?;
+    }
+    Supervisor::start(nodes, programs, Output::Files)
+}
+
+fn check_size(nodes: &[NodeDir], arguments: &Start) -> Result<()> {
+    let (found, dir) = (nodes[0].nodes_per_rack(), arguments.ring.dir.display());
+    let asked = arguments.nodes_per_rack.map_or(found, usize::from);
+    ensure!(
+        asked == found,
+        "the ring in {dir} was made with --nodes-per-rack {found}: choose another --dir for a new ring"
+    );
+    Ok(())
+}

@@ -1,0 +1,303 @@
+//! The directory of one node.
+//!
+//! ```text
+//! desired.yaml      what the sidecar follows; people may edit it
+//! tls/              the certificates for copies between nodes
+//! data/             what a pod has on its volume
+//! store, run        links to the store's program, and to the directory of the sockets
+//! *.lock            held by the supervisor, and by the node's processes
+//! served            exists once the node has served
+//! off, kill-store   requests to the supervisor
+//! ```
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use dynomite_api::contract::{Grant, NodeDesired};
+use dynomite_protocol::hidden::without_value;
+
+use crate::{Ports, Site};
+
+pub(crate) const DESIRED: &str = "desired.yaml";
+const SERVED: &str = "served";
+const GRANT: &str = "grant:";
+const SUPERVISOR_LOCK: &str = "supervisor.lock";
+const PROCESSES_LOCK: &str = "processes.lock";
+/// The processes of a killed supervisor have ended by then.
+const STOPPED_WITHIN: Duration = Duration::from_secs(90);
+
+/// Something outside the directory that a node remembers from one start to the next.
+#[derive(Clone, Copy)]
+pub(crate) enum Link {
+    Store,
+    RunDir,
+}
+
+/// Keeps a second set of processes away from a node's data.
+pub(crate) struct Locks {
+    _supervisor: File,
+    /// It lasts until all copies of the file are closed.
+    pub(crate) processes: File,
+}
+
+/// A fault that a person asks the supervisor for.
+#[derive(Clone, Copy, Debug)]
+pub enum Request {
+    /// Kills all processes of the node. They start again when the request is withdrawn.
+    Off,
+    /// Kills the store. The supervisor then withdraws the request.
+    KillStore,
+}
+
+#[derive(Clone)]
+pub struct NodeDir {
+    path: PathBuf,
+    /// The document as it was when the directory was opened. A node's identity never changes.
+    desired: NodeDesired,
+}
+
+impl NodeDir {
+    pub(crate) fn create(path: &Path, desired: &NodeDesired) -> Result<()> {
+        replace(&path.join(DESIRED), &serde_yaml::to_string(desired)?)
+    }
+
+    pub fn open(path: &Path) -> Result<Self> {
+        let file = path.join(DESIRED);
+        let shown = file.display();
+        let text = fs::read(&file)
+            .with_context(|| format!("cannot read {shown}: name the directory of a node"))?;
+        match serde_yaml::from_slice(&text) {
+            Ok(desired) => Ok(Self {
+                path: std::path::absolute(path)?,
+                desired,
+            }),
+            Err(error) => bail!("correct {shown}: {}", without_value(&error)),
+        }
+    }
+
+    /// The nodes of the ring in `dir`, by their names; none if there is no ring. `dir` may be a node itself.
+    pub fn all_in(dir: &Path) -> Result<Vec<Self>> {
+        if dir.join(DESIRED).exists() {
+            return Ok(vec![Self::open(dir)?]);
+        }
+        let entries = match fs::read_dir(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.with_context(|| format!("cannot read {}", dir.display()))?,
+        };
+        let mut nodes = Vec::new();
+        for entry in entries {
+            let path = entry?.path();
+            if path.join(DESIRED).exists() {
+                nodes.push(Self::open(&path)?);
+            }
+        }
+        nodes.sort_by_key(|it| (it.rack().to_owned(), it.name().len(), it.name().to_owned()));
+        for node in &nodes {
+            let copies = nodes.iter().filter(|it| it.name() == node.name());
+            ensure!(
+                copies.count() == 1,
+                "{} has several directories of the node {}: move the copies elsewhere",
+                dir.display(),
+                node.name()
+            );
+        }
+        Ok(nodes)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn desired(&self) -> &NodeDesired {
+        &self.desired
+    }
+
+    pub fn name(&self) -> &str {
+        &self.desired.node.name
+    }
+
+    pub fn rack(&self) -> &str {
+        &self.desired.node.rack
+    }
+
+    pub fn nodes_per_rack(&self) -> usize {
+        let peers = self.desired.peers.iter();
+        peers.filter(|it| it.rack == self.rack()).count() + 1
+    }
+
+    pub fn site(&self) -> Site {
+        Site::of(&self.desired)
+    }
+
+    /// Edits the document, which loses the comments of its file.
+    pub fn change(&mut self, change: impl FnOnce(&mut NodeDesired)) -> Result<()> {
+        *self = Self::open(&self.path)?;
+        change(&mut self.desired);
+        Self::create(&self.path, &self.desired)
+    }
+
+    /// Moves a node that does not run to other ports.
+    pub fn use_ports(&mut self, ports: Ports) -> Result<()> {
+        if self.site().ports == ports {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        self.change(|desired| ports.apply(desired))
+    }
+
+    /// The start of the node that the file has a grant for.
+    pub(crate) fn granted_pod(&self) -> Option<String> {
+        let text = fs::read_to_string(self.path.join(DESIRED)).ok()?;
+        let grant = text.lines().find_map(|line| line.strip_prefix(GRANT))?;
+        let grant: Grant = serde_yaml::from_str(grant).ok()?;
+        Some(grant.pod_uid().to_owned())
+    }
+
+    /// Gives or withdraws the grant. It is one line, and all other text stays as people wrote it.
+    pub(crate) fn set_grant(&self, grant: Option<&Grant>) -> Result<()> {
+        let file = self.path.join(DESIRED);
+        let text =
+            fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
+        let kept = text.lines().filter(|line| !line.starts_with(GRANT));
+        let mut lines: Vec<_> = kept.map(str::to_owned).collect();
+        if let Some(grant) = grant {
+            lines.push(format!("{GRANT} {}", serde_json::to_string(grant)?));
+        }
+        replace(&file, &(lines.join("\n") + "\n"))
+    }
+
+    /// Fails if the node runs, and waits if its processes are only stopping.
+    pub(crate) fn lock(&self) -> Result<Locks> {
+        let shown = self.path.display();
+        let take = |name: &str, patience: Duration| -> Result<File> {
+            let cannot = || format!("cannot lock {shown}");
+            let lock = File::create(self.path.join(name)).with_context(cannot)?;
+            let begun = Instant::now();
+            loop {
+                match lock.try_lock() {
+                    Ok(()) => return Ok(lock),
+                    Err(TryLockError::Error(error)) => return Err(error).with_context(cannot),
+                    Err(TryLockError::WouldBlock) => ensure!(
+                        begun.elapsed() < patience,
+                        "the node in {shown} already runs: use it, or stop it first"
+                    ),
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        };
+        Ok(Locks {
+            // `is_running` holds this lock for a moment.
+            _supervisor: take(SUPERVISOR_LOCK, Duration::from_millis(200))?,
+            processes: take(PROCESSES_LOCK, STOPPED_WITHIN)?,
+        })
+    }
+
+    /// Whether the node has a supervisor.
+    pub fn is_running(&self) -> bool {
+        let lock = File::open(self.path.join(SUPERVISOR_LOCK));
+        lock.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
+    /// Fails if a file is missing without which the node could serve, but never be copied.
+    pub(crate) fn check_certificates(&self) -> Result<()> {
+        let tls = self.path.join("tls");
+        ensure!(
+            ["ca.crt", "tls.crt", "tls.key"]
+                .iter()
+                .all(|it| tls.join(it).is_file()),
+            "{} lacks files: copy that directory from another node of the ring",
+            tls.display()
+        );
+        Ok(())
+    }
+
+    pub(crate) fn linked(&self, link: Link) -> Option<PathBuf> {
+        fs::read_link(self.file_of_link(link)).ok()
+    }
+
+    /// A file system without links remembers nothing, which is no reason to fail.
+    pub(crate) fn link(&self, link: Link, target: &Path) {
+        let file = self.file_of_link(link);
+        let _ = fs::remove_file(&file);
+        let _ = symlink(target, file);
+    }
+
+    fn file_of_link(&self, link: Link) -> PathBuf {
+        self.path.join(match link {
+            Link::Store => "store",
+            Link::RunDir => "run",
+        })
+    }
+
+    pub(crate) fn has_served(&self) -> bool {
+        self.path.join(SERVED).exists()
+    }
+
+    pub(crate) fn note_served(&self) -> Result<()> {
+        mark(&self.path.join(SERVED), true)
+    }
+
+    pub fn is_asked(&self, request: Request) -> bool {
+        self.file_of(request).exists()
+    }
+
+    pub fn set_asked(&self, request: Request, is_asked: bool) -> Result<()> {
+        mark(&self.file_of(request), is_asked)
+    }
+
+    fn file_of(&self, request: Request) -> PathBuf {
+        self.path.join(match request {
+            Request::Off => "off",
+            Request::KillStore => "kill-store",
+        })
+    }
+}
+
+/// Creates or removes an empty file.
+fn mark(file: &Path, exists: bool) -> Result<()> {
+    let changed = match (file.exists(), exists) {
+        (false, true) => fs::write(file, ""),
+        (true, false) => fs::remove_file(file),
+        _ => Ok(()),
+    };
+    changed.with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// The sidecar never sees half of the text, and a crash does not leave half of it.
+fn replace(file: &Path, text: &str) -> Result<()> {
+    let next = file.with_extension(format!("{}.next", std::process::id()));
+    let write = || -> io::Result<()> {
+        fs::write(&next, text)?;
+        File::open(&next)?.sync_all()?;
+        fs::rename(&next, file)
+    };
+    write().with_context(|| format!("cannot write {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::StoreKind;
+
+    use super::*;
+    use crate::Layout;
+
+    #[test]
+    fn a_grant_comes_and_goes_without_touching_other_text() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::on_loopback(1, StoreKind::Redis, Ports::STANDARD).unwrap();
+        let node = &layout.write(dir.path()).unwrap()[0];
+        let file = node.path().join(DESIRED);
+        let own = format!("# My note.\n{}", fs::read_to_string(&file).unwrap());
+        fs::write(&file, &own).unwrap();
+        let pod_uid = "7".to_owned();
+        let grant = Some(Grant::AcceptLocal { pod_uid });
+        node.set_grant(grant.as_ref()).unwrap();
+        assert_eq!(NodeDir::open(node.path()).unwrap().desired.grant, grant);
+        node.set_grant(None).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), own);
+    }
+}

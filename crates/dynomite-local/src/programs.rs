@@ -1,0 +1,98 @@
+//! The three programs of a node.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use dynomite_api::contract::StoreKind;
+
+use crate::NodeDir;
+use crate::node_dir::Link;
+
+#[derive(Clone, Debug)]
+pub struct Programs {
+    pub sidecar: PathBuf,
+    pub engine: PathBuf,
+    pub store: PathBuf,
+}
+
+impl Programs {
+    /// Finds our programs beside this program or on the `PATH`. Without a `named` store, an existing
+    /// `node` keeps its store, because another product or an older release may not read its files.
+    pub fn find(named: Option<&Path>, node: Option<&NodeDir>) -> Result<Self> {
+        let kind = node.map(|it| it.desired().store.kind);
+        let store = match (named, node.and_then(|it| it.linked(Link::Store))) {
+            (Some(named), _) => named_store(named, kind.unwrap_or(kind_of(named)))?,
+            (None, Some(last)) if is_program(&last) => last,
+            (None, Some(last)) => bail!(
+                "the ring last ran on {}, which is gone: give --store the same product, in that \
+                 release or a newer one",
+                last.display()
+            ),
+            (None, None) => usual_store(kind.unwrap_or(StoreKind::Redis))?,
+        };
+        Ok(Self {
+            sidecar: ours("dynomite-sidecar")?,
+            engine: ours("dynomite")?,
+            store,
+        })
+    }
+}
+
+/// The kind of store, by the name of its program.
+pub fn kind_of(store: &Path) -> StoreKind {
+    let name = store.file_name().unwrap_or_default().as_encoded_bytes();
+    let mut kinds = StoreKind::ALL.into_iter();
+    let found = kinds.find(|kind| name.starts_with(kind.name().as_bytes()));
+    found.unwrap_or(StoreKind::Redis)
+}
+
+fn ours(name: &str) -> Result<PathBuf> {
+    let beside = env::current_exe().ok().map(|it| it.with_file_name(name));
+    let found = beside.filter(|it| is_program(it)).or_else(|| on_path(name));
+    found.with_context(|| {
+        format!(
+            "{name} is neither beside this program nor on the PATH: install the packages \
+             dynomite-local, dynomite-server and dynomite-sidecar together"
+        )
+    })
+}
+
+fn named_store(named: &Path, kind: StoreKind) -> Result<PathBuf> {
+    let shown = named.display();
+    ensure!(
+        kind_of(named) == kind,
+        "this ring's store is {kind}, and {shown} is not: choose another --dir for a new ring"
+    );
+    let found = if named.components().count() > 1 {
+        Some(std::path::absolute(named)?).filter(|it| is_program(it))
+    } else {
+        on_path(named)
+    };
+    found.with_context(|| format!("there is no program {shown}: give --store its path"))
+}
+
+fn usual_store(kind: StoreKind) -> Result<PathBuf> {
+    let usual = kind.program().command[0];
+    if kind != StoreKind::Redis {
+        return named_store(usual.as_ref(), kind);
+    }
+    // Valkey comes first, because it is the default store on Kubernetes.
+    on_path("valkey-server").or_else(|| on_path(usual)).context(
+        "no store is on the PATH. Install Valkey or Redis, or give --store the path of its server:
+  Debian, Ubuntu:  sudo apt install redis-server
+  Fedora:          sudo dnf install valkey
+  without root:    conda install -c conda-forge valkey-server",
+    )
+}
+
+fn on_path(name: impl AsRef<Path>) -> Option<PathBuf> {
+    let path = env::var_os("PATH")?;
+    let mut candidates = env::split_paths(&path).map(|directory| directory.join(&name));
+    std::path::absolute(candidates.find(|it| is_program(it))?).ok()
+}
+
+fn is_program(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+}

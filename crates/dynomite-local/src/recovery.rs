@@ -1,0 +1,214 @@
+//! Which replica serves when none has proven data: in a new ring, and after all were down.
+//!
+//! The ranking is the operator's. Unlike the operator, nothing here gives up on a missing replica
+//! by itself.
+
+use std::cmp::Reverse;
+
+use anyhow::Result;
+use dynomite_api::contract::{Grant, NodePhase, NodeReport, Permission, Persistence, ProofKind};
+use dynomite_api::freshness::{Volume, freshest, was_emptied};
+use jiff::Timestamp;
+
+use crate::{NodeDir, report};
+
+/// The replicas of one token, each with its name and its report.
+pub struct Replicas(Vec<(String, Option<NodeReport>)>);
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// This replica serves, or is about to. The others copy it.
+    Settled(String),
+    /// These replicas may have the freshest data, and cannot say so yet.
+    Missing(Vec<String>),
+    /// The ring has served, and no replica knows what its files hold. This one has most keys.
+    Unknown(String),
+    /// No replica has ever had data. This one is the first.
+    New(String),
+    /// This replica should serve.
+    Freshest(String),
+}
+
+impl Verdict {
+    /// What the replicas wait for, and what a person can do.
+    pub fn wait(&self) -> Option<String> {
+        let serve = "run `dynomite-local serve` with its directory, on its machine";
+        Some(match self {
+            Self::Settled(_) => return None,
+            Self::Missing(names) => format!(
+                "no replica serves until these have started and read their files, because they may \
+                 have the newest writes: {}",
+                names.join(", ")
+            ),
+            Self::Unknown(fullest) => format!(
+                "the ring has served before, but no replica has files that it could load: see the \
+                 stores' logs, and start with the store that wrote the files. To give that data up \
+                 instead, run `dynomite-local serve --accept-loss` with the directory of {fullest}"
+            ),
+            Self::New(first) => format!("the ring is new, and {first} should begin: {serve}"),
+            Self::Freshest(name) => {
+                format!("no replica serves, and {name} has the freshest data: {serve}")
+            }
+        })
+    }
+}
+
+impl Replicas {
+    /// Asks the node and all its replicas.
+    pub fn of(node: &NodeDir) -> Self {
+        let port = node.site().ports.plain;
+        let others = node.desired().donors.iter();
+        let others = others.map(|it| (it.name.clone(), report::fetch(&it.name, &it.host, port)));
+        let own = (node.name().to_owned(), report::of(node));
+        Self(others.chain([own]).collect())
+    }
+
+    /// Decides for the token of `node`. A person who `accepts_loss` waits for no replica.
+    pub fn verdict(&self, node: &NodeDir, accepts_loss: bool) -> Verdict {
+        let is_persistent = node.desired().store.persistence != Persistence::None;
+        self.decide(
+            is_persistent && node.has_served(),
+            accepts_loss,
+            Timestamp::now(),
+        )
+    }
+
+    /// Lets `node` serve the data that it has. Its supervisor withdraws the grant after its use.
+    pub fn grant(&self, node: &NodeDir, grant: fn(String) -> Grant) -> Result<()> {
+        let own = self.reports().find(|it| it.node == node.name());
+        node.set_grant(own.map(|it| grant(it.pod_uid.clone())).as_ref())
+    }
+
+    fn reports(&self) -> impl Iterator<Item = &NodeReport> {
+        self.0.iter().filter_map(|(_, report)| report.as_ref())
+    }
+
+    fn decide(&self, had_data: bool, accepts_loss: bool, now: Timestamp) -> Verdict {
+        if let Some(report) = self.reports().find(|it| may_serve(it)) {
+            return Verdict::Settled(report.node.clone());
+        }
+        let heard = || self.reports().filter(|it| has_read_its_files(it));
+        let names = self.0.iter().map(|(name, _)| name.clone());
+        let mut missing: Vec<_> = names
+            .filter(|it| heard().all(|own| own.node != *it))
+            .collect();
+        missing.sort();
+        let full = || heard().filter(|it| !was_emptied(it, heard()));
+        let keys = |report: &NodeReport| report.store.as_ref().map_or(0, |it| it.keys);
+        let fullest = full().max_by_key(|it| (keys(it), Reverse(&it.node)));
+        let Some(fullest) = fullest.filter(|_| missing.is_empty() || accepts_loss) else {
+            return Verdict::Missing(missing);
+        };
+        let volumes = full().filter_map(|it| Volume::of(&it.node, it, now));
+        match freshest(&volumes.collect::<Vec<_>>()) {
+            Some(freshest) => Verdict::Freshest(freshest.node.to_owned()),
+            None if had_data && !accepts_loss => Verdict::Unknown(fullest.node.clone()),
+            None if !had_data && keys(fullest) == 0 => Verdict::New(fullest.node.clone()),
+            None => Verdict::Freshest(fullest.node.clone()),
+        }
+    }
+}
+
+/// Whether the node has a proof, or may get one without a donor.
+fn may_serve(report: &NodeReport) -> bool {
+    report.proof.kind != ProofKind::Unproven
+        || report.proof.remembered.is_some()
+        || permission(report) == Some(Permission::Open) && has_read_its_files(report)
+}
+
+pub(crate) fn permission(report: &NodeReport) -> Option<Permission> {
+    report.unproven.as_ref()?.permission
+}
+
+/// A node that shuts down may still take writes, which only its next start reports.
+fn has_read_its_files(report: &NodeReport) -> bool {
+    report.store.as_ref().is_some_and(|it| !it.loading)
+        && report.phase != NodePhase::Draining
+        && !report::lacks_document(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::{Account, StoreFacts, Unproven};
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::constant(1_000_000, 0);
+
+    /// A node with these keys, whose last write was so many seconds ago.
+    fn waiting(keys: u64, ago: Option<i64>) -> NodeReport {
+        let mut report = NodeReport::new("", "", "", NOW);
+        report.store = Some(StoreFacts {
+            keys,
+            ..StoreFacts::default()
+        });
+        let account = ago.map(|ago| Account {
+            since: Some(Timestamp::UNIX_EPOCH),
+            at: Timestamp::constant(NOW.as_second() - ago, 0),
+            complete: true,
+            written: None,
+            keys: 5,
+            received: None,
+        });
+        report.unproven = Some(Unproven {
+            since: NOW,
+            permission: None,
+            account,
+        });
+        report
+    }
+
+    fn decide(reports: [Option<NodeReport>; 3], had_data: bool, accepts_loss: bool) -> Verdict {
+        let named = ["a", "b", "c"]
+            .into_iter()
+            .zip(reports)
+            .map(|(name, report)| {
+                let node = name.to_owned();
+                (node.clone(), report.map(|it| NodeReport { node, ..it }))
+            });
+        Replicas(named.collect()).decide(had_data, accepts_loss, NOW)
+    }
+
+    #[test]
+    fn the_freshest_replica_serves_unless_its_files_are_gone() {
+        let ring = |keys| {
+            [
+                waiting(5, Some(90)),
+                waiting(5, Some(60)),
+                waiting(keys, Some(30)),
+            ]
+        };
+        let verdict = |keys| decide(ring(keys).map(Some), true, false);
+        assert_eq!(verdict(5), Verdict::Freshest("c".into()));
+        assert_eq!(verdict(0), Verdict::Freshest("b".into()));
+    }
+
+    #[test]
+    fn only_a_person_gives_up_a_replica_that_is_silent_or_loads() {
+        let mut loading = waiting(0, Some(1));
+        loading.store.as_mut().unwrap().loading = true;
+        let ring = || [None, Some(waiting(5, Some(60))), Some(loading.clone())];
+        let missing = vec!["a".to_owned(), "c".to_owned()];
+        assert_eq!(decide(ring(), true, false), Verdict::Missing(missing));
+        assert_eq!(decide(ring(), true, true), Verdict::Freshest("b".into()));
+    }
+
+    #[test]
+    fn only_a_new_ring_begins_empty_by_itself() {
+        let ring = || [(); 3].map(|()| Some(waiting(0, None)));
+        assert_eq!(decide(ring(), false, false), Verdict::New("a".into()));
+        assert_eq!(decide(ring(), true, false), Verdict::Unknown("a".into()));
+        assert_eq!(decide(ring(), true, true), Verdict::Freshest("a".into()));
+    }
+
+    #[test]
+    fn no_second_replica_is_chosen_beside_a_proof_or_a_grant() {
+        let (mut proven, mut granted) = (waiting(1, None), waiting(1, Some(90)));
+        proven.proof.kind = ProofKind::WarmUp;
+        granted.unproven.as_mut().unwrap().permission = Some(Permission::Open);
+        for first in [proven, granted] {
+            let ring = [Some(first), Some(waiting(5, Some(1))), None];
+            assert_eq!(decide(ring, true, true), Verdict::Settled("a".into()));
+        }
+    }
+}

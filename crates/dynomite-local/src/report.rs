@@ -1,0 +1,114 @@
+//! What a node says about itself at its plain port.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::time::Duration;
+
+use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole};
+
+use crate::{NodeDir, Request};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// A report has a few KiB.
+const LARGEST: u64 = 1 << 20;
+
+/// Why a node that is ready fails quorum requests.
+pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back. A replica \
+    that has restarted meanwhile counts for a majority only after order.waitSeconds. If the missing \
+    replica will never return, set that to 0 in every desired.yaml until the ring serves; the \
+    writes that only it has are then lost";
+/// A sidecar's advice is written for Kubernetes.
+const IN_OTHER_WORDS: &str = " (Without Kubernetes, the spec is desired.yaml, the store's image is \
+    --store, and the volume is the node's directory `data`.)";
+
+/// The report of a node on this machine; `None` if it does not answer.
+pub fn of(node: &NodeDir) -> Option<NodeReport> {
+    let site = node.site();
+    fetch(node.name(), &site.reachable().to_string(), site.ports.plain)
+}
+
+/// Another program at that address counts as no answer.
+pub(crate) fn fetch(name: &str, host: &str, port: u16) -> Option<NodeReport> {
+    let mut addresses = (host, port).to_socket_addrs().ok()?;
+    let mut stream = addresses.find_map(|it| TcpStream::connect_timeout(&it, TIMEOUT).ok())?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
+    let request = b"GET /REST/v1/admin/info HTTP/1.0\r\nHost: node\r\n\r\n";
+    stream.write_all(request).ok()?;
+    let mut answer = String::new();
+    stream.take(LARGEST).read_to_string(&mut answer).ok()?;
+    let report: NodeReport = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+    (report.node == name).then_some(report)
+}
+
+fn order(report: &NodeReport) -> Option<&OrderFacts> {
+    report
+        .engine
+        .as_ref()?
+        .order
+        .as_ref()
+        .filter(|it| it.wanted)
+}
+
+/// Whether the node takes quorum requests, and counts for their majority.
+pub fn serves(report: &NodeReport) -> bool {
+    report.ready && order(report).is_none_or(|it| it.majority && it.admitted)
+}
+
+/// Whether the node holds only the document of an earlier start.
+pub(crate) fn lacks_document(report: &NodeReport) -> bool {
+    let held = report.desired.as_ref();
+    held.is_some_and(|it| it.pod_uid != report.pod_uid)
+}
+
+/// The node's state for people, without the many short steps of a start.
+pub fn state(node: &NodeDir, report: Option<&NodeReport>) -> &'static str {
+    let Some(report) = report else {
+        let is_off = node.is_asked(Request::Off);
+        return if is_off { "Switched off" } else { "Not ready" };
+    };
+    match order(report) {
+        _ if report.warm_up.as_ref().is_some_and(|it| it.bytes_done > 0) => "Copying a replica",
+        _ if !report.ready => "Not ready",
+        Some(order) if !order.majority => "Serving, without a majority",
+        Some(order) if order.role == OrderRole::Leader => "Serving, leader",
+        _ => "Serving",
+    }
+}
+
+/// What keeps the node from serving, or troubles it: each as a word that stays the same while the
+/// trouble lasts, and in sentences.
+pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, String)> {
+    let own = |word: &str, text: &str| vec![(word.to_owned(), text.to_owned())];
+    let report = match report {
+        None if node.is_asked(Request::Off) => return Vec::new(),
+        None => return own("Silent", "its sidecar does not answer: see its log"),
+        Some(report) if lacks_document(report) => {
+            return own(
+                "Refused",
+                "it has not taken its desired.yaml: its sidecar's log says why",
+            );
+        }
+        Some(report) => report,
+    };
+    let mut all = Vec::new();
+    if !report.ready {
+        all = own(&report.reason, &report.message);
+    } else if order(report).is_some_and(|it| !it.majority) {
+        all = own("NoMajority", NO_MAJORITY);
+    }
+    let findings = report.findings.iter();
+    all.extend(findings.map(|it| (it.reason.clone(), it.message.clone())));
+    all.dedup_by(|one, other| one.0 == other.0);
+    // The recovery explains better why no donor serves, and only it knows when a loss is due.
+    all.retain(|(word, text)| !word.is_empty() && !text.contains("this node does not serve"));
+    for (_, text) in &mut all {
+        text.truncate(text.find(", or accept the loss").unwrap_or(text.len()));
+        if ["spec.", "container", "resource"]
+            .iter()
+            .any(|it| text.contains(it))
+        {
+            text.push_str(IN_OTHER_WORDS);
+        }
+    }
+    all
+}

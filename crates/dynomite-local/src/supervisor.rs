@@ -1,0 +1,216 @@
+//! Keeps the nodes of this machine running, and stops them.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use dynomite_api::contract::{Grant, NodeReport, Permission, ProofKind};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::node::RunningNode;
+use crate::node_dir::{Link, Locks};
+use crate::recovery::{self, Replicas, Verdict};
+use crate::{NodeDir, NodeProcess, Output, Programs, Request, report};
+
+/// A launcher that ends sooner after its start would end again.
+const STARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// All nodes are killed when this is dropped.
+pub struct Supervisor {
+    nodes: Vec<Supervised>,
+    programs: Programs,
+    output: Output,
+}
+
+struct Supervised {
+    /// The processes and the time of their start; `None` while the node is switched off.
+    running: Option<(RunningNode, Instant)>,
+    dir: NodeDir,
+    locks: Locks,
+    report: Option<NodeReport>,
+}
+
+impl Supervisor {
+    /// Starts the nodes, and does not wait for them. Starts none if any of them cannot start.
+    pub fn start(dirs: Vec<NodeDir>, programs: Programs, output: Output) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for dir in dirs {
+            let locks = dir.lock()?;
+            dir.check_certificates()?;
+            dir.site().check_free()?;
+            for request in [Request::Off, Request::KillStore] {
+                dir.set_asked(request, false)?;
+            }
+            for log in NodeProcess::ALL.map(|it| dir.path().join(it.log())) {
+                // A new node has no log.
+                let _ = fs::rename(&log, log.with_extension("previous.log"));
+            }
+            nodes.push(Supervised {
+                running: None,
+                dir,
+                locks,
+                report: None,
+            });
+        }
+        for node in &mut nodes {
+            node.tend(&programs, output)?;
+        }
+        Ok(Self {
+            nodes,
+            programs,
+            output,
+        })
+    }
+
+    /// Follows people's requests, replaces ended launchers, and lets the freshest replica serve.
+    /// Returns what the nodes wait for that only a person can give. Call it again and again.
+    pub fn tend(&mut self) -> Result<Vec<String>> {
+        for node in &mut self.nodes {
+            node.tend(&self.programs, self.output)?;
+        }
+        for node in &mut self.nodes {
+            node.listen(&self.programs.store)?;
+        }
+        let mut waits = Vec::new();
+        for node in &self.nodes {
+            let donors = &node.dir.desired().donors;
+            let is_replica = |it: &&Supervised| {
+                it.dir.name() == node.dir.name()
+                    || donors.iter().any(|donor| donor.name == it.dir.name())
+            };
+            let replicas: Vec<_> = self.nodes.iter().filter(is_replica).collect();
+            if replicas[0].dir.name() == node.dir.name() {
+                waits.extend(recover(&replicas)?);
+            }
+        }
+        Ok(waits)
+    }
+
+    /// Each node, with its report at the last [`Self::tend`].
+    pub fn nodes(&self) -> impl Iterator<Item = (&NodeDir, Option<&NodeReport>)> {
+        self.nodes.iter().map(|it| (&it.dir, it.report.as_ref()))
+    }
+
+    pub fn store(&self) -> &Path {
+        &self.programs.store
+    }
+
+    pub fn all_serve(&self) -> bool {
+        self.nodes().all(|(_, it)| it.is_some_and(report::serves))
+    }
+
+    /// A running process of the node with this index.
+    pub fn pid(&self, node: usize, process: NodeProcess) -> Option<Pid> {
+        self.nodes[node].running.as_ref()?.0.pid(process)
+    }
+
+    /// The directory with the sockets of the node with this index.
+    pub fn run_dir(&self, node: usize) -> Option<&Path> {
+        Some(self.nodes[node].running.as_ref()?.0.run_dir())
+    }
+
+    /// Asks all nodes to save their data and end.
+    pub fn terminate(&mut self) {
+        for (running, _) in self.nodes.iter_mut().filter_map(|it| it.running.as_mut()) {
+            running.terminate();
+        }
+    }
+
+    pub fn has_ended(&mut self) -> bool {
+        let mut all = self.nodes.iter_mut().filter_map(|it| it.running.as_mut());
+        all.all(|(running, _)| running.ended().len() == NodeProcess::ALL.len())
+    }
+}
+
+impl Supervised {
+    fn tend(&mut self, programs: &Programs, output: Output) -> Result<()> {
+        if let Some((running, since)) = &mut self.running
+            && let Some(process) = running.ended().first()
+        {
+            ensure!(
+                since.elapsed() > STARTED_AFTER,
+                "the {} of {} cannot start: see its log, {}",
+                process.name(),
+                self.dir.name(),
+                match output {
+                    Output::Files => self.dir.path().join(process.log()).display().to_string(),
+                    Output::Inherited => "above".to_owned(),
+                }
+            );
+            // The whole node starts again, as a new pod would.
+            self.running = None;
+        }
+        if self.dir.is_asked(Request::Off) {
+            self.running = None;
+        } else if self.running.is_none() && self.dir.site().check_free().is_ok() {
+            // Killed processes keep their ports for a moment.
+            let running = RunningNode::start(&self.dir, &self.locks.processes, programs, output)?;
+            self.running = Some((running, Instant::now()));
+        }
+        if self.dir.is_asked(Request::KillStore) {
+            let running = self.running.as_ref();
+            if let Some(store) = running.and_then(|(it, _)| it.pid(NodeProcess::Store)) {
+                // It may have ended meanwhile.
+                let _ = kill_process(store, Signal::KILL);
+            }
+            self.dir.set_asked(Request::KillStore, false)?;
+        }
+        Ok(())
+    }
+
+    /// Fetches the report, and withdraws a grant that can have no further effect.
+    fn listen(&mut self, store: &Path) -> Result<()> {
+        self.report = self.running.as_ref().and_then(|_| report::of(&self.dir));
+        let Some(report) = &self.report else {
+            return Ok(());
+        };
+        if report.ready {
+            self.dir.note_served()?;
+            // A store that could not serve this data is not remembered.
+            if self.dir.linked(Link::Store).is_none_or(|it| it != store) {
+                self.dir.link(Link::Store, store);
+            }
+        }
+        let is_used = is_proven(report) || recovery::permission(report) == Some(Permission::Used);
+        match self.dir.granted_pod() {
+            Some(pod) if is_used || pod != report.pod_uid => self.dir.set_grant(None),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_proven(report: &NodeReport) -> bool {
+    report.proof.kind != ProofKind::Unproven
+}
+
+/// Gives the grant for one token, if all its replicas are `own`. Supervisors on several machines
+/// could each choose another replica, so there a person decides.
+fn recover(own: &[&Supervised]) -> Result<Option<String>> {
+    let is_settled = |it: &&Supervised| {
+        it.running.is_some() && it.dir.granted_pod().is_some()
+            || it.report.as_ref().is_some_and(is_proven)
+    };
+    if own.iter().any(is_settled) {
+        return Ok(None);
+    }
+    let first = own.iter().find(|it| it.dir.has_served()).unwrap_or(&own[0]);
+    let has_all = own.len() > first.dir.desired().donors.len();
+    let replicas = Replicas::of(&first.dir);
+    let verdict = replicas.verdict(&first.dir, false);
+    match &verdict {
+        // Kvrocks takes half a minute to give two replicas a copy of an empty store.
+        Verdict::New(_) if has_all => {
+            for node in own {
+                replicas.grant(&node.dir, |pod_uid| Grant::Bootstrap { pod_uid })?;
+            }
+        }
+        Verdict::Freshest(name) if has_all => {
+            for node in own.iter().filter(|it| it.dir.name() == name) {
+                replicas.grant(&node.dir, |pod_uid| Grant::AcceptLocal { pod_uid })?;
+            }
+        }
+        _ => return Ok(verdict.wait()),
+    }
+    Ok(None)
+}
