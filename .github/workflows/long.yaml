@@ -32,8 +32,6 @@ jobs:
           key: ${{ matrix.shard }}
           cache-directories: ~/.cache/dynomite-operator
           cache-on-failure: true
-      # The default store comes from Debian's packages.
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --long --shard "$SHARD"
         env:

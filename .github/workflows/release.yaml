@@ -31,8 +31,6 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: cargo xtask release check --tag "$GITHUB_REF_NAME"
-      # The default store comes from Debian's packages.
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --optimised
 

@@ -27,8 +27,6 @@ jobs:
         with:
           cache-directories: ~/.cache/dynomite-operator
           cache-on-failure: true
-      # The default store comes from Debian's packages.
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
       - name: Let the cache read what root has built

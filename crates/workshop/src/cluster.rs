@@ -78,6 +78,11 @@ impl ClusterOptions {
         self.context.is_some() || self.kubeconfig.is_some()
     }
 
+    /// Whether the user asks for a particular kind of cluster, so that nothing else will do.
+    pub fn is_chosen(&self) -> bool {
+        self.is_existing() || self.provider.is_some()
+    }
+
     /// The options for tests. By default tests get their own embedded cluster: only
     /// there can they inject node faults, and a running demo is not disturbed.
     #[must_use]

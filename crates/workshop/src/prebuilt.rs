@@ -14,12 +14,13 @@ use crate::{filesystem, process, workspace};
 /// Where conda-forge publishes its packages for this kind of machine.
 const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
-const NEEDS: &[NeededProgram] = &[
-    need("curl", "curl", "downloads programs"),
+const CURL: NeededProgram = need("curl", "curl", "downloads programs");
+/// The unpackers of conda's two formats.
+const FOR_CONDA: [NeededProgram; 2] = [
     need("unzip", "unzip", "unpacks programs"),
     need("zstd", "zstd", "unpacks programs"),
-    need("bzip2", "bzip2", "unpacks programs"),
 ];
+const FOR_TAR: [NeededProgram; 1] = [need("bzip2", "bzip2", "unpacks programs")];
 
 /// One file and the SHA-256 digest of its content.
 pub(crate) struct Package {
@@ -96,14 +97,28 @@ pub const HELM_3: PackageSet = PackageSet {
     }],
 };
 
+const VALKEY_SERVER: Package = Package {
+    file: "valkey-server-9.1.0-h519b1b1_0.conda",
+    digest: "0246587170f378baf8f72175e680b049abe39cf5ce412b6f1635fa12f93a1806",
+};
+
 /// A store; it links libraries that Debian has as well.
 pub const VALKEY: PackageSet = PackageSet {
     name: "valkey",
     version: "9.1.0",
-    packages: &[Package {
-        file: "valkey-server-9.1.0-h519b1b1_0.conda",
-        digest: "0246587170f378baf8f72175e680b049abe39cf5ce412b6f1635fa12f93a1806",
-    }],
+    packages: &[VALKEY_SERVER],
+};
+
+/// The same store with its own OpenSSL, so that it runs on every distribution with glibc.
+pub(crate) const VALKEY_WITH_LIBRARIES: PackageSet = PackageSet {
+    packages: &[
+        VALKEY_SERVER,
+        Package {
+            file: "openssl-3.6.4-h781a0a9_0.conda",
+            digest: "4747b2d6a8336f52343bceb8a1ebf41a9e6e665b9d2e3f989972de53a310599e",
+        },
+    ],
+    ..VALKEY
 };
 
 /// A store on disk. Each of its programs has 450 MB of debug symbols.
@@ -250,7 +265,7 @@ impl PackageSet {
             "conda-forge's {} is pinned for Linux on x86-64 only",
             self.name
         );
-        tools::ensure(NEEDS, stage)?;
+        tools::ensure(&[CURL], stage)?;
         let directory = programs.parent().context("programs have a directory")?;
         let _lock = workspace::lock(&format!("{}.lock", self.name), stage)?;
         // Another process may have downloaded the programs while it held the lock.
@@ -302,6 +317,7 @@ fn unpack(archive: &Path, members: &[&str], into: &Path, stage: &Stage) -> Resul
     let mut tar = Command::new("tar");
     tar.arg("-x").arg("-C").arg(into).args(members);
     if archive.extension().is_some_and(|ending| ending == "conda") {
+        tools::ensure(&FOR_CONDA, stage)?;
         // The format is a zip file with one archive of files and one of descriptions.
         let files = into.join("files.tar.zst");
         let mut unzip = Command::new("unzip");
@@ -314,6 +330,7 @@ fn unpack(archive: &Path, members: &[&str], into: &Path, stage: &Stage) -> Resul
         process::run(tar.arg("--zstd").arg("-f").arg(&files), stage)?;
         fs::remove_file(files)?;
     } else {
+        tools::ensure(&FOR_TAR, stage)?;
         process::run(tar.arg("-j").arg("-f").arg(archive), stage)?;
     }
     Ok(())

@@ -136,6 +136,16 @@ impl BackgroundProcess {
         Ok(self.0.try_wait()?.is_some())
     }
 
+    /// Asks the program to end, and waits for that. Fails unless it ends well.
+    pub fn terminate(&mut self) -> Result<()> {
+        if !self.has_ended()? {
+            rustix::process::kill_process(self.pid(), rustix::process::Signal::TERM)?;
+        }
+        let status = self.0.wait()?;
+        anyhow::ensure!(status.success(), "the program ended with {status}");
+        Ok(())
+    }
+
     /// Kills the program unless it has exited, and waits for its end.
     pub fn kill(&mut self) {
         let _ = self.0.kill();

@@ -1,5 +1,6 @@
 //! Progress for people and for logs: named stages with a spinner or bar, their times, a table at the end.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -25,6 +26,8 @@ pub fn say(line: &str) {
 
 /// The stages of one command, in the order they ran.
 pub struct Stages {
+    /// Each stage that was left out, with the reason.
+    left_out: BTreeSet<String>,
     begun: Instant,
     ended: Vec<Ended>,
 }
@@ -65,6 +68,7 @@ impl Stages {
         Self {
             begun: Instant::now(),
             ended: Vec::new(),
+            left_out: BTreeSet::new(),
         }
     }
 
@@ -93,6 +97,7 @@ impl Stages {
     /// Records a stage that was not needed or not possible, with the reason.
     pub fn skip(&mut self, name: &str, why: &str) {
         say(&format!("  - {name}: skipped, {why}"));
+        self.left_out.insert(format!("{name}: {why}"));
         self.ended.push(Ended {
             name: name.to_owned(),
             took: Duration::ZERO,
@@ -127,6 +132,12 @@ impl Stages {
     /// Adds the stages of work that ran in parallel.
     pub fn absorb(&mut self, other: Self) {
         self.ended.extend(other.ended);
+        self.left_out.extend(other.left_out);
+    }
+
+    /// The skipped stages, each with its reason.
+    pub fn left_out(&self) -> impl Iterator<Item = &String> {
+        self.left_out.iter()
     }
 
     /// Prints the table of all stages with their times.

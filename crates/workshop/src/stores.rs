@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use crate::image::{self, Name, unpacked};
-use crate::prebuilt::{self, Package, PackageSet, VALKEY};
+use crate::prebuilt::{self, Package, PackageSet, VALKEY, VALKEY_WITH_LIBRARIES};
+use crate::process;
 use crate::stage::Stages;
 
 /// The newest and the oldest supported release of each vendor. Valkey 8 comes from its image.
@@ -86,7 +88,34 @@ pub struct StoreServers {
     pub named: Vec<(&'static str, PathBuf)>,
 }
 
-/// Fetches the servers. Machines that cannot run conda-forge's programs get the stores of the images.
+/// A Valkey or Redis that needs no image.
+pub struct PlainStore {
+    pub server: PathBuf,
+    pub client: PathBuf,
+}
+
+/// Downloads Valkey into the cache, which needs no root and no particular distribution. Where its
+/// programs do not run, takes a store from the search path.
+pub fn plain(stages: &mut Stages) -> Result<PlainStore> {
+    let of = |find: &dyn Fn(String) -> Option<PathBuf>, vendor| {
+        let (server, client) = (format!("{vendor}-server"), format!("{vendor}-cli"));
+        let (server, client) = find(server).zip(find(client))?;
+        let runs = process::succeeds(Command::new(&server).arg("--version")).ok()?;
+        runs.then_some(PlainStore { server, client })
+    };
+    let installed = || {
+        let mut vendors = ["valkey", "redis"].into_iter();
+        vendors.find_map(|vendor| of(&|name| process::find(&name), vendor))
+    };
+    let fetched = VALKEY_WITH_LIBRARIES.ensure(stages).and_then(|programs| {
+        of(&|name| Some(programs.join(name)), "valkey").context("it does not run on this machine")
+    });
+    let found = fetched.or_else(|error| installed().ok_or(error));
+    found.context("no store could be fetched: install Valkey or Redis, with its client")
+}
+
+/// Fetches the servers. Machines that cannot run conda-forge's programs get the stores of the
+/// images, and machines that cannot build images get a [`plain`] store.
 pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
     let of_images = image::stores(stages)?;
     let mut servers = StoreServers::default();
@@ -97,6 +126,8 @@ pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
         }
         let older = server(&OLDER, root, stages)?;
         servers.named.push(("DYNOMITE_OLDER_STORE", older));
+    } else if of_images.is_empty() {
+        servers.each.push(plain(stages)?.server);
     } else {
         servers.each = of_images;
     }

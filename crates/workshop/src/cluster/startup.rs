@@ -105,7 +105,9 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     };
     kubernetes_node::create_network()?;
     control_plane::write_credentials(layout, port)?;
-    fs::write(layout.state().join("resolv-none.conf"), "")?;
+    // For an empty file, containerd would copy the machine's own, which may be a link into the hidden `/run`.
+    let nobody = "nameserver 127.0.0.1\n";
+    fs::write(layout.state().join("resolv-none.conf"), nobody)?;
     for component in control_plane::api(layout, &host.programs)? {
         host.supervisor.start(component)?;
     }

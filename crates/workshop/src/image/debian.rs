@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
 use super::elf;
 use super::tree::Tree;
@@ -15,22 +15,17 @@ use crate::{filesystem, process, tools, workspace};
 /// How deep a chain of library packages may be before we call it a mistake.
 const MAX_DEPTH: usize = 12;
 
-/// The keys with which Debian signs its package lists.
-const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+/// The public key with which Debian signs the package lists of its release 13, until 2033. Other
+/// distributions lack it. Its fingerprint is `4158 7F7D B8C7 74BC CF13 1416 762F 67A0 B2C3 9DE4`.
+const RELEASE_KEY: &str = include_str!("../../config/debian-13-release-key.asc");
+
+pub const DEBIAN_13: &str = "trixie";
 
 /// The first needed tool that this machine lacks.
 pub fn missing() -> Option<&'static str> {
     ["apt-get", "dpkg-deb"]
         .into_iter()
         .find(|tool| process::find(tool).is_none())
-}
-
-pub fn check_keyring() -> Result<()> {
-    ensure!(
-        Path::new(KEYRING).is_file(),
-        "Debian's packages cannot be verified: install the package debian-archive-keyring"
-    );
-    Ok(())
 }
 
 /// Packages unpacked side by side into one directory, with every library package they depend on.
@@ -44,28 +39,25 @@ impl DebianPackages {
     /// Downloads and unpacks `packages` below `scratch`, which is emptied first.
     pub fn new(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
         filesystem::empty_directory(scratch)?;
-        Self::fetch(&Apt::default(), packages, scratch, stage)
+        Self::fetch(&Apt::of_machine()?, packages, scratch, stage)
     }
 
-    /// Like [`new`](Self::new), from a stable release of Debian that this machine need not run.
+    /// Like [`new`](Self::new), from Debian 13, which this machine need not run.
     /// No file is pinned, because each point release removes the files that it replaces.
-    pub fn of_release(
-        release: &str,
-        packages: &[&str],
-        scratch: &Path,
-        stage: &Stage,
-    ) -> Result<Self> {
-        check_keyring()?;
+    pub fn of_debian_13(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
+        let keys = scratch.join("keys");
         filesystem::empty_directory(scratch)?;
-        let entry = format!(
-            "deb [signed-by={KEYRING} target=Packages] http://deb.debian.org/debian {release} main\n"
-        );
-        Self::fetch(
-            &Apt::with_source(&entry, scratch, stage)?,
-            packages,
-            scratch,
-            stage,
-        )
+        fs::create_dir(&keys)?;
+        fs::write(keys.join("release.asc"), RELEASE_KEY)?;
+        let trust = vec![
+            option("Dir::Etc::TrustedParts", &keys),
+            // apt's own user may be unable to enter the checkout.
+            "--option=APT::Sandbox::User=root".to_owned(),
+        ];
+        let entry =
+            format!("deb [target=Packages] http://deb.debian.org/debian {DEBIAN_13} main\n");
+        let apt = Apt { options: trust }.with_source(&entry, scratch, stage)?;
+        Self::fetch(&apt, packages, scratch, stage)
     }
 
     fn fetch(apt: &Apt, packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
@@ -175,7 +167,9 @@ pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
     }
     let entry = entry.with_context(|| format!("no repository of this machine has {package}"))?;
     filesystem::remove_directory(scratch)?;
-    let mut apt = Apt::with_source(&entry, scratch, stage)?.command();
+    let mut apt = Apt::default()
+        .with_source(&entry, scratch, stage)?
+        .command();
     process::run(apt.current_dir(scratch).args(["source", package]), stage).map(drop)
 }
 
@@ -185,9 +179,29 @@ struct Apt {
     options: Vec<String>,
 }
 
+fn option(name: &str, path: &Path) -> String {
+    format!("--option={name}={}", path.display())
+}
+
 impl Apt {
+    /// Only root can update the machine's package lists, so other users keep theirs in the cache.
+    fn of_machine() -> Result<Self> {
+        if rustix::process::geteuid().is_root() {
+            return Ok(Self::default());
+        }
+        let own = workspace::cache().join("apt");
+        fs::create_dir_all(own.join("lists/partial"))?;
+        let options = vec![
+            option("Dir::State::Lists", &own.join("lists")),
+            option("Dir::Cache", &own),
+            // An installed package may be newer than any that the sources have.
+            option("Dir::State::status", "/dev/null".as_ref()),
+        ];
+        Ok(Self { options })
+    }
+
     /// Reads the lists of one source into `scratch`, so the machine's configuration stays as it is.
-    fn with_source(entry: &str, scratch: &Path, stage: &Stage) -> Result<Self> {
+    fn with_source(mut self, entry: &str, scratch: &Path, stage: &Stage) -> Result<Self> {
         let own = scratch.join("apt");
         fs::create_dir_all(own.join("lists/partial"))?;
         fs::create_dir_all(own.join("parts"))?;
@@ -202,12 +216,10 @@ impl Apt {
             ("Dir::Cache", ""),
             ("Dir::Cache::pkgcache", "packages.bin"),
         ]
-        .map(|(name, path)| format!("--option={name}={}", own.join(path).display()));
-        let apt = Self {
-            options: options.into(),
-        };
-        process::run(apt.command().arg("update"), stage)?;
-        Ok(apt)
+        .map(|(name, path)| option(name, &own.join(path)));
+        self.options.extend(options);
+        process::run(self.command().arg("update"), stage)?;
+        Ok(self)
     }
 
     fn command(&self) -> Command {
@@ -238,40 +250,26 @@ fn download(
 ) -> Result<Vec<(String, PathBuf)>> {
     let cache = workspace::cache().join("packages");
     fs::create_dir_all(&cache)?;
-    let locate = || {
-        process::read(
-            apt.command()
-                .args(["--print-uris", "download"])
-                .args(packages),
-        )
+    let fetch = || -> Result<Vec<(String, PathBuf)>> {
+        let mut locate = apt.command();
+        let listing = process::read(locate.args(["--print-uris", "download"]).args(packages))?;
+        let files = archives(&listing).into_iter();
+        let files: Vec<_> = files.map(|(it, file)| (it, cache.join(file))).collect();
+        let absent = files.iter().filter(|(_, file)| !file.is_file());
+        let absent: Vec<_> = absent.map(|(package, _)| package).collect();
+        if !absent.is_empty() {
+            stage.note(&format!("downloading {} packages", absent.len()));
+            let mut download = apt.command();
+            download.current_dir(&cache).args(["--quiet", "download"]);
+            process::run(download.args(absent), stage)?;
+        }
+        Ok(files)
     };
-    let listing = if let Ok(listing) = locate() {
-        listing
-    } else {
+    fetch().or_else(|_| {
         stage.note("the package lists are missing or old: apt-get update");
         process::run(apt.command().arg("update"), stage)?;
-        locate()?
-    };
-    let files = archives(&listing);
-    let absent: Vec<_> = files
-        .iter()
-        .filter(|(_, file)| !cache.join(file).is_file())
-        .map(|(package, _)| package)
-        .collect();
-    if !absent.is_empty() {
-        stage.note(&format!("downloading {} packages", absent.len()));
-        process::run(
-            apt.command()
-                .current_dir(&cache)
-                .args(["--quiet", "download"])
-                .args(absent),
-            stage,
-        )?;
-    }
-    Ok(files
-        .into_iter()
-        .map(|(package, file)| (package, cache.join(file)))
-        .collect())
+        fetch()
+    })
 }
 
 /// Package and file name from lines like `'http://…' redis_7_amd64.deb 123 SHA256:…`.

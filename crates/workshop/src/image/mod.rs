@@ -119,7 +119,7 @@ pub fn check_prerequisites() -> Result<()> {
         process::find("strip").is_some(),
         "strip is missing: install binutils"
     );
-    debian::check_keyring()
+    Ok(())
 }
 
 /// Builds every image with changed inputs, then lists all images.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use super::debian::DebianPackages;
+use super::debian::{DEBIAN_13, DebianPackages};
 use super::oci::ImageSpec;
 use super::tree::LayerEntry;
 use super::{directory, redis, store, unchanged};
@@ -15,8 +15,6 @@ use crate::stage::Stage;
 
 /// Raise it when the recipe changes: kept archives are then packed again.
 const RECIPE: u32 = 4;
-
-const DEBIAN_13: &str = "trixie";
 
 /// Packs the newest Valkey with Debian's libraries.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
@@ -41,8 +39,7 @@ pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
     }
     // OpenSSL links zlib, and the name of that package does not mark it as a library.
     let packages = ["valkey-tools", "zlib1g"];
-    let debian =
-        DebianPackages::of_release(DEBIAN_13, &packages, &directory().join(DEBIAN_13), stage)?;
+    let debian = DebianPackages::of_debian_13(&packages, &directory().join(DEBIAN_13), stage)?;
     let version = debian
         .version("valkey-tools")
         .context("the package valkey-tools was not unpacked")?;
