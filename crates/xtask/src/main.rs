@@ -75,7 +75,7 @@ enum Command {
     Chaos(suite::Chaos),
     /// Fuzzes the parsers of requests, peer messages, RDB files and ACL rules.
     Fuzz(fuzz::FuzzArguments),
-    /// Starts a ring in three zones, breaks it under load, and counts the lost writes.
+    /// Starts a ring in three zones, breaks it under load, and counts the lost writes; without root, a local ring.
     Demo(demo::Arguments),
 }
 

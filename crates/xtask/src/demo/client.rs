@@ -1,7 +1,7 @@
-//! A connection to the ring: redis-cli in one of its pods, which works on every kind of cluster.
+//! A connection to the ring: redis-cli on this machine, or in a pod, which works on every kind of cluster.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) const OK: &str = r#""OK""#;
 const ANSWERS_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) struct Client {
-    kubectl: Child,
+    process: Child,
     answers: Receiver<String>,
 }
 
@@ -39,35 +39,39 @@ impl Client {
             &format!("{RING}-app"),
         ];
         let password = process::read(cluster.kubectl().args(get).args(["--output", PASSWORD]))?;
-        let mut kubectl = cluster
-            .kubectl()
-            .args(["--namespace", NAMESPACE, "exec", "--stdin", &node.name])
-            .args(["--container", "store", "--", "redis-cli", "--csv"])
-            .args(["-p", &PORT.to_string(), "--tls", "--cacert", CA_IN_POD])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("starting kubectl")?;
-        let output = kubectl.stdout.take().context("kubectl has no output")?;
-        let (sender, answers) = mpsc::channel();
-        std::thread::spawn(move || {
-            let mut lines = BufReader::new(output).lines().map_while(Result::ok);
-            lines.try_for_each(|line| sender.send(line))
-        });
-        let mut client = Self { kubectl, answers };
+        let mut client = Self::over(
+            cluster
+                .kubectl()
+                .args(["--namespace", NAMESPACE, "exec", "--stdin", &node.name])
+                .args(["--container", "store", "--", "redis-cli", "--csv"])
+                .args(["-p", &PORT.to_string(), "--tls", "--cacert", CA_IN_POD]),
+        )?;
         // In the input, because everybody can read a process's arguments.
         let answer = client.ask(&format!("AUTH {}", password.trim()))?;
         ensure!(answer == OK, "{} refused the password: {answer}", node.name);
         Ok(client)
     }
 
+    /// Starts a command that runs `redis-cli --csv`.
+    pub(super) fn over(command: &mut Command) -> Result<Self> {
+        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut process = process.context("starting redis-cli")?;
+        let output = process.stdout.take().context("redis-cli has no output")?;
+        let (sender, answers) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+            lines.try_for_each(|line| sender.send(line))
+        });
+        Ok(Self { process, answers })
+    }
+
     /// Sends a command, and returns its answer as one line of comma-separated values.
     pub(super) fn ask(&mut self, command: &str) -> Result<String> {
         let input = self
-            .kubectl
+            .process
             .stdin
             .as_mut()
-            .context("kubectl has no input")?;
+            .context("redis-cli has no input")?;
         input
             .write_all(format!("{command}\n").as_bytes())
             .context("redis-cli has ended")?;
@@ -79,8 +83,8 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // kubectl may have ended already.
-        let _ = self.kubectl.kill();
-        let _ = self.kubectl.wait();
+        // It may have ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 }

@@ -11,7 +11,7 @@ use crate::process;
 use crate::stage::{Stage, Stages, say};
 
 /// The ring must acknowledge so many writes after each fault, before the demo goes on.
-const WRITES: usize = 200;
+pub(super) const WRITES: usize = 200;
 
 /// Strikes one of `racks`, and returns the healed ring.
 pub(super) fn inject(
@@ -102,11 +102,11 @@ pub(super) fn inject(
 }
 
 /// Runs a stage whose name stays on the terminal, above the changes of the nodes.
-fn announce(
+pub(super) fn announce<T>(
     stages: &mut Stages,
     name: &str,
-    fault: impl FnOnce(&Stage) -> Result<Ring>,
-) -> Result<Ring> {
+    fault: impl FnOnce(&Stage) -> Result<T>,
+) -> Result<T> {
     stages.run(name, |stage| {
         stage.print_heading();
         fault(stage)

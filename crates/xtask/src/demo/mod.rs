@@ -1,17 +1,18 @@
 //! `cargo xtask demo`: starts a ring, breaks it under load, and counts the lost writes.
 //!
-//! - `installation`: the operator and the ring; `ring_status`: what the ring reports
-//! - `client`, `sample_data`, `load`: the writes, and their check
-//! - `faults`: a killed store and a zone without power
+//! - `count`, with `client`, `sample_data` and `load`: the writes, and their check
+//! - `installation`, `ring_status`, `faults`: the ring on a cluster, a killed store and a zone without power
+//! - `local_ring`: the same without a cluster
 
 mod client;
+mod count;
 mod faults;
 pub(crate) mod installation;
 mod load;
+pub(crate) mod local_ring;
 mod ring_status;
 mod sample_data;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -21,10 +22,10 @@ use crate::image::{self, Name};
 use crate::plugin;
 use crate::stage::{Stages, say};
 use client::{Client, PASSWORD};
+use count::{Count, Subject};
 use installation::{NAMESPACE, OPERATOR_NAMESPACE, RELEASE, RING};
 use load::Load;
 use ring_status::Ring;
-use sample_data::SampleData;
 
 const KEYS: u32 = 10_000;
 
@@ -34,6 +35,9 @@ pub(crate) struct Arguments {
     /// How many keys are loaded before the faults.
     #[arg(long, default_value_t = KEYS)]
     keys: u32,
+    /// Uses a local ring instead of a cluster. That is the default where no cluster can be had.
+    #[arg(long, conflicts_with_all = ["image", "context", "kubeconfig"])]
+    local: bool,
     /// Uses this image from a registry instead of building and loading one; needed with
     /// --context and --kubeconfig.
     #[arg(long, value_name = "REFERENCE")]
@@ -42,40 +46,18 @@ pub(crate) struct Arguments {
     cluster: cluster::ClusterOptions,
 }
 
-/// What became of the ring and of the writes.
-struct Report {
-    /// The plugin's view of the healed ring.
-    view: String,
-    loaded: u32,
-    writes: load::Writes,
-    /// The acknowledged writes that at least one rack lacks.
-    lost: usize,
-}
-
-impl Report {
-    /// Prints the counts, and fails if a write was lost.
-    fn conclude(&self) -> Result<()> {
-        let under_faults = self.writes.acknowledged.len();
-        say(&format!(
-            "During the faults, {under_faults} writes were acknowledged and {} got an error. The longest pause was {:.1} s.",
-            self.writes.failed,
-            self.writes.longest_pause.as_secs_f64()
-        ));
-        say(&format!(
-            "{} writes acknowledged, {} lost",
-            self.loaded as usize + under_faults,
-            self.lost
-        ));
-        ensure!(
-            self.lost == 0,
-            "the ring lost acknowledged writes: please report this as a bug"
-        );
-        Ok(())
-    }
-}
-
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    check_prerequisites(arguments)?;
+    if arguments.local {
+        return local_ring::run(arguments.keys);
+    }
+    if let Err(obstacle) = check_prerequisites(arguments) {
+        if arguments.image.is_some() || arguments.cluster.is_chosen() {
+            return Err(obstacle);
+        }
+        say("This machine cannot run a cluster, so the demo uses a local ring without Kubernetes.");
+        say(&format!("For a cluster: {obstacle:#}.\n"));
+        return local_ring::run(arguments.keys);
+    }
     let stages = &mut Stages::new();
     let image = arguments.image.as_deref();
     if image.is_none() {
@@ -91,10 +73,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if image.is_none() {
         cluster::load(&cluster, &archives(), stages)?;
     }
-    let report = show(&cluster, image, arguments.keys, stages)?;
+    let count = show(&cluster, image, arguments.keys, stages)?;
     println!("\n{}", farewell(&cluster, &arguments.cluster));
-    println!("\n{}\n", report.view);
-    report.conclude()
+    count.conclude()
 }
 
 /// Runs the demo as a test, on a running cluster that has the images.
@@ -126,43 +107,37 @@ fn show(
     image: Option<&str>,
     keys: u32,
     stages: &mut Stages,
-) -> Result<Report> {
+) -> Result<Count> {
     installation::install_operator(cluster, image, stages)?;
     let ring = stages.run("ring", |stage| {
         installation::apply_example(cluster, stage)?;
         Ring::default().follow(cluster, "become ready", Ring::is_whole, stage)
     })?;
-    let racks = ring.racks();
-    // The client runs in the first rack, so the faults strike the other racks.
-    let (home, others) = racks.split_first().context("the ring has no rack")?;
-    let data = SampleData::new();
-    let mut client = Client::connect(cluster, ring.first_of(home)?)?;
-    let mut written: Vec<u32> = (0..keys).collect();
-    stages.run(&format!("load {keys} keys"), |_| {
-        data.fill(&mut client, &written)
-    })?;
+    Count::take(&mut ClusterRing { cluster, ring }, keys, stages)
+}
 
-    let load = Load::start(client, data, keys);
-    let healed = faults::inject(cluster, &ring, others, &load, stages);
-    let writes = load.stop()?;
-    let ring = healed?;
+struct ClusterRing<'a> {
+    cluster: &'a RunningCluster,
+    ring: Ring,
+}
 
-    written.extend(&writes.acknowledged);
-    let mut lost = BTreeSet::new();
-    for rack in &racks {
-        lost.extend(stages.run(&format!("read every key in {rack}"), |_| {
-            data.missing(
-                &mut Client::connect(cluster, ring.first_of(rack)?)?,
-                &written,
-            )
-        })?);
+impl Subject for ClusterRing<'_> {
+    fn racks(&self) -> Vec<String> {
+        self.ring.racks()
     }
-    Ok(Report {
-        view: ring_status::view(cluster)?,
-        loaded: keys,
-        writes,
-        lost: lost.len(),
-    })
+
+    fn connect(&self, rack: &str) -> Result<Client> {
+        Client::connect(self.cluster, self.ring.first_of(rack)?)
+    }
+
+    fn harm(&mut self, racks: &[String], load: &Load, stages: &mut Stages) -> Result<()> {
+        self.ring = faults::inject(self.cluster, &self.ring, racks, load, stages)?;
+        Ok(())
+    }
+
+    fn view(&self) -> Result<String> {
+        ring_status::view(self.cluster)
+    }
 }
 
 /// How to go on from here.

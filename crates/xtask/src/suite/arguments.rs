@@ -15,7 +15,7 @@ pub(crate) enum Part {
     Unit,
     /// The charts, rendered.
     Chart,
-    /// The commands of README and of the first guides, as they stand in the pages.
+    /// The commands of README and of the first guides, as they stand in the pages, and the local demo.
     Guides,
     /// Rings on a real cluster; includes `api` and `demo`.
     E2e,
@@ -31,14 +31,15 @@ pub(crate) enum Part {
     Release,
     /// `cargo package`, which compiles each crate from its archive.
     Package,
-    /// `cargo install --git` of the last commit, and the guide for plain machines with its programs.
+    /// `cargo install --git` of the last commit, and the guides without Kubernetes with its programs.
     Install,
 }
 
 /// The arguments of `cargo xtask test`.
 #[derive(Clone, Default, clap::Args)]
 pub(crate) struct Arguments {
-    /// Runs only these parts; the default is lint, unit, chart and guides.
+    /// Runs only these parts; the default is lint, unit, chart and guides, as far as this machine
+    /// can run them.
     #[arg(value_enum)]
     pub(super) parts: Vec<Part>,
     /// Runs only the tests with this text in their name; `faults::` selects a module.
@@ -69,6 +70,9 @@ pub(crate) struct Arguments {
     /// Builds the operator of this earlier commit too, and upgrades a ring that it has made.
     #[arg(long, value_name = "COMMIT")]
     pub(super) from: Option<String>,
+    /// Leaves out all that needs a cluster, because this machine cannot run one.
+    #[arg(skip)]
+    pub(super) lacks_cluster: bool,
     #[arg(skip)]
     pub(super) portion: Option<Portion>,
     #[arg(skip)]
@@ -81,6 +85,7 @@ impl Arguments {
     pub(super) fn wants(&self, part: Part) -> bool {
         let is_named = |part| self.parts.contains(&part);
         match part {
+            Part::Api | Part::E2e if self.lacks_cluster => false,
             _ if is_named(part) => true,
             Part::Api if is_named(Part::E2e) => true,
             Part::Demo if is_named(Part::E2e) => self.is_whole(),
@@ -91,9 +96,28 @@ impl Arguments {
         }
     }
 
+    /// Whether the pages that install the operator are followed.
+    pub(super) fn wants_cluster_guides(&self) -> bool {
+        self.wants(Part::Guides) && !self.lacks_cluster
+    }
+
+    pub(super) fn needs_cluster(&self) -> bool {
+        self.wants_cluster_guides() || self.wants(Part::Demo) || self.wants(Part::Api)
+    }
+
+    /// Whether a missing cluster is no failure. A part that is named must run, so CI misses nothing.
+    pub(super) fn may_lack_cluster(&self) -> bool {
+        self.parts.is_empty() && !self.long && !self.cluster.is_chosen()
+    }
+
     /// Whether all tests of the chosen parts run.
     pub(super) fn is_whole(&self) -> bool {
         self.filter.is_none() && self.portion.is_none()
+    }
+
+    /// Whether the run has the tests that cannot be dealt out among shards.
+    pub(super) fn has_first_portion(&self) -> bool {
+        self.filter.is_none() && self.portion.is_none_or(|it| !it.of(vec![()]).is_empty())
     }
 
     /// The runs that the command line stands for, with all that `--long` implies.

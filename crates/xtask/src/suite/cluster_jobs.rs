@@ -39,7 +39,7 @@ impl Run<'_> {
     pub(super) fn build_images(&mut self, schedule: &Schedule) -> Option<()> {
         let names = if schedule.has_ring_tests() {
             Vec::new()
-        } else if self.wants(Part::Guides) || self.wants(Part::Demo) {
+        } else if self.arguments.wants_cluster_guides() || self.wants(Part::Demo) {
             vec![Name::Ours, Name::Redis, Name::Valkey8]
         } else {
             return Some(());

@@ -7,24 +7,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use workshop::tools::{self, NeededProgram, need};
+use workshop::stores;
 
 use super::page_script::PageScript;
 use crate::cluster::RunningCluster;
-use crate::stage::Stage;
+use crate::demo::local_ring;
+use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
 
 pub(super) const KUBERNETES_PAGES: [&str; 2] = ["README.md", "docs/guides/first-ring.md"];
-pub(super) const PLAIN_PAGE: &str = "docs/guides/plain-machines.md";
+pub(super) const PLAIN_PAGES: [&str; 2] =
+    ["docs/guides/local-ring.md", "docs/guides/plain-machines.md"];
 
 /// The time limit of a page. Its loops would otherwise wait for ever for a ring that fails.
 const PAGE_LIMIT: &str = "6m";
 
-const PLAIN_NEEDS: &[NeededProgram] = &[
-    need("curl", "curl", "asks a node whether it is ready"),
-    need("ip", "iproute2", "gives the nodes a loopback interface"),
-    need("openssl", "openssl", "makes the nodes' certificates"),
-];
+/// The kernel ends a page's background jobs together with their process namespace.
+const OWN_PROCESSES: [&str; 5] = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// Follows a page on a cluster that has our image and no operator.
 pub(super) fn on_kubernetes(
@@ -34,6 +33,9 @@ pub(super) fn on_kubernetes(
     stage: &Stage,
 ) -> Result<()> {
     let reader = Reader::new(page)?;
+    let server =
+        image::unpack("redis", "redis-server").context("the image of Redis is missing")??;
+    reader.give("redis-cli", &server.with_file_name("redis-cli"))?;
     reader.give("kubectl", &cluster.kubectl)?;
     reader.give("helm", helm)?;
     let mut package = Command::new(helm);
@@ -52,35 +54,45 @@ pub(super) fn on_kubernetes(
         .env("CHART", reader.home.join(chart))
         .env("IMAGE_REPOSITORY", repository)
         .env("IMAGE_TAG", tag);
-    reader.follow(network, stage)
+    reader.follow(network, &OWN_PROCESSES, stage)
 }
 
-/// Follows the guide for plain machines with the engine and the sidecar in the directory `programs`.
-pub(super) fn on_plain_machine(programs: &Path, stage: &Stage) -> Result<()> {
-    tools::ensure(PLAIN_NEEDS, stage)?;
-    let reader = Reader::new(PLAIN_PAGE)?;
-    for name in ["dynomite", "dynomite-sidecar"] {
+/// Follows a page without Kubernetes, with our programs in the directory `programs`.
+pub(super) fn on_plain_machine(page: &str, programs: &Path, stages: &mut Stages) -> Result<()> {
+    let store = stores::plain(stages)?;
+    let reader = Reader::new(page)?;
+    for name in ["dynomite", "dynomite-local", "dynomite-sidecar"] {
         reader.give(name, &programs.join(name))?;
     }
-    let mut network = Command::new("unshare");
-    network.args([
-        "--net",
-        "sh",
-        "-c",
-        r#"ip link set lo up && exec "$@""#,
-        "sh",
-    ]);
-    reader.follow(network, stage)
+    reader.give("redis-server", &store.server)?;
+    reader.give("redis-cli", &store.client)?;
+    stages.run(page, |stage| {
+        if process::succeeds(own_network().args(OWN_PROCESSES).arg("true")).unwrap_or(false) {
+            return reader.follow(own_network(), &OWN_PROCESSES, stage);
+        }
+        stage.note("without namespaces, the page uses this machine's own ports from 8080 to 8443");
+        reader.follow(Command::new("env"), &[], stage)
+    })
 }
 
-/// Installs the engine and the sidecar of the last commit, and returns their directory.
+/// Runs its arguments where no port is taken. Most distributions allow that to every user.
+fn own_network() -> Command {
+    let mut network = Command::new("unshare");
+    network.args(["--map-root-user", "--net", "sh", "-c"]);
+    network.arg(r#""$0" link set lo up && exec "$@""#);
+    network.arg(process::find("ip").unwrap_or_default());
+    network
+}
+
+/// Installs the programs of the last commit, and returns their directory.
 pub(super) fn install_from_git(stage: &Stage) -> Result<PathBuf> {
     let root = workspace::target().join("installed");
     let mut cargo = process::cargo();
     cargo
         .args(["install", "--locked", "--force", "--git"])
         .arg(format!("file://{}", workspace::root().display()))
-        .args(["dynomite-server", "dynomite-sidecar", "--root"])
+        .args(local_ring::PACKAGES)
+        .arg("--root")
         .arg(&root)
         .env("CARGO_TARGET_DIR", root.join("target"));
     process::run(&mut cargo, stage)?;
@@ -104,10 +116,6 @@ impl Reader {
         for directory in ["bin", "work"] {
             filesystem::empty_directory(&reader.home.join(directory))?;
         }
-        let server = image::unpack("redis", "redis-server")
-            .context("the pages need Redis, which comes from Debian's packages")??;
-        reader.give("redis-server", &server)?;
-        reader.give("redis-cli", &server.with_file_name("redis-cli"))?;
         Ok(reader)
     }
 
@@ -117,15 +125,21 @@ impl Reader {
             .with_context(|| format!("linking to {}", program.display()))
     }
 
-    /// Runs the page through `network`, a command that runs its arguments in a network namespace.
-    fn follow(self, mut network: Command, stage: &Stage) -> Result<()> {
+    /// Runs the page through `network` and `processes`, commands that run their arguments in a namespace.
+    fn follow(self, mut network: Command, processes: &[&str], stage: &Stage) -> Result<()> {
         let script = self.home.join("page.sh");
         fs::write(&script, self.script.text())?;
         let path = std::env::var("PATH").unwrap_or_default();
         network
-            .args(["timeout", "--foreground", "--verbose", "--signal=KILL", PAGE_LIMIT])
-            // The kernel ends the page's background jobs together with their process namespace.
-            .args(["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "bash"])
+            .args([
+                "timeout",
+                "--foreground",
+                "--verbose",
+                "--kill-after=10s",
+                PAGE_LIMIT,
+            ])
+            .args(processes)
+            .arg("bash")
             .arg(script)
             .current_dir(self.home.join("work"))
             .env("HOME", &self.home)

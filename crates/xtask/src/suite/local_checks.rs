@@ -1,5 +1,6 @@
 //! The parts of a test run that need no cluster: lints, unit tests, charts, installation, a release.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -11,7 +12,7 @@ use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
 use super::{Arguments, Part, Run, chart, checkov, deny, guides, workflows};
 use crate::stage::Stage;
-use crate::{book, cluster, downloads, image, process, release, storage_services, tidy, workspace};
+use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
 
 /// The program of the sidecar's tests, and which of them run again with each further store.
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
@@ -86,7 +87,7 @@ impl Run<'_> {
                 run.phase("other tests with IO", |run| {
                     run.unit(Level::Io);
                     if run.wants(Part::Guides) {
-                        run.plain_guide();
+                        run.without_kubernetes();
                     }
                 });
             }),
@@ -144,7 +145,7 @@ impl Run<'_> {
         if self.wants(Part::Lint) {
             self.lint();
         }
-        if self.wants(Part::Unit) && self.arguments.is_whole() {
+        if self.wants(Part::Unit) && self.arguments.has_first_portion() {
             self.counted(
                 "examples in documentation",
                 test_programs::run_documentation,
@@ -177,13 +178,20 @@ impl Run<'_> {
         }
     }
 
-    /// Follows the guide for plain machines with the programs of the development build.
-    fn plain_guide(&mut self) {
-        let begun = Instant::now();
-        let followed = self.stages.run(guides::PLAIN_PAGE, |stage| {
-            guides::on_plain_machine(&workspace::target().join("debug"), stage)
-        });
-        self.count(guides::PLAIN_PAGE, begun, followed);
+    /// Follows the guides without Kubernetes, and runs the local demo, with the development build.
+    fn without_kubernetes(&mut self) {
+        let (begun, programs) = (Instant::now(), workspace::target().join("debug"));
+        let shown = demo::local_ring::rehearse(&programs, &mut self.stages);
+        self.count("the local demo", begun, shown);
+        self.plain_guides(&programs);
+    }
+
+    fn plain_guides(&mut self, programs: &Path) {
+        for page in guides::PLAIN_PAGES {
+            let begun = Instant::now();
+            let followed = guides::on_plain_machine(page, programs, &mut self.stages);
+            self.count(page, begun, followed);
+        }
     }
 
     /// The parts that must first install large tools, or compile everything again.
@@ -203,18 +211,11 @@ impl Run<'_> {
         if self.wants(Part::Package) {
             self.stage("cargo package", package);
         }
-        if self.wants(Part::Install) {
-            let (begun, followed) = (Instant::now(), self.install());
-            self.count("cargo install", begun, followed);
+        if self.wants(Part::Install)
+            && let Some(programs) = self.stage("cargo install", guides::install_from_git)
+        {
+            self.plain_guides(&programs);
         }
-    }
-
-    fn install(&mut self) -> Result<()> {
-        image::stores(&mut self.stages)?;
-        let programs = self.stages.run("cargo install", guides::install_from_git)?;
-        self.stages.run("the installed programs serve", |stage| {
-            guides::on_plain_machine(&programs, stage)
-        })
     }
 
     /// Runs the tests against third-party object storage.

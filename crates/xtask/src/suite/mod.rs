@@ -33,7 +33,7 @@ use std::process::Command;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use workshop::processor_time::MachineTime;
 use workshop::stores::StoreServers;
 
@@ -126,11 +126,17 @@ pub(crate) fn program(
 
 /// Runs the parts, prints times and counts, fails if anything did.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let runs = arguments.runs();
-    let mut on_cluster = [Part::Guides, Part::Demo, Part::Api].into_iter();
-    if on_cluster.any(|part| runs.iter().any(|it| it.wants(part))) {
-        cluster::check_prerequisites(&runs[0].cluster)
-            .context("this run needs a cluster, unlike `cargo xtask test lint unit`")?;
+    let mut runs = arguments.runs();
+    let mut all_stages = Stages::new();
+    if runs.iter().any(Arguments::needs_cluster)
+        && let Err(obstacle) = check_for_cluster(&runs[0])
+    {
+        if !arguments.may_lack_cluster() {
+            return Err(obstacle.context("these parts need a cluster, unlike `cargo xtask test`"));
+        }
+        let what = "all tests on a cluster (README, the first guide, and `cargo xtask test e2e`)";
+        all_stages.skip(what, &format!("{obstacle:#}"));
+        runs[0].lacks_cluster = true;
     }
     let seed = runs[0].seed;
     let seeds =
@@ -140,6 +146,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let (begun, machine, admission) = (Instant::now(), MachineTime::now(), Admission::new());
     let mut all = Run::new(arguments, &admission, Inputs::default());
+    all.stages = all_stages;
     for arguments in &runs {
         let mut run = Run::new(arguments, &admission, Inputs::default());
         run.all();
@@ -154,6 +161,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         println!("\nFAILED {}", failure_report::summary(report));
     }
     println!("\n{}. {}", all.tally, seeds.unwrap_or_default());
+    for stage in all.stages.left_out() {
+        println!("Left out: {stage}.");
+    }
     ensure!(
         all.failures.is_empty(),
         "{} stages failed",
@@ -164,6 +174,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             all.tally.passed > 0,
             "no test of these parts has `{filter}` in its name"
         );
+    }
+    Ok(())
+}
+
+fn check_for_cluster(arguments: &Arguments) -> Result<()> {
+    cluster::check_prerequisites(&arguments.cluster)?;
+    if arguments.wants_cluster_guides() {
+        image::check_prerequisites()?;
     }
     Ok(())
 }
@@ -358,7 +376,14 @@ fn build_for_cluster(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program
         return Ok(Vec::new());
     }
     let [operator, sidecar, engine] = image::BINARIES.map(|(_, name)| name);
-    let mut cargo = process::build_programs(&[operator, sidecar, engine, "kubectl-dynomite"]);
+    let programs = [
+        operator,
+        sidecar,
+        engine,
+        "kubectl-dynomite",
+        "dynomite-local",
+    ];
+    let mut cargo = process::build_programs(&programs);
     test_programs::build(cargo.args(has_tests.then_some("--test=cluster")), stage)
 }
 

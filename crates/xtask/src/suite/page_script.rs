@@ -49,11 +49,12 @@ impl PageScript {
         Ok(Self { blocks })
     }
 
-    /// A script for bash that stops at the first command that fails.
+    /// A script for bash that stops at the first command that fails, and ends its background jobs.
     pub(super) fn text(&self) -> String {
         let marked = |block: &Block| format!("echo '{MARKER}{}'\n{}\n", block.line, block.commands);
         let blocks: Vec<_> = self.blocks.iter().map(marked).collect();
-        format!("set -euo pipefail\n{}", blocks.concat())
+        let at_exit = "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT";
+        format!("set -euo pipefail\n{at_exit}\n{}", blocks.concat())
     }
 
     /// Checks the script's `output` against the page's promises.

@@ -68,10 +68,13 @@ impl Schedule {
             }
             jobs = vec![jobs; times].concat();
         }
-        let pages = [(Part::Guides, Work::Guides), (Part::Demo, Work::Demo)];
-        let pages = pages.into_iter().filter(|(part, _)| arguments.wants(*part));
+        let guides = arguments.wants_cluster_guides().then_some(Work::Guides);
+        let demo = arguments.wants(Part::Demo).then_some(Work::Demo);
         let need = Need::New;
-        let pages = pages.map(|(_, work)| Job { need, work });
+        let pages = guides
+            .into_iter()
+            .chain(demo)
+            .map(|work| Job { need, work });
         Ok(Self(pages.chain(jobs).collect()))
     }
 
@@ -157,14 +160,34 @@ mod tests {
         "z::inner::f",
     ];
 
-    fn schedule(options: &str, table: &str) -> Result<Schedule> {
+    fn parse(options: &str) -> Arguments {
         let words = ["xtask", "test"]
             .into_iter()
             .chain(options.split_whitespace());
         let crate::Command::Test(arguments) = crate::Arguments::parse_from(words).command else {
             panic!("another command was parsed");
         };
-        Schedule::new(&arguments.runs()[0], table, &TESTS.map(str::to_owned))
+        arguments
+    }
+
+    fn schedule(options: &str, table: &str) -> Result<Schedule> {
+        Schedule::new(&parse(options).runs()[0], table, &TESTS.map(str::to_owned))
+    }
+
+    #[test]
+    fn only_a_run_that_names_no_part_may_lack_a_cluster() {
+        for (options, may_lack) in [
+            ("", true),
+            ("--filter a", true),
+            ("lint unit chart guides e2e", false),
+            ("--long", false),
+            ("--provider embedded", false),
+        ] {
+            let mut arguments = parse(options);
+            assert!(arguments.needs_cluster() && arguments.may_lack_cluster() == may_lack);
+            arguments.lacks_cluster = may_lack;
+            assert_eq!(arguments.needs_cluster(), !may_lack, "{options}");
+        }
     }
 
     #[test]

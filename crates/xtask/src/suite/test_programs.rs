@@ -115,7 +115,7 @@ fn program(line: &str) -> Option<Program> {
     let level = match package.as_str() {
         "e2e" if is_integration => Level::Cluster,
         "dynomite-bucket" if target.name == "services" => Level::Services,
-        "dynomite-server" => Level::Rings,
+        "dynomite-local" | "dynomite-server" => Level::Rings,
         package if PURE.contains(&package) => Level::Pure,
         _ => Level::Io,
     };

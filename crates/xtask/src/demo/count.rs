@@ -1,0 +1,87 @@
+//! The demo's measurement: writes before and during the faults, and reads of every key after them.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::client::Client;
+use super::load::{Load, Writes};
+use super::sample_data::SampleData;
+use crate::stage::{Stages, say};
+
+/// A ring that serves, on a cluster or on this machine.
+pub(super) trait Subject {
+    fn racks(&self) -> Vec<String>;
+
+    fn connect(&self, rack: &str) -> Result<Client>;
+
+    /// Strikes one of `racks`, and returns when the ring has healed.
+    fn harm(&mut self, racks: &[String], load: &Load, stages: &mut Stages) -> Result<()>;
+
+    /// The ring's state for people.
+    fn view(&self) -> Result<String>;
+}
+
+/// What became of the ring and of the writes.
+pub(super) struct Count {
+    /// The view of the healed ring.
+    view: String,
+    loaded: u32,
+    writes: Writes,
+    /// The acknowledged writes that at least one rack lacks.
+    lost: usize,
+}
+
+impl Count {
+    pub(super) fn take(ring: &mut impl Subject, keys: u32, stages: &mut Stages) -> Result<Self> {
+        let racks = ring.racks();
+        // The client uses the first rack, so the faults strike the other racks.
+        let (home, others) = racks.split_first().context("the ring has no rack")?;
+        let data = SampleData::new();
+        let mut client = ring.connect(home)?;
+        let mut written: Vec<u32> = (0..keys).collect();
+        stages.run(&format!("load {keys} keys"), |_| {
+            data.fill(&mut client, &written)
+        })?;
+
+        let load = Load::start(client, data, keys);
+        let healed = ring.harm(others, &load, stages);
+        let writes = load.stop()?;
+        healed?;
+
+        written.extend(&writes.acknowledged);
+        let mut lost = BTreeSet::new();
+        for rack in &racks {
+            lost.extend(stages.run(&format!("read every key in {rack}"), |_| {
+                data.missing(&mut ring.connect(rack)?, &written)
+            })?);
+        }
+        Ok(Self {
+            view: ring.view()?,
+            loaded: keys,
+            writes,
+            lost: lost.len(),
+        })
+    }
+
+    /// Prints the view and the counts, and fails if a write was lost.
+    pub(super) fn conclude(&self) -> Result<()> {
+        say(&format!("\n{}\n", self.view));
+        let under_faults = self.writes.acknowledged.len();
+        say(&format!(
+            "During the faults, {under_faults} writes were acknowledged and {} got an error. The longest pause was {:.1} s.",
+            self.writes.failed,
+            self.writes.longest_pause.as_secs_f64()
+        ));
+        say(&format!(
+            "{} writes acknowledged, {} lost",
+            self.loaded as usize + under_faults,
+            self.lost
+        ));
+        ensure!(
+            self.lost == 0,
+            "the ring lost acknowledged writes: please report this as a bug"
+        );
+        Ok(())
+    }
+}
