@@ -39,6 +39,8 @@ pub struct Candidate {
     /// The processes between clients and stores. The process at `address` comes first.
     pub proxies: Vec<Pid>,
     pub stores: Vec<Pid>,
+    /// What clients need, if the candidate requires TLS and a password.
+    pub credentials: Option<Rc<Credentials>>,
     /// The processes and directories, which end with the candidate.
     _running: Rc<dyn Any>,
 }
@@ -86,7 +88,7 @@ impl Candidate {
     }
 
     /// A primary with two replicas. With credentials, the stores also keep append-only files.
-    pub fn primary(program: &Path, credentials: Option<&Credentials>) -> Self {
+    pub fn primary(program: &Path, credentials: Option<&Rc<Credentials>>) -> Self {
         let ports = [(); 3].map(|()| free_port());
         let stores = ports.map(|port| {
             let dir = Dir::fresh();
@@ -107,9 +109,10 @@ impl Candidate {
             protocol: Protocol::RedisWithWait,
             proxies: Vec::new(),
             stores: stores.iter().map(|(store, _)| store.pid()).collect(),
+            credentials: credentials.cloned(),
             _running: Rc::new(stores),
         };
-        let mut client = primary.client_with(credentials);
+        let mut client = primary.client();
         eventually("both replicas confirm a write", || {
             client.ask_text("SET ready yes; WAIT 2 100") == "+OK; :2"
         });
@@ -145,6 +148,7 @@ impl Candidate {
             protocol: Protocol::Redis,
             proxies: racks.iter().map(|it| ring.node(*it).pid()).collect(),
             stores: racks.iter().map(|it| ring.store_pid(*it)).collect(),
+            credentials: None,
             _running: Rc::<Ring>::clone(ring),
         }
     }
@@ -204,6 +208,7 @@ impl Candidate {
             protocol: Protocol::Redis,
             proxies: proxy.into_iter().collect(),
             stores: vec![store.pid()],
+            credentials: None,
             _running: Rc::new((store, running)),
         };
         candidate.once_writable(program)
@@ -221,11 +226,18 @@ impl Candidate {
     }
 
     pub fn client(&self) -> Connection {
-        Connection::to(self.address).unwrap()
+        match &self.credentials {
+            Some(credentials) => credentials.log_in(self.address),
+            None => Connection::to(self.address).unwrap(),
+        }
     }
 
-    pub fn client_with(&self, credentials: Option<&Credentials>) -> Connection {
-        credentials.map_or_else(|| self.client(), |it| it.log_in(self.address))
+    /// The same candidate, once it requires these credentials.
+    pub fn requiring(self, credentials: Option<&Rc<Credentials>>) -> Self {
+        Self {
+            credentials: credentials.cloned(),
+            ..self
+        }
     }
 
     /// Seconds of a processor that the proxies and the stores have had.

@@ -1,4 +1,4 @@
-//! The benchmarks. Each measures the project beside a baseline, and writes its section of
+//! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
 //! - `writes`, `order`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`: benchmarks on loopback
@@ -45,8 +45,7 @@ struct Arguments {
 
 #[derive(Args)]
 struct Common {
-    /// Uses the development build, which builds sooner and runs slower. Only the table of a roll is then
-    /// written into the page.
+    /// Uses the development build, which builds sooner and runs slower. The page stays as it is.
     #[arg(long, global = true)]
     quick: bool,
     /// Number of rounds, of which the medians are reported. The default is 15 for `writes`, 5 for
@@ -111,6 +110,6 @@ fn main() -> anyhow::Result<()> {
         Benchmark::Snapshot(options) => snapshot::run(options, common),
         Benchmark::Operator(options) => cluster::warm_up::run(options, common),
         Benchmark::Idle => cluster::idle::run(common.page()),
-        Benchmark::Rings(options) => cluster::rings::run(options, common.page()),
+        Benchmark::Rings(options) => cluster::rings::run(options),
     }
 }

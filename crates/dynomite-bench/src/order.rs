@@ -158,7 +158,8 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
         table("with 1 ms between racks | p50, ms | p99, ms", latencies),
         median(failovers)
     );
-    common.page().publish("order", &section)
+    println!("\n{section}");
+    Ok(())
 }
 
 /// Kills the leader, and returns the seconds of the next write at another node.

@@ -6,7 +6,8 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use workshop::{filesystem, workspace};
 
-/// `docs/reference/performance.md`. A quick run only prints its figures.
+/// `docs/reference/performance.md`. It has the figures that users ask for, and a benchmark prints
+/// the others. A quick run only prints.
 #[derive(Clone, Copy)]
 pub struct Page {
     is_written: bool,
@@ -15,6 +16,11 @@ pub struct Page {
 impl Page {
     pub fn new(is_written: bool) -> Self {
         Self { is_written }
+    }
+
+    /// The page of a run whose figures are not those of the manual.
+    pub fn unless(self, is_other: bool) -> Self {
+        Self::new(self.is_written && !is_other)
     }
 
     /// Prints text, and puts it between the two comments that mark a section.
@@ -42,23 +48,53 @@ impl Page {
         unit: &str,
         values: &[(impl AsRef<str>, f64)],
     ) -> Result<String> {
+        let rows = values
+            .iter()
+            .map(|(name, value)| (name.as_ref().to_owned(), vec![*value]));
+        self.grouped_bars(file, description, unit, &[], &rows.collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::bars`], with a bar in each row for each name of the `legend`.
+    pub fn grouped_bars(
+        self,
+        file: &str,
+        description: &str,
+        unit: &str,
+        legend: &[&str],
+        rows: &[(String, Vec<f64>)],
+    ) -> Result<String> {
         const WIDTH: f64 = 640.0;
         const LABELS: f64 = 190.0;
-        const ROW: f64 = 34.0;
-        let longest = values.iter().map(|(_, value)| *value).fold(0.1, f64::max);
+        const COLOURS: [&str; 3] = ["#3b7dd8", "#9aa4b1", "#d8893b"];
+        let bar = |x: f64, y: f64, length: f64, colour: &str, label: &str| {
+            format!(
+                "<rect x=\"{x}\" y=\"{y}\" width=\"{length:.0}\" height=\"18\" rx=\"3\" fill=\"{colour}\"/>\
+                 <text x=\"{:.0}\" y=\"{}\">{label}</text>\n",
+                x + length + 8.0,
+                y + 14.0
+            )
+        };
         let (mut text, mut y) = (String::new(), 10.0);
-        for (name, value) in values {
-            let length = value / longest * (WIDTH - LABELS - 85.0);
-            let (name, line) = (name.as_ref(), y + 15.0);
+        for ((name, colour), x) in legend.iter().zip(COLOURS).zip([10.0, 220.0, 430.0]) {
+            text += &bar(x, 10.0, 18.0, colour, name);
+            y = 46.0;
+        }
+        let longest = rows
+            .iter()
+            .flat_map(|it| it.1.iter().copied())
+            .fold(0.1, f64::max);
+        for (name, values) in rows {
+            let (x, line) = (LABELS - 10.0, y + 14.0);
             writeln!(
                 text,
-                "<text x=\"{}\" y=\"{line}\" text-anchor=\"end\">{name}</text>\
-                 <rect x=\"{LABELS}\" y=\"{y}\" width=\"{length:.0}\" height=\"20\" rx=\"3\" fill=\"#3b7dd8\"/>\
-                 <text x=\"{:.0}\" y=\"{line}\">{value:.1} {unit}</text>",
-                LABELS - 10.0,
-                LABELS + length + 8.0,
+                "<text x=\"{x}\" y=\"{line}\" text-anchor=\"end\">{name}</text>"
             )?;
-            y += ROW;
+            for (value, colour) in values.iter().zip(COLOURS) {
+                let length = value / longest * (WIDTH - LABELS - 85.0);
+                text += &bar(LABELS, y, length, colour, &format!("{value:.1} {unit}"));
+                y += 21.0;
+            }
+            y += 13.0;
         }
         let picture = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {y}\" \

@@ -59,6 +59,11 @@ pub fn store(name: Name, program: &str) -> Result<PathBuf> {
         .with_context(|| format!("this machine cannot build the image with {program}"))
 }
 
+/// The store of README's ring.
+pub fn default_store() -> Result<PathBuf> {
+    store(Name::Valkey8, "valkey-server")
+}
+
 pub fn redis() -> Result<PathBuf> {
     store(Name::Redis, "redis-server")
 }

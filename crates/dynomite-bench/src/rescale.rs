@@ -12,7 +12,6 @@ use dynomite_rig::{
 };
 
 use crate::machine::circumstances;
-use crate::page::table;
 use crate::samples::{Percentiles, median};
 use crate::{Common, programs};
 
@@ -65,42 +64,32 @@ pub fn run(options: &RescaleOptions, common: &Common) -> Result<()> {
     let rounds: Vec<_> = (0..common.rounds_or(3)).map(round).collect();
     let collections = move_collections(start(), *thousands);
 
-    let row = |name: &str, goal: &str, of: fn(&MoveFigures) -> f64| {
-        let [free, limited] = [0, 1].map(|at| median(rounds.iter().map(|it| of(&it[at]))));
-        format!("{name} | {free:.1} | {limited:.1} | {goal}")
+    let of = |at: usize, figure: fn(&MoveFigures) -> f64| {
+        median(rounds.iter().map(|it| figure(&it[at])))
     };
-    let rows = [
-        row("bare `REPLICAOF`, s", "", |it| it.bare),
-        row("the move, s", "", |it| it.moved),
-        row("the move, to `REPLICAOF`", "at most 3", |it| {
-            it.moved / it.bare
-        }),
-        row("the longest hold of the range, ms", "below 200", |it| {
-            it.hold
-        }),
-        row("the slowest write in the range, ms", "below 200", |it| {
-            it.slowest
-        }),
-        row("p99 of other writes before the move, ms", "", |it| {
-            it.p99_before
-        }),
-        row("p99 of other writes during the move, ms", "", |it| {
-            it.p99_during
-        }),
-        row("p99 during the move, to before", "at most 2", |it| {
-            it.p99_during / it.p99_before
-        }),
-        row("the most that an engine grows, MiB", "at most 128", |it| {
-            it.mebibytes
-        }),
-    ];
-    let section = format!(
-        "Medians of {} rounds, with {mebibytes} MiB in values of {value_bytes} bytes, and {writes} writes a second. {}\n\n{}\n{collections}",
-        rounds.len(),
+    let describe = |at| {
+        format!(
+            "- {mebibytes} MiB move in {:.1} s. A bare `REPLICAOF` to three replicas takes {:.1} s.\n\
+             - The slowest write to a moving key takes {:.1} ms.\n\
+             - The p99 of other writes goes from {:.1} to {:.1} ms during the move.\n",
+            of(at, |it| it.moved),
+            of(at, |it| it.bare),
+            of(at, |it| it.slowest),
+            of(at, |it| it.p99_before),
+            of(at, |it| it.p99_during),
+        )
+    };
+    println!(
+        "\n{}\nMedians of {} rounds, with values of {value_bytes} bytes and {writes} writes a second.\n\
+         The range is held for {:.1} ms, and an engine grows by {:.1} MiB.\n{collections}\n\
+         At {limit} MiB/s:\n{}\nWithout a limit:",
         circumstances(),
-        table(&format!(" | no limit | at {limit} MiB/s | goal"), rows),
+        rounds.len(),
+        of(0, |it| it.hold),
+        of(0, |it| it.mebibytes),
+        describe(1)
     );
-    common.page().publish("rescale", &section)
+    common.page().publish("rescale", &describe(0))
 }
 
 fn move_range(
@@ -140,7 +129,7 @@ fn move_range(
     }
 }
 
-/// Returns the sentences of the page.
+/// Returns the result in words.
 fn move_collections(mut groups: Groups, thousands: u32) -> String {
     let collections = BusyCollections::fill(&groups, thousands);
     let mut stores = [OLD, NEW].map(|it| groups.store(it));

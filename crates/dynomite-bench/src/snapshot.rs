@@ -107,26 +107,29 @@ pub fn run(options: &SnapshotOptions, common: &Common) -> Result<()> {
             ])
         ),
     ];
-    let values = [
-        ("redis-cli --rdb", dump),
-        ("plain upload", upload),
-        ("snapshot", backup),
-        ("compressed, encrypted", sealed),
-        ("start from a disk", cold),
-        ("start from memory", warm),
-        ("restore: staged", staged),
-        ("restore: loaded", loaded),
-        ("restore: direct", direct),
-    ];
-    let (page, description) = (common.page(), "Seconds of a snapshot and of its loading");
-    let section = format!(
-        "{}\nMedians of {} rounds.\n\n{}\n{}",
+    let figures = table(" | measured | ", rows);
+    println!(
+        "\n{}\nMedians of {} rounds.\n\n{figures}",
         circumstances(),
-        rounds.len(),
-        table(" | measured | ", rows),
-        page.bars("snapshot.svg", description, "s", &values)?
+        rounds.len()
     );
-    page.publish("snapshot", &section)
+    let values = [
+        ("plain upload by rclone", upload),
+        ("backup", backup),
+        ("compressed, encrypted", sealed),
+        ("restore: ring serves", staged),
+        ("restore: ring is held", loaded),
+        ("bare start from a disk", cold),
+    ];
+    let description = format!(
+        "Seconds of a backup and a restore of {} MiB",
+        options.mebibytes
+    );
+    let page = common.page();
+    page.publish(
+        "snapshot",
+        &page.bars("snapshot.svg", &description, "s", &values)?,
+    )
 }
 
 fn measure(options: &SnapshotOptions, common: &Common) -> Result<Vec<Value>> {

@@ -94,7 +94,8 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
         circumstances(),
         table(head, rows)
     );
-    common.page().publish("stores", &section)
+    println!("\n{section}");
+    Ok(())
 }
 
 /// The load must count exactly the requests that its store has served.

@@ -3,11 +3,11 @@
 //! Each connection repeats one prepared pipeline, so the client is fast without optimisation.
 
 use std::fmt;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use dynomite_rig::{PATIENCE, usage};
+use dynomite_rig::{Connection, usage};
 use rustix::thread::gettid;
 
 use crate::candidate::{Candidate, Cost, Served};
@@ -85,7 +85,7 @@ impl Protocol {
     }
 
     pub fn accepts_write(self, address: SocketAddr) -> bool {
-        let client = Client::connect(address, self.exchange("SET", 0, 1));
+        let client = Connection::to(address).map(|it| Client::new(it, self.exchange("SET", 0, 1)));
         client
             .and_then(|mut it| it.send().and_then(|()| it.receive()))
             .is_ok()
@@ -93,23 +93,20 @@ impl Protocol {
 }
 
 struct Client {
-    stream: TcpStream,
+    stream: Connection,
     requests: String,
     replies: String,
     buffer: Vec<u8>,
 }
 
 impl Client {
-    fn connect(address: SocketAddr, (requests, replies): (String, String)) -> io::Result<Self> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        Ok(Self {
+    fn new(stream: Connection, (requests, replies): (String, String)) -> Self {
+        Self {
             stream,
             buffer: vec![0; replies.len()],
             requests,
             replies,
-        })
+        }
     }
 
     fn append_wait(&mut self) {
@@ -118,11 +115,11 @@ impl Client {
     }
 
     fn send(&mut self) -> io::Result<()> {
-        self.stream.write_all(self.requests.as_bytes())
+        self.stream.write(&self.requests)
     }
 
     fn receive(&mut self) -> io::Result<()> {
-        self.stream.read_exact(&mut self.buffer)?;
+        self.stream.reader().read_exact(&mut self.buffer)?;
         let of_wait = self.buffer.strip_prefix(self.replies.as_bytes());
         if matches!(of_wait, Some(b"" | b":1\r\n" | b":2\r\n")) {
             return Ok(());
@@ -168,7 +165,7 @@ impl UniformLoad {
         let connect = |client| {
             let keys = client * pipeline..(client + 1) * pipeline;
             let exchanges = keys.map(|key| candidate.protocol.exchange(command, key, bytes));
-            let mut client = Client::connect(candidate.address, exchanges.unzip()).unwrap();
+            let mut client = Client::new(candidate.client(), exchanges.unzip());
             if candidate.protocol == Protocol::RedisWithWait && command == "SET" {
                 client.append_wait();
             }

@@ -1,4 +1,4 @@
-//! Quorum writes against a primary with two replicas and `WAIT 1`, on loopback.
+//! Quorum requests to a ring like README's, against a primary with two replicas and `WAIT 1`, on loopback.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,109 +9,157 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use clap::value_parser;
 use dynomite_rig::{Connection, Engine, Ring, Shape};
+use workshop::image::Name;
 
 use crate::candidate::{BETWEEN_RACKS, Candidate, Cost, PRIMARY, rotated};
 use crate::credentials::Credentials;
 use crate::machine::circumstances;
-use crate::page::{cells, table};
+use crate::page::{Page, cells, table};
 use crate::samples::{Percentiles, Samples};
 use crate::uniform_load::{CONNECTIONS, Protocol, UniformLoad, WAIT, Workload};
 use crate::{Common, programs};
 
 const RING: &str = "ring";
+const KVROCKS: &str = "ring of Kvrocks";
 const EARLIER: &str = "earlier";
+const FAR_RING: &str = "ring, 2 ms round trip between racks";
+/// The order of the candidates in tables and pictures.
+const ORDER: [&str; 4] = [RING, PRIMARY, KVROCKS, EARLIER];
 
 /// Writes per second while latency is measured.
 const STEADY_RATE: u32 = 2000;
 /// The same between far racks. The writes overlap, and the relays still leave the processors free.
 const FAR_RATE: u32 = 500;
 
-/// Each load has a goal for the ratio of the ring's rate to the primary's rate.
-const WORKLOADS: [(Workload, &str); 6] = [
-    (Workload::new("SET", 100, 1).over(1), "0.6"),
-    (Workload::new("SET", 100, 1), "1.2"),
-    (Workload::new("SET", 100, 16), "1.0"),
-    (Workload::new("SET", 4096, 1), "1.0"),
-    (Workload::new("SET", 4096, 16), "0.8"),
-    (Workload::new("GET", 100, 1), ""),
+const WORKLOADS: [(&str, Workload); 6] = [
+    ("SET, one client", Workload::new("SET", 100, 1).over(1)),
+    ("SET", Workload::new("SET", 100, 1)),
+    ("SET, pipelined", Workload::new("SET", 100, 16)),
+    ("SET 4 KiB", Workload::new("SET", 4096, 1)),
+    ("SET 4 KiB, pipelined", Workload::new("SET", 4096, 16)),
+    ("GET", Workload::new("GET", 100, 1)),
 ];
 
 #[derive(clap::Args)]
 pub struct WritesOptions {
-    /// Adds the ring of an earlier commit, which must have leaders and TLS.
+    /// Adds the ring of an earlier commit, which must have leaders and TLS. The page stays as it is.
     #[arg(long, value_name = "COMMIT")]
     from: Option<String>,
+    /// Leaves out files, TLS, the password and Kvrocks. The page stays as it is.
+    #[arg(long)]
+    bare: bool,
     /// The length of one turn, milliseconds. A round takes about 40 times as long.
     #[arg(long, default_value_t = 250, value_parser = value_parser!(u64).range(10..=60_000))]
     millis: u64,
 }
 
 /// The percentiles of each candidate.
-type Latencies = Vec<(String, Percentiles)>;
+type Latencies = BTreeMap<&'static str, Percentiles>;
 
 pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
-    let mut engines = vec![(RING, programs::engine(common)?)];
-    let mut remark = String::new();
+    let (engine, store) = (programs::engine(common)?, programs::default_store()?);
+    let mut rings = vec![(RING, engine.clone(), store.clone())];
     if let Some(commit) = &options.from {
-        engines.push((EARLIER, programs::earlier_engine(commit)?));
-        remark = format!(" \"Earlier\" is `{commit}`.");
+        rings.push((EARLIER, programs::earlier_engine(commit)?, store));
+    }
+    if !options.bare {
+        rings.push((KVROCKS, engine, programs::store(Name::Kvrocks, "kvrocks")?));
     }
     let bench = WritesBench {
-        store: programs::redis()?,
-        engines,
+        rings,
+        credentials: (!options.bare).then(|| Rc::new(Credentials::new())),
         rounds: common.rounds_or(15),
         turn: Duration::from_millis(options.millis),
     };
     bench.check_baseline();
-    let plain = bench.start(None);
-    let (idle, mut steady) = (bench.idle(&plain()), bench.steady(None, &plain));
-    let throughput = bench.throughput(&plain);
-    drop(plain);
-    let credentials = Credentials::new();
-    let secured = bench.steady(Some(&credentials), bench.start(Some(&credentials)));
-    steady.extend(
-        secured
-            .into_iter()
-            .map(|(name, it)| (name + ", secured", it)),
-    );
+    let candidates = bench.start();
+    let (idle, steady) = (bench.idle(&candidates()), bench.steady(&candidates));
+    let costs = bench.throughput(candidates);
     let far = bench.far();
-
-    let bars = |label: &'static str, figure: fn(&Percentiles) -> f64| {
-        steady
-            .iter()
-            .map(move |(name, it)| (format!("{name}: {label}"), figure(it)))
-    };
-    let bars = bars("p50", |it| it.p50)
-        .chain(bars("p99", |it| it.p99))
-        .chain(bars("p99.9", |it| it.p999));
-    let (page, description) = (common.page(), "Percentiles of the latency of a write");
-    let section = format!(
-        "{}\nMedians of {} rounds, in thousand requests per second / µs of a processor per request.{remark}\n\n\
-         {throughput}- Without clients, all servers use this share of a processor: {idle}. The ring's goal is 1 %.\n\n\
-         {}\n{}\n{}",
+    println!(
+        "\n{}\nMedians of {} rounds. Without clients, the servers use this share of a processor: {idle}.\n\n{}\n{}",
         circumstances(),
         bench.rounds,
-        latency_table(&format!("{STEADY_RATE} writes a second"), &steady),
-        page.bars("writes.svg", description, "ms", &bars.collect::<Vec<_>>())?,
-        latency_table(
-            &format!("1 ms between racks, {FAR_RATE} writes a second"),
-            &far
-        ),
+        details(&costs),
+        latency_table(far.iter().map(|(name, it)| (*name, FAR_RATE, *it)))
     );
-    page.publish("writes", &section)
+    let page = common.page().unless(options.bare || options.from.is_some());
+    publish_throughput(page, &costs)?;
+    let near = ORDER
+        .into_iter()
+        .filter_map(|name| Some((name, STEADY_RATE, *steady.get(name)?)));
+    let rows = near.chain([(FAR_RING, FAR_RATE, far[FAR_RING])]);
+    page.publish("latency", &latency_table(rows))
 }
 
-fn latency_table(title: &str, latencies: &Latencies) -> String {
-    let rows = latencies
+/// The candidates that have run.
+fn names(costs: &Samples<Cost>) -> Vec<&'static str> {
+    let has_run = |name: &&'static str| costs.median(0, name, |it| it.rate).is_some();
+    ORDER.into_iter().filter(has_run).collect()
+}
+
+fn publish_throughput(page: Page, costs: &Samples<Cost>) -> Result<()> {
+    let names = names(costs);
+    let rows = |figure: fn(&Cost) -> f64| {
+        let of = |row| {
+            names
+                .iter()
+                .filter_map(|name| costs.median(row, name, figure))
+                .collect()
+        };
+        let loads = WORKLOADS.iter().enumerate();
+        loads
+            .map(|(row, (load, _))| ((*load).to_owned(), of(row)))
+            .collect::<Vec<(_, Vec<_>)>>()
+    };
+    let rates = rows(|it| it.rate);
+    let lines = rates
         .iter()
-        .map(|(name, it)| format!("{name} | {:.2} | {:.2} | {:.2}", it.p50, it.p99, it.p999));
-    table(&format!("{title} | p50, ms | p99, ms | p99.9, ms"), rows)
+        .zip(rows(Cost::of_servers))
+        .map(|((load, rates), (_, times))| {
+            let figures = rates
+                .iter()
+                .zip(times)
+                .map(|(rate, time)| format!("{rate:.1} ({time:.0} µs)"));
+            format!("{load} | {} | {:.2}", cells(figures), rates[0] / rates[1])
+        });
+    let head = format!(
+        "thousand requests a second (processor time of each) | {} | ring to primary",
+        names.join(" | ")
+    );
+    let description = "Thousand requests a second, for each load";
+    let picture = page.grouped_bars("requests.svg", description, "k", &names, &rates)?;
+    page.publish("requests", &format!("{picture}\n{}", table(&head, lines)))
+}
+
+/// Where the ring spends its time, and whether the client was the limit.
+fn details(costs: &Samples<Cost>) -> String {
+    let rows = WORKLOADS.iter().enumerate().map(|(row, (load, _))| {
+        let stores = costs.median(row, RING, |it| it.stores).unwrap_or_default();
+        let client = costs.of_row(row).map(|it| it.client * it.rate / 10.0);
+        format!("{load} | {stores:.1} | {:.0}", client.fold(0.0, f64::max))
+    });
+    table(
+        "load | µs in the ring's stores | the client's most % of a processor",
+        rows,
+    )
+}
+
+fn latency_table(latencies: impl Iterator<Item = (&'static str, u32, Percentiles)>) -> String {
+    let rows = latencies.map(|(name, rate, it)| {
+        format!(
+            "{name} | {rate} | {:.1} | {:.1} | {:.1}",
+            it.p50, it.p99, it.p999
+        )
+    });
+    table(" | writes a second | p50, ms | p99, ms | p99.9, ms", rows)
 }
 
 struct WritesBench {
-    store: PathBuf,
-    /// This checkout's engine comes first.
-    engines: Vec<(&'static str, Engine)>,
+    /// The name, the engine and the store of each ring. The ring of README comes first.
+    rings: Vec<(&'static str, Engine, PathBuf)>,
+    /// With them, all stores also write files.
+    credentials: Option<Rc<Credentials>>,
     rounds: u32,
     turn: Duration,
 }
@@ -119,11 +167,11 @@ struct WritesBench {
 impl WritesBench {
     /// The comparison is fair only if the baseline waits once for each pipeline of writes.
     fn check_baseline(&self) {
-        let primary = Candidate::primary(&self.store, None);
+        let primary = self.primary();
         primary.client().expect("CONFIG RESETSTAT", "+OK");
         let mut load = UniformLoad::connect(&primary, Workload::new("SET", 512, 16));
         let pipelined = load.run(Duration::from_millis(20)).requests;
-        let latencies = write_through_pool(&primary, None, 1000, Duration::from_millis(100));
+        let latencies = write_through_pool(&primary, 1000, Duration::from_millis(100));
         assert_eq!(latencies.len(), 100);
         let counted = primary.client().ask_text("INFO commandstats");
         for (command, calls) in [("set", pipelined + 100), ("wait", pipelined / 16 + 100)] {
@@ -132,28 +180,38 @@ impl WritesBench {
         }
     }
 
-    /// Starts a ring for each engine. The engines ask for their seeds as seldom as in pods.
-    fn rings(&self, shape: Shape) -> impl Iterator<Item = (&'static str, Rc<Ring>)> {
+    fn primary(&self) -> Candidate {
+        Candidate::primary(&self.rings[0].2, self.credentials.as_ref())
+    }
+
+    /// Starts one of the rings. Its engines ask for their seeds as seldom as in pods.
+    fn ring(&self, index: usize, shape: Shape) -> Rc<Ring> {
+        let (_, engine, store) = &self.rings[index];
         let shape = shape.polling_every(Duration::from_secs(1));
-        let engines = self.engines.iter();
-        engines.map(move |(name, engine)| (*name, Rc::new(Ring::start(engine, &self.store, shape))))
+        let Some(credentials) = &self.credentials else {
+            return Rc::new(Ring::start(engine, store, shape));
+        };
+        let ring = Ring::start(engine, store, shape.on_volumes());
+        credentials.require_at(&ring);
+        Rc::new(ring)
     }
 
     /// Starts the rings and a primary. The result looks for the followers at each call, because a starved
     /// leader is replaced.
-    fn start(&self, credentials: Option<&Credentials>) -> impl Fn() -> Vec<Candidate> + use<> {
-        let shape = Shape::THREE_AT_QUORUM;
-        let rings: Vec<_> = self
-            .rings(credentials.map_or(shape, |_| shape.on_volumes()))
-            .collect();
-        for (_, ring) in &rings {
-            credentials.inspect(|it| it.require_at(ring));
-        }
-        let primary = Candidate::primary(&self.store, credentials);
+    fn start(&self) -> impl Fn() -> Vec<Candidate> {
+        let start = |index: usize| {
+            (
+                self.rings[index].0,
+                self.ring(index, Shape::THREE_AT_QUORUM),
+            )
+        };
+        let rings: Vec<_> = (0..self.rings.len()).map(start).collect();
+        let primary = self.primary();
         move || {
             let rings = rings
                 .iter()
                 .map(|(name, ring)| Candidate::at_follower(name, ring));
+            let rings = rings.map(|it| it.requiring(self.credentials.as_ref()));
             rings.chain([primary.clone()]).collect()
         }
     }
@@ -176,92 +234,43 @@ impl WritesBench {
         shares.collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the table, and the line about the client.
-    fn throughput(&self, candidates: impl Fn() -> Vec<Candidate>) -> String {
+    fn throughput(&self, candidates: impl Fn() -> Vec<Candidate>) -> Samples<Cost> {
         let mut samples = Samples::new();
         for round in 0..self.rounds {
-            for (row, (workload, _)) in WORKLOADS.into_iter().enumerate() {
+            for (row, (_, workload)) in WORKLOADS.into_iter().enumerate() {
                 for it in rotated(candidates(), round) {
-                    samples.add(
-                        row,
-                        it.name,
-                        UniformLoad::measure(&it, workload, self.turn / 5, self.turn),
-                    );
+                    let cost = UniformLoad::measure(&it, workload, self.turn / 5, self.turn);
+                    samples.add(row, it.name, cost);
                 }
             }
         }
-        let rows = WORKLOADS.iter().enumerate().map(|(row, (load, goal))| {
-            let rate = |name| samples.median(row, name, |it| it.rate);
-            let cell = |name| {
-                Some(format!(
-                    "{:.1} / {:.1}",
-                    rate(name)?,
-                    samples.median(row, name, Cost::of_servers)?
-                ))
-            };
-            let own = format!(
-                "{load} | {} | {} | {} | {:.2} | {goal} | {:.1}",
-                load.connections,
-                cell(PRIMARY)?,
-                cell(RING)?,
-                rate(RING)? / rate(PRIMARY)?,
-                samples.median(row, RING, |it| it.stores)?
-            );
-            Some(cells([own].into_iter().chain(cell(EARLIER))))
-        });
-        let head = "load | connections | primary with `WAIT 1` | ring | ratio | goal | µs in the ring's stores";
-        let head = head.to_owned()
-            + if self.engines.len() > 1 {
-                " | earlier"
-            } else {
-                ""
-            };
-        let [set, get] = ["SET", "GET"].map(|command| {
-            let rows = (0..WORKLOADS.len()).filter(|row| WORKLOADS[*row].0.command == command);
-            let percents = rows
-                .flat_map(|row| samples.of_row(row))
-                .map(|it| it.client * it.rate / 10.0);
-            percents.fold(0.0, f64::max)
-        });
-        format!(
-            "{}\n- The client uses at most {set:.0} % of a processor for `SET`, and {get:.0} % for `GET`.\n",
-            table(&head, rows.flatten())
-        )
+        samples
     }
 
     /// Its turns are longer, because the 99.9th percentile needs many writes.
-    fn steady(
-        &self,
-        credentials: Option<&Credentials>,
-        candidates: impl Fn() -> Vec<Candidate>,
-    ) -> Latencies {
+    fn steady(&self, candidates: impl Fn() -> Vec<Candidate>) -> Latencies {
         self.latencies(candidates, |it| {
-            write_through_pool(it, credentials, STEADY_RATE, 3 * self.turn)
+            write_through_pool(it, STEADY_RATE, 3 * self.turn)
         })
     }
 
     fn far(&self) -> Latencies {
         let shape = Shape::THREE_AT_QUORUM.delayed(BETWEEN_RACKS);
-        let rings: Vec<_> = self.rings(shape).collect();
-        let ((_, ring), (_, classical)) =
-            (&rings[0], self.rings(shape.classical()).next().unwrap());
+        let (ring, classical) = (self.ring(0, shape), self.ring(0, shape.classical()));
+        let earlier = self.rings.iter().position(|it| it.0 == EARLIER);
+        let earlier = earlier.map(|index| self.ring(index, shape));
         let candidates = || {
-            let leader = ring.leader();
-            let followers = ring.racks_without(leader);
             let own = [
                 Candidate::at_rack("classical ring", &classical, 0),
-                Candidate::at_rack("ring, at the leader", ring, leader),
-                Candidate::at_rack("ring, at follower 1", ring, followers[0]),
-                Candidate::at_rack("ring, at follower 2", ring, followers[1]),
+                Candidate::at_rack("ring, at the leader", &ring, ring.leader()),
+                Candidate::at_follower(FAR_RING, &ring),
             ];
-            let earlier = rings[1..]
-                .iter()
-                .map(|(name, it)| Candidate::at_follower(name, it));
-            own.into_iter().chain(earlier).collect()
+            let earlier = earlier.iter().map(|it| Candidate::at_follower(EARLIER, it));
+            let all = own.into_iter().chain(earlier);
+            all.map(|it| it.requiring(self.credentials.as_ref()))
+                .collect()
         };
-        self.latencies(candidates, |it| {
-            write_through_pool(it, None, FAR_RATE, self.turn)
-        })
+        self.latencies(candidates, |it| write_through_pool(it, FAR_RATE, self.turn))
     }
 
     /// The percentiles cover the writes of all rounds.
@@ -282,25 +291,18 @@ impl WritesBench {
         }
         times
             .into_iter()
-            .map(|(name, times)| (name.to_owned(), Percentiles::of(times)))
+            .map(|(name, times)| (name, Percentiles::of(times)))
             .collect()
     }
 }
 
 /// Writes at a fixed rate over many connections in turn, because `WAIT` blocks its connection.
 /// Returns the latency of each write, from the time at which it was due.
-fn write_through_pool(
-    candidate: &Candidate,
-    credentials: Option<&Credentials>,
-    rate: u32,
-    time: Duration,
-) -> Vec<Duration> {
+fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> Vec<Duration> {
     /// The time for starting the threads.
     const LEAD: Duration = Duration::from_millis(30);
     let (protocol, interval) = (candidate.protocol, Duration::from_secs(1) / rate);
-    let mut clients: Vec<_> = (0..CONNECTIONS)
-        .map(|_| candidate.client_with(credentials))
-        .collect();
+    let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| candidate.client()).collect();
     let (start, waits) = (Instant::now() + LEAD, protocol == Protocol::RedisWithWait);
     let write_share = |client: &mut Connection, first: u32| {
         let counts = (first..).step_by(CONNECTIONS as usize);

@@ -8,7 +8,7 @@ use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, harm};
 use serde_json::json;
 
 use super::three_zones;
-use crate::page::{Page, table};
+use crate::page::Page;
 
 /// The time for the last steps of the ring's start.
 const SETTLE: Duration = Duration::from_secs(30);
@@ -46,14 +46,13 @@ pub fn run(page: Page) -> Result<()> {
         parts.push((program, time.div_duration_f64(since.elapsed())));
     }
     namespace.delete(Duration::from_mins(2))?;
-    parts.push(("all together", parts.iter().map(|(_, part)| part).sum()));
-    let rows = parts
+    let all = parts.iter().map(|(_, part)| part * 100.0).sum::<f64>();
+    let each = parts
         .iter()
-        .map(|(program, part)| format!("{program} | {:.1} %", part * 100.0));
-    page.publish(
-        "idle-ring",
-        &table("an idle ring of six nodes | of one processor", rows),
-    )
+        .map(|(program, part)| format!("{program} {:.1} %", part * 100.0));
+    let each = each.collect::<Vec<_>>().join(", ");
+    let text = format!("Six nodes and the operator use {all:.0} % of one processor: {each}.\n");
+    page.publish("idle-ring", &text)
 }
 
 fn spent(pids: &[u32]) -> Result<Duration> {

@@ -52,6 +52,17 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
     let row = |name: &str, cell: &dyn Fn(&Roll) -> String| {
         format!("{name} | {}", cells(rolls.iter().map(cell)))
     };
+    // The times depend more on the machine and its Kubernetes than on the ring.
+    let times = [
+        row("from a loaded store to a ready node, at most", &|it| {
+            format!("{:.1} s", it.ready_after_load)
+        }),
+        row("the whole roll", &|it| format!("{:.0} s", it.seconds)),
+        row("writes a second", &|it| {
+            format!("{:.0}", f64::from(it.writes) / it.seconds)
+        }),
+    ];
+    println!("\n{}", table(" | nodes resume | nodes copy", times));
     let rows = [
         row("received by the new pods until they serve", &|it| {
             let (size, share) = (
@@ -62,13 +73,6 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
         }),
         row("copies, each with a fork of its donor", &|it| {
             it.copies.to_string()
-        }),
-        row("from a loaded store to a ready node, at most", &|it| {
-            format!("{:.1} s", it.ready_after_load)
-        }),
-        row("the whole roll", &|it| format!("{:.0} s", it.seconds)),
-        row("writes a second", &|it| {
-            format!("{:.0}", f64::from(it.writes) / it.seconds)
         }),
         row("writes that failed in all racks", &|it| {
             it.failed.to_string()

@@ -11,7 +11,7 @@ use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
 
 use super::{COPY_WITHIN, fill, roll};
 use crate::Common;
-use crate::page::{Page, table};
+use crate::page::Page;
 use crate::samples::median;
 
 const NAMESPACE: &str = "bench-operator";
@@ -63,31 +63,18 @@ pub fn run(&OperatorOptions { mebibytes }: &OperatorOptions, common: &Common) ->
     namespace.delete(Duration::from_mins(2))?;
     publish(common.page(), mebibytes, &rounds)?;
 
-    let remark = if common.quick {
-        "With the development image (`--quick`).\n\n"
-    } else {
-        ""
-    };
-    let rolls = roll::measure(&cluster, mebibytes)?;
-    Page::new(true).publish("roll", &format!("{remark}{rolls}"))
+    common
+        .page()
+        .publish("roll", &roll::measure(&cluster, mebibytes)?)
 }
 
 fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
     let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure));
     let (bare, copied, back) = (of(|it| it.bare), of(|it| it.copied), of(|it| it.back));
     let (withdrawn, resident) = (of(|it| it.withdrawn), of(|it| it.resident));
-    let (rate, rest) = (bare / copied, back - copied);
-    let rows = [
-        format!("bare `REPLICAOF` of {mebibytes} MiB | {bare:.1} s | "),
-        format!(
-            "copy of the same data by a node that warms up | {copied:.1} s | {rate:.2} of the bare rate"
-        ),
-        format!(
-            "everything else: noticed, started again, cut over, back in the endpoints | {rest:.1} s | "
-        ),
-        format!("dead store to out of the endpoints | {withdrawn:.1} s | "),
-        format!("the sidecar's resident memory during the copy | {resident:.1} MiB | "),
-    ];
+    println!(
+        "The node leaves the endpoints after {withdrawn:.1} s, and its sidecar holds {resident:.1} MiB."
+    );
     let values = [
         ("bare REPLICAOF", bare),
         ("the node's own copy", copied),
@@ -95,15 +82,11 @@ fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
     ];
     let picture = page.bars(
         "warm-up.svg",
-        "Seconds of a warm-up and of a bare copy",
+        &format!("Seconds of a warm-up of {mebibytes} MiB, and of a bare copy"),
         "s",
         &values,
     )?;
-    let (count, table) = (rounds.len(), table(" | measured | ", rows));
-    page.publish(
-        "warm-up",
-        &format!("Medians of {count} rounds.\n\n{table}\n{picture}"),
-    )
+    page.publish("warm-up", &picture)
 }
 
 /// Two racks of one node in memory, with the room that the data needs.

@@ -27,8 +27,13 @@ struct Row {
     bursts: Vec<[f64; 2]>,
 }
 
-/// Returns the table for one rate.
-pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> String {
+/// The tables for one rate.
+pub struct Tables {
+    pub summary: String,
+    pub details: String,
+}
+
+pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> Tables {
     let (mut rows, mut equal_after) = (<[[Row; 2]; 3]>::default(), Duration::ZERO);
     for _ in 0..bench.rounds {
         let (single, both) = (bench.single(), bench.both(Some(JOURNAL_BYTES)));
@@ -69,19 +74,37 @@ pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> String {
             ]
         });
     let head = "a write | p50, ms | ratio of the p50 | p99, ms | µs of its ring's processors | thousand writes a second in a burst";
-    format!(
-        "At {rate} writes a second:\n\n{}\n\
+    let details = format!(
+        "At {rate} writes a second, without other regions / with local writes:\n\n{}\n\
          A key that both sides write is equal {} ms after the writes stop, in the slowest round.\n",
         table(head, lines),
         equal_after.as_millis()
-    )
+    );
+    let lines = KINDS
+        .iter()
+        .zip(&rows)
+        .map(|((command, _), [linked, cut])| {
+            let [alone, local] = linked.medians(|it| it.latency.p50);
+            let [_, cut] = cut.medians(|it| it.latency.p50);
+            format!("`{command}` | {alone:.1} | {local:.1} | {cut:.1}")
+        });
+    let head = format!(
+        "p50 in ms at {rate} writes a second | without other regions | local write | local write in a partition"
+    );
+    Tables {
+        summary: table(&head, lines),
+        details,
+    }
 }
 
 impl Row {
+    fn medians(&self, figure: fn(&WriteFigures) -> f64) -> [f64; 2] {
+        [0, 1].map(|ring| median(self.turns.iter().map(|it| figure(&it[ring]))))
+    }
+
     fn cells(&self) -> String {
         let cell = |digits: usize, figure: fn(&WriteFigures) -> f64| {
-            let [alone, local] =
-                [0, 1].map(|ring| median(self.turns.iter().map(|it| figure(&it[ring]))));
+            let [alone, local] = self.medians(figure);
             format!("{alone:.digits$} / {local:.digits$}")
         };
         let [alone, local] = [0, 1].map(|ring| median(self.bursts.iter().map(|it| it[ring])) / 1e3);

@@ -68,7 +68,7 @@ pub fn run(
     let others = reserved.split_off(reserved.len() / 2);
     let bench = DatacentersBench {
         engine: programs::engine(common)?,
-        store: programs::redis()?,
+        store: programs::default_store()?,
         delay: Duration::from_millis(delay_ms),
         rounds: common.rounds_or(3),
         reserved,
@@ -82,39 +82,40 @@ pub fn run(
 
     let of = |figure: &dyn Fn(&Round) -> f64| median(rounds.iter().map(figure));
     let names = [
-        "without a remote datacenter",
+        "in a ring without other regions",
         "at the home",
-        "in the following datacenter",
+        "in a following region",
     ];
     let rows = names.iter().enumerate().map(|(at, name)| {
         let (p50, p99) = (
             of(&|it| it.writes[at].latency.p50),
             of(&|it| it.writes[at].latency.p99),
         );
-        format!(
-            "{name} | {p50:.2} | {p99:.1} | {:.0}",
-            of(&|it| it.writes[at].processor)
-        )
+        format!("{name} | {p50:.1} | {p99:.1}")
     });
-    let catch_up = of(&|it| it.catch_up);
-    let section = format!(
-        "Medians of {} rounds, at {rate} writes a second and with {delay_ms} ms each way. {}\n\n{}\n\
-         - The lag is {:.0} ms at the median, and {:.0} ms at the 99th percentile.\n\
-         - After {seconds} s away, a datacenter catches up at {catch_up:.0} writes a second, {:.1} times the load.\n\
-         - During a switchover and back, the slowest write takes {:.0} ms.\n",
-        rounds.len(),
+    let [home, alone] = [1, 0].map(|at| of(&|it| it.writes[at].processor));
+    println!(
+        "\n{}\nA write takes {home:.0} µs of the home's processors, and {alone:.0} µs without other regions.\n\n{}\n{}",
         machine::circumstances(),
+        local[0].details,
+        local[1].details
+    );
+    let section = format!(
+        "{}\n\
+         - A following region is {:.0} ms behind the home at the median, and {:.0} ms at the 99th percentile.\n\
+         - After {seconds} s away, it catches up at {:.0} thousand writes a second.\n\
+         - While the home moves to the other region and back, the slowest write takes {:.0} ms.\n",
         table(
-            "a write | p50, ms | p99, ms | µs of the home's processors",
+            &format!("{rate} writes a second, {delay_ms} ms each way | p50, ms | p99, ms"),
             rows
         ),
         of(&|it| it.lag.p50),
         of(&|it| it.lag.p99),
-        catch_up / f64::from(rate),
+        of(&|it| it.catch_up) / 1e3,
         of(&|it| it.switchover.max)
     );
     common.page().publish("datacenters", &section)?;
-    common.page().publish("local-writes", &local.join("\n"))
+    common.page().publish("local-writes", &local[0].summary)
 }
 
 impl DatacentersBench {
@@ -124,8 +125,6 @@ impl DatacentersBench {
             &self.store,
             Shape::THREE_AT_QUORUM.on_volumes(),
         );
-        // The stores' own files would hide what the engines cost.
-        ring.configure_stores("appendonly", "no");
         self.reserve_for(&ring);
         ring
     }
@@ -138,8 +137,6 @@ impl DatacentersBench {
         if journal_bytes.is_some() {
             local_writes::wait_for_all(&both.following, "local writes are on", |it| it.is_on);
         }
-        both.home.configure_stores("appendonly", "no");
-        both.following.configure_stores("appendonly", "no");
         both
     }
 

@@ -106,21 +106,16 @@ pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
         ),
         memory::measure(&bench),
         tls::measure(&bench),
-        format!("Processor time per `GET` of {TYPICAL_BYTES} B:\n"),
-        page.bars(
-            "engine.svg",
-            "Microseconds of a processor per GET, for each proxy",
-            "µs",
-            &bars,
-        )?,
     ];
     let (circumstances, rounds) = (machine::circumstances(), bench.rounds);
+    println!(
+        "\n{circumstances}\nMedians of {rounds} rounds.{remark}\n\n{}",
+        parts.join("\n")
+    );
+    let description = "Microseconds of a processor per GET, for each proxy";
     page.publish(
         "engine",
-        &format!(
-            "{circumstances}\nMedians of {rounds} rounds.{remark}\n\n{}",
-            parts.join("\n")
-        ),
+        &page.bars("engine.svg", description, "µs", &bars)?,
     )
 }
 

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::time::sleep;
 use workshop::image::BuildDirectories;
 
-use crate::page::{Page, cells, table};
+use crate::page::{cells, table};
 use pods::Player;
 use sidecars::Nodes;
 
@@ -125,7 +125,7 @@ async fn metric(name: &str) -> Result<(f64, usize)> {
 }
 
 #[tokio::main]
-pub async fn run(arguments: &RingsOptions, page: Page) -> Result<()> {
+pub async fn run(arguments: &RingsOptions) -> Result<()> {
     let nodes = Nodes::listen().await?;
     let mut player = Player::new(NAMESPACE, nodes).await?;
     player.make_rings(arguments.rings).await?;
@@ -162,7 +162,8 @@ pub async fn run(arguments: &RingsOptions, page: Page) -> Result<()> {
         row("at rest: processor", "%", |it| it.processor * 100.0),
         row("at rest: rings checked", "a second", |it| it.passes),
     ];
-    page.publish("rings", &table(&(head + " | rings serve"), rows))
+    println!("\n{}", table(&(head + " | rings serve"), rows));
+    Ok(())
 }
 
 async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Result<Round> {
