@@ -1,7 +1,7 @@
 # Two rings with the same data: dc1 is the home, and dc2 follows it.
 # Here both are in one namespace, so each reads the Secret that the other
 # publishes. In two Kubernetes clusters, add `gateway: {type: LoadBalancer}` to
-# both, and copy the Secrets as docs/guides/datacenters.md shows.
+# both, and copy the Secrets as docs/reference/datacenters.md shows.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:

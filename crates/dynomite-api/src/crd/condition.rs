@@ -30,7 +30,7 @@ pub enum ConditionType {
     WritesForwarded,
     /// Every remote datacenter with a `describe` URL answers there.
     RemotesKnown,
-    /// The last backup is good and not too old.
+    /// The last backup is good, whatever its age.
     BackupHealthy,
     /// The operator changes nothing, because `spec.paused` says so.
     Paused,

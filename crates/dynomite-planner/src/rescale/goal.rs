@@ -141,6 +141,17 @@ mod tests {
         );
     }
 
+    /// The guide for datacenters names these cases.
+    #[test]
+    fn only_the_first_small_growth_leaves_each_range_at_its_token() {
+        for (from, to, stays) in [(1, 2, true), (1, 3, true), (2, 3, false), (3, 2, false)] {
+            let (present, ids) = new_ring(from);
+            let goal = even(&present, &ids, to).unwrap();
+            let is_at_token = |owner: &Owner| owner.token == owner.group;
+            assert_eq!(goal.list().iter().all(is_at_token), stays, "{from} to {to}");
+        }
+    }
+
     #[test]
     fn little_data_moves() {
         for (from, to, percent) in [
