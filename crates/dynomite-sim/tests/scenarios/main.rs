@@ -28,7 +28,14 @@ fn chosen(count: u64, long: u64) -> Range<u64> {
         count
     };
     let first = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().expect("a seed"));
-    one.map_or(first..first + count, |seed: u64| seed..seed + 1)
+    // Each shard of a long run takes its part of the seeds, as in `2/8`.
+    let portion = env::var("DYNOMITE_TEST_PORTION").ok();
+    let portion = portion.as_ref().and_then(|it| it.split_once('/'));
+    let [index, parts]: [u64; 2] = portion.map_or([0, 1], |(index, parts)| {
+        [index, parts].map(|it| it.parse().expect("a portion"))
+    });
+    let [begin, end] = [index, index + 1].map(|it| first + count * it / parts);
+    one.map_or(begin..end, |seed: u64| seed..seed + 1)
 }
 
 fn seeds(scenario: Scenario, count: u64) {

@@ -151,6 +151,7 @@ impl Arguments {
         for name in ["DYNOMITE_TEST_SEED", "PROPTEST_RNG_SEED"] {
             variables.extend(self.seed.map(|seed| (name, seed.to_string())));
         }
+        variables.extend(self.portion.map(Portion::variable));
         variables
     }
 }

@@ -17,6 +17,8 @@ use crate::{book, cluster, demo, downloads, process, release, storage_services, 
 /// The program of the sidecar's tests, and which of them run again with each further store.
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
 const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--skip=::matrix::"];
+/// One scenario can take longer than a shard may, so each shard runs all of them with some of the seeds.
+const SCENARIOS: &str = "dynomite-sim scenarios";
 
 impl Run<'_> {
     /// Fetches the stores and the checker for the unit tests.
@@ -236,7 +238,7 @@ impl Run<'_> {
 
 /// The arguments that select a program's tests, unless a shard has none of them.
 fn selection(arguments: &Arguments, program: &Program) -> Result<Option<Vec<String>>> {
-    let Some(portion) = arguments.portion else {
+    let Some(portion) = arguments.portion.filter(|_| program.name != SCENARIOS) else {
         return Ok(Some(Vec::from_iter(arguments.filter.clone())));
     };
     let tests = portion.of(program.tests()?);

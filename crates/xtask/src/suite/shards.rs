@@ -1,4 +1,4 @@
-//! The shards of a long run. Each fits into half an hour once everything is compiled.
+//! The shards of a long run. Each is meant to fit into half an hour once everything is compiled.
 
 use std::str::FromStr;
 
@@ -12,7 +12,7 @@ const RELEASES: [(&str, &str); 3] = [
     ("d322aefd", "earlier::"),
     ("e9e14e81", "earlier::a_ring_of"),
 ];
-const UNIT_PORTIONS: usize = 4;
+const UNIT_PORTIONS: usize = 8;
 const CLUSTER_PORTIONS: usize = 3;
 
 /// One of several equal portions of the tests.
@@ -27,6 +27,14 @@ impl Portion {
     pub(super) fn of<T>(self, items: Vec<T>) -> Vec<T> {
         let mine = items.into_iter().skip(self.index).step_by(self.count);
         mine.collect()
+    }
+
+    /// The environment variable that tells a simulation its part of the seeds.
+    pub(super) fn variable(self) -> (&'static str, String) {
+        (
+            "DYNOMITE_TEST_PORTION",
+            format!("{}/{}", self.index, self.count),
+        )
     }
 }
 
