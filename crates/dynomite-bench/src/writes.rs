@@ -48,6 +48,9 @@ pub struct WritesOptions {
     /// Leaves out files, TLS, the password and Kvrocks. The page stays as it is.
     #[arg(long)]
     bare: bool,
+    /// Takes Debian's Redis instead of Valkey 8, for ring and primary. The page stays as it is.
+    #[arg(long)]
+    redis: bool,
     /// The length of one turn, milliseconds. A round takes about 40 times as long.
     #[arg(long, default_value_t = 250, value_parser = value_parser!(u64).range(10..=60_000))]
     millis: u64,
@@ -57,7 +60,12 @@ pub struct WritesOptions {
 type Latencies = BTreeMap<&'static str, Percentiles>;
 
 pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
-    let (engine, store) = (programs::engine(common)?, programs::default_store()?);
+    let store = if options.redis {
+        programs::redis()?
+    } else {
+        programs::default_store()?
+    };
+    let engine = programs::engine(common)?;
     let mut rings = vec![(RING, engine.clone(), store.clone())];
     if let Some(commit) = &options.from {
         rings.push((EARLIER, programs::earlier_engine(commit)?, store));
@@ -83,7 +91,8 @@ pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
         details(&costs),
         latency_table(far.iter().map(|(name, it)| (*name, FAR_RATE, *it)))
     );
-    let page = common.page().unless(options.bare || options.from.is_some());
+    let is_other = options.bare || options.redis || options.from.is_some();
+    let page = common.page().unless(is_other);
     publish_throughput(page, &costs)?;
     let near = ORDER
         .into_iter()
