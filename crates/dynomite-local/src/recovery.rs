@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use dynomite_api::contract::{Grant, NodePhase, NodeReport, Permission, Persistence, ProofKind};
+use dynomite_api::contract::{Grant, NodePhase, NodeReport, Permission, Persistence};
 use dynomite_api::freshness::{Volume, freshest, was_emptied};
 use jiff::Timestamp;
 
@@ -111,13 +111,9 @@ impl Replicas {
 
 /// Whether the node has a proof, or may get one without a donor.
 fn may_serve(report: &NodeReport) -> bool {
-    report.proof.kind != ProofKind::Unproven
+    report::is_proven(report)
         || report.proof.remembered.is_some()
-        || permission(report) == Some(Permission::Open) && has_read_its_files(report)
-}
-
-pub(crate) fn permission(report: &NodeReport) -> Option<Permission> {
-    report.unproven.as_ref()?.permission
+        || report::permission(report) == Some(Permission::Open) && has_read_its_files(report)
 }
 
 /// A node that shuts down may still take writes, which only its next start reports.
@@ -129,7 +125,7 @@ fn has_read_its_files(report: &NodeReport) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::{Account, StoreFacts, Unproven};
+    use dynomite_api::contract::{Account, ProofKind, StoreFacts, Unproven};
 
     use super::*;
 

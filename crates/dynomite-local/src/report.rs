@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole};
+use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole, Permission, ProofKind};
 
 use crate::{NodeDir, Request};
 
@@ -52,6 +52,14 @@ fn order(report: &NodeReport) -> Option<&OrderFacts> {
 /// Whether the node takes quorum requests, and counts for their majority.
 pub fn serves(report: &NodeReport) -> bool {
     report.ready && order(report).is_none_or(|it| it.majority && it.admitted)
+}
+
+pub(crate) fn is_proven(report: &NodeReport) -> bool {
+    report.proof.kind != ProofKind::Unproven
+}
+
+pub(crate) fn permission(report: &NodeReport) -> Option<Permission> {
+    report.unproven.as_ref()?.permission
 }
 
 /// Whether the node holds only the document of an earlier start.

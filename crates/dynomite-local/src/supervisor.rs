@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use dynomite_api::contract::{Grant, NodeReport, Permission, ProofKind};
+use dynomite_api::contract::{Grant, NodeReport, Permission};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::RunningNode;
 use crate::node_dir::{Link, Locks};
-use crate::recovery::{self, Replicas, Verdict};
+use crate::recovery::{Replicas, Verdict};
 use crate::{NodeDir, NodeProcess, Output, Programs, Request, report};
 
 /// A launcher that ends sooner after its start would end again.
@@ -172,7 +172,8 @@ impl Supervised {
                 self.dir.link(Link::Store, store);
             }
         }
-        let is_used = is_proven(report) || recovery::permission(report) == Some(Permission::Used);
+        let is_used =
+            report::is_proven(report) || report::permission(report) == Some(Permission::Used);
         match self.dir.granted_pod() {
             Some(pod) if is_used || pod != report.pod_uid => self.dir.set_grant(None),
             _ => Ok(()),
@@ -180,16 +181,12 @@ impl Supervised {
     }
 }
 
-fn is_proven(report: &NodeReport) -> bool {
-    report.proof.kind != ProofKind::Unproven
-}
-
 /// Gives the grant for one token, if all its replicas are `own`. Supervisors on several machines
 /// could each choose another replica, so there a person decides.
 fn recover(own: &[&Supervised]) -> Result<Option<String>> {
     let is_settled = |it: &&Supervised| {
         it.running.is_some() && it.dir.granted_pod().is_some()
-            || it.report.as_ref().is_some_and(is_proven)
+            || it.report.as_ref().is_some_and(report::is_proven)
     };
     if own.iter().any(is_settled) {
         return Ok(None);
