@@ -76,8 +76,10 @@ impl LocalRing {
         let (program, dir) = (programs.join(PROGRAM), workspace::target().join(name));
         stages.run("ring", |stage| {
             let mut status = Command::new(&program);
+            // It prints a table whenever the ring runs, but succeeds only if all nodes serve.
+            let table = status.args(["status", "--dir"]).arg(&dir).output()?.stdout;
             ensure!(
-                !process::succeeds(status.args(["status", "--dir"]).arg(&dir))?,
+                table.is_empty(),
                 "the ring of an earlier demo still runs in {}: stop it with Ctrl-C",
                 dir.display()
             );
