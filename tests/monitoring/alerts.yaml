@@ -236,3 +236,17 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteRescaleStuck",cluster="ring"}', value: 1}]
+  - name: an alert names its ring where the label cluster is overwritten, or the label ring is missing
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_engine_no_quorum_total{namespace="shop",cluster="east",ring="carts"}', values: 0+1x20}
+      - {series: 'dynomite_engine_no_quorum_total{namespace="shop",cluster="east",ring="calm"}', values: 0x20}
+      - {series: 'dynomite_engine_no_quorum_total{namespace="shop",cluster="jobs"}', values: 0+1x20}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: DynomiteQuorumErrors
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, cluster: east, ring: carts}
+            exp_annotations: {summary: Ring shop/carts fails requests for lack of a quorum., runbook_url: unavailable.md}
+          - exp_labels: {severity: critical, namespace: shop, cluster: jobs}
+            exp_annotations: {summary: Ring shop/jobs fails requests for lack of a quorum., runbook_url: unavailable.md}

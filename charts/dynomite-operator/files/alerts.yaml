@@ -7,35 +7,35 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} cannot serve some keys.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} cannot serve some keys.
           runbook_url: unavailable.md
       - alert: DynomiteQuorumErrors
-        expr: sum by (namespace, cluster) (rate(dynomite_engine_no_quorum_total[5m])) > 0
+        expr: sum by (namespace, cluster, ring) (rate(dynomite_engine_no_quorum_total[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} fails requests for lack of a quorum.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} fails requests for lack of a quorum.
           runbook_url: unavailable.md
       - alert: DynomiteNoHeadroom
         expr: dynomite_cluster_token_headroom < 1 and dynomite_cluster_nodes_ready < dynomite_cluster_nodes unless dynomite_cluster_hibernated == 1
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has lost a node and cannot lose another.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has lost a node and cannot lose another.
           runbook_url: lost-zone.md
       - alert: DynomiteNotReady
         expr: dynomite_cluster_ready == 0 unless dynomite_cluster_hibernated == 1 unless delta(dynomite_cluster_rescale_progress_ratio[10m]) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} is not as declared.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is not as declared.
           runbook_url: not-ready.md
       - alert: DynomiteRescaleStuck
         expr: dynomite_cluster_rescaling == 1 and max_over_time(dynomite_cluster_rescale_progress_ratio[30m]) <= max_over_time(dynomite_cluster_rescale_progress_ratio[30m] offset 30m) unless dynomite_cluster_hibernated == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress in its change of size.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} makes no progress in its change of size.
           runbook_url: rescale.md
       - alert: DynomiteStoreNearlyFull
         expr: dynomite_store_memory_used_bytes / (dynomite_store_memory_limit_bytes > 0) > 0.9 unless rate(dynomite_store_keys_evicted_total[15m]) > 0
@@ -52,7 +52,7 @@ groups:
           summary: Node {{ $labels.namespace }}/{{ $labels.pod }} uses over 80 % of its volume.
           runbook_url: full.md
       - alert: DynomiteWritesStall
-        expr: sum by (namespace, cluster, pod) (rate(dynomite_store_write_stalls_total[10m])) > 0
+        expr: sum by (namespace, cluster, ring, pod) (rate(dynomite_store_write_stalls_total[10m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -66,72 +66,72 @@ groups:
           summary: Node {{ $labels.namespace }}/{{ $labels.pod }} keeps restarting its store or engine.
           runbook_url: node-fails.md
       - alert: DynomiteReplicasDiffer
-        expr: sum by (namespace, cluster) (dynomite_compare_last_keys{found="left"}) > 0
+        expr: sum by (namespace, cluster, ring) (dynomite_compare_last_keys{found="left"}) > 0
         for: 3h
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has keys that differ between replicas.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has keys that differ between replicas.
           runbook_url: replicas-differ.md
       - alert: DynomiteOperatorSilent
-        expr: max by (namespace, cluster) (dynomite_operator_silence_seconds) > 300
+        expr: max by (namespace, cluster, ring) (dynomite_operator_silence_seconds) > 300
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has a node that does not hear the operator.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has a node that does not hear the operator.
           runbook_url: unreachable.md
       - alert: DynomiteDatacentersApart
         expr: dynomite_cluster_datacenters_level == 0 unless dynomite_cluster_hibernated == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} is not in step with another datacenter.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is not in step with another datacenter.
           runbook_url: datacenters.md
       - alert: DynomiteBacklogNearlyFull
         expr: dynomite_cluster_remote_backlog_ratio > 0.7
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has used over 70 % of its backlog for another datacenter.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 70 % of its backlog for another datacenter.
           runbook_url: datacenters.md
       - alert: DynomiteWritesUndelivered
         expr: delta(dynomite_cluster_undelivered_writes[1h]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} had writes that a forced promotion left behind.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} had writes that a forced promotion left behind.
           runbook_url: datacenters.md
       - alert: DynomiteLocalWritesPending
         expr: dynomite_cluster_local_writes_oldest_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has local writes that its home has not confirmed.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has local writes that its home has not confirmed.
           runbook_url: datacenters.md
       - alert: DynomiteJournalNearlyFull
         expr: dynomite_cluster_local_writes_journal_ratio > 0.75
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has used over 75 % of its journal, and will soon refuse writes.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 75 % of its journal, and will soon refuse writes.
           runbook_url: datacenters.md
       - alert: DynomiteBackupFails
         expr: dynomite_cluster_backup_healthy == 0 unless dynomite_cluster_hibernated == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} fails to take backups.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} fails to take backups.
           runbook_url: backup-fails.md
       - alert: DynomiteBackupOld
         expr: time() - dynomite_cluster_backup_last_completed_timestamp_seconds > 2 * 86400 unless dynomite_cluster_hibernated == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has completed no backup for two days.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has completed no backup for two days.
           runbook_url: backup-fails.md
       - alert: DynomiteBackupNotVerified
         expr: time() - dynomite_cluster_backup_last_verified_timestamp_seconds > 8 * 86400 unless dynomite_cluster_hibernated == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has verified no backup for eight days.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has verified no backup for eight days.
           runbook_url: backup-fails.md

@@ -31,7 +31,9 @@ spec:
         credentials: {name: {{ quote . }}, key: token}
       {{- end }}
       relabelings:
-        # Alerts and dashboard find a ring by the label that the operator's metrics have.
+        # Alerts and dashboard find a ring by the labels that the operator's metrics have.
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
           targetLabel: cluster
+        - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
+          targetLabel: ring
 {{- end }}

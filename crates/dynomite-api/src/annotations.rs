@@ -42,7 +42,7 @@ pub const ANNOTATION_SERVED_SINCE: &str = "dynomite.io/served-since";
 /// UID. It is for a token that has no proven node left.
 ///
 /// On a `DynomiteCluster` with `spec.home`, the status gives the value. It lets the home's data
-/// replace the ring's own data, or lets a new home begin empty.
+/// replace the ring's own data, lets a new home begin empty, or gives up the data that the status names.
 pub const ANNOTATION_ACCEPT_LOSS: &str = "dynomite.io/accept-loss";
 /// Annotation on a `DynomiteCluster`, set by a person: so many of the writes in `status.missedWrites` need
 /// no more attention.
@@ -131,7 +131,11 @@ pub const ANNOTATION_SKIP_CHECKS: &str = "dynomite.io/skip-checks";
 /// nodes lead only while no other replica can.
 pub const ANNOTATION_NO_LEADERS_IN: &str = "dynomite.io/no-leaders-in";
 
+/// Annotation on a `DynomiteCluster`, set by a person: with `vertical`, `status.selector` covers all
+/// racks. The default is `horizontal`.
+pub const ANNOTATION_AUTOSCALER: &str = "dynomite.io/autoscaler";
+
 /// The finalizer that lets the operator remove what a backup has stored.
 pub const BACKUP_FINALIZER: &str = "dynomite.io/backup";
-/// The finalizer that lets the operator clear volumes before the cluster goes.
+/// The finalizer that lets the operator deliver local writes and clear volumes before the cluster goes.
 pub const FINALIZER: &str = "dynomite.io/cluster";

@@ -1,6 +1,7 @@
 //! The freshest data: which replica of a token has the most writes, when no replica has a proof.
 //!
 //! ```text
+//! bookmarks of a durable ring, in one history   -> the one with the highest rank
 //! a replica was proven after another had ended  -> it has what the other had, or replaced it
 //! all have positions in one order               -> the one with the highest position
 //! positions that cannot be compared             -> the one that took the last write
@@ -8,7 +9,8 @@
 //! one has none, as with Netflix's engine        -> the one that took the last write
 //! ```
 //!
-//! A replica that was killed has more than its account says: the account is written once a second.
+//! A follower's position is the bookmark in its files. Without a bookmark, clocks help: a replica that
+//! was killed has more than its account says: the account is written once a second.
 //! Its connections were open until it ended, so it counts as having what they brought until then.
 
 use std::cmp::Reverse;
@@ -17,7 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::contract::{Account, NodeReport, OrderPosition, Received, Source, StoreRole};
+use crate::contract::{
+    Account, AppliedPosition, Bound, NodeReport, OrderPosition, Received, Source, StoreRole,
+};
 
 /// How far the synchronised clocks of two machines may differ.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(1);
@@ -44,6 +48,8 @@ pub struct Volume<'a> {
     pub complete: bool,
     /// The account of its writes.
     pub received: Option<&'a Received>,
+    /// The position in its files.
+    pub bookmark: Option<&'a AppliedPosition>,
     /// Keys of its store.
     pub keys: u64,
 }
@@ -56,9 +62,12 @@ impl<'a> Volume<'a> {
         let store = store.filter(|store| store.role == StoreRole::Primary)?;
         let lag = clock_lag(report, now);
         let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
+        let bookmark = bookmark(report);
         let Some(account) = account(report) else {
             // The first release recorded whole minutes only.
-            let until = ours(report.proof.served_until?);
+            // A copy may have reached the files before its first account.
+            let unproven = report.unproven.as_ref().filter(|_| bookmark.is_some());
+            let until = ours(report.proof.served_until.or(unproven.map(|it| it.since))?);
             return Some(Self {
                 node,
                 since: None,
@@ -67,6 +76,7 @@ impl<'a> Volume<'a> {
                 exact: false,
                 complete: false,
                 received: None,
+                bookmark,
                 keys: store.keys,
             });
         };
@@ -78,6 +88,7 @@ impl<'a> Volume<'a> {
             exact: true,
             complete: account.complete,
             received: account.received.as_ref(),
+            bookmark,
             keys: store.keys,
         })
     }
@@ -89,8 +100,47 @@ impl<'a> Volume<'a> {
     }
 
     fn position(&self) -> Option<OrderPosition> {
-        self.received?.position
+        let noted = self.received.and_then(|it| it.position);
+        let Some(bookmark) = self.exact_bookmark() else {
+            return noted;
+        };
+        // Only the account knows what the replica has acknowledged alone.
+        let same = noted.filter(|it| it.term == bookmark.position.term);
+        Some(OrderPosition {
+            unconfirmed: same.map_or(0, |it| it.unconfirmed),
+            ..bookmark.position
+        })
     }
+
+    fn exact_bookmark(&self) -> Option<&'a AppliedPosition> {
+        self.bookmark.filter(|it| it.bound() == Bound::Exact)
+    }
+
+    /// The bookmark of a replica that was part of a durable ring.
+    fn durable_bookmark(&self) -> Option<&'a AppliedPosition> {
+        self.bookmark
+            .filter(|it| it.claim.is_some() && it.position.history != 0)
+    }
+
+    /// Whether the files have every write that their replica has confirmed.
+    pub fn is_whole(&self) -> bool {
+        self.bookmark.is_some_and(AppliedPosition::is_whole)
+    }
+
+    /// Whether both volumes belong to one history of a durable ring, so that their ranks can be compared.
+    pub fn is_ranked_with(&self, other: &Self) -> bool {
+        let both = self.durable_bookmark().zip(other.durable_bookmark());
+        both.is_some_and(|(own, other)| own.position.history == other.position.history)
+    }
+
+    fn history(&self) -> Option<u64> {
+        let position = self.bookmark.map(|it| it.position).or(self.position());
+        position.map(|it| it.history).filter(|it| *it != 0)
+    }
+}
+
+fn bookmark(report: &NodeReport) -> Option<&AppliedPosition> {
+    report.unproven.as_ref()?.bookmark.found()
 }
 
 fn account(report: &NodeReport) -> Option<&Account> {
@@ -99,7 +149,8 @@ fn account(report: &NodeReport) -> Option<&Account> {
 
 /// Whether a store that is empty now was empty when the node noted its writes last.
 pub fn ended_empty(report: &NodeReport) -> bool {
-    account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
+    bookmark(report).is_some()
+        || account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
 }
 
 /// Whether a node has lost its data, while one of `replicas` still has keys. Its account then
@@ -143,12 +194,18 @@ pub enum Basis {
 pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let current = current(volumes);
     let by_name = |volume: &&&Volume<'a>| Reverse(volume.node);
+    if let Some(best) = best_ranked(&current) {
+        return Some(Freshest {
+            node: best.node,
+            basis: Basis::AllWrites,
+        });
+    }
     if let Some(placed) = in_one_history(&current) {
         return highest(&placed);
     }
     // The coordinators' numbers say nothing about the entries of an order.
     let is_numbered = |volume: &&Volume<'_>| {
-        volume.received.is_some() && volume.position().is_none_or(|at| at.last == 0)
+        volume.received.is_some() && volume.position().is_none_or(|at| at.last.0 == 0)
     };
     if current.iter().all(is_numbered) {
         let ranked = current.iter().map(|own| (lacks(own, &current), own));
@@ -176,6 +233,23 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
         node: best.node,
         basis: Basis::LastWrite,
     })
+}
+
+/// The best volume of a durable ring. A volume without a bookmark holds half of a copy. `None` unless some
+/// volume is whole, because the stores may not have synced yet.
+fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
+    let whole = volumes.iter().find(|it| it.is_whole())?;
+    let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
+    let ranked = volumes.iter().filter_map(|volume| {
+        let at = volume.bookmark.filter(|_| volume.history().is_some())?;
+        // The others can resume from an exact position.
+        Some((
+            (at.rank(), at.is_whole(), at.bound() == Bound::Exact),
+            *volume,
+        ))
+    });
+    let (_, best) = ranked.max_by_key(|(rank, it)| (*rank, Reverse(it.node)))?;
+    volumes.iter().all(is_related).then_some(best)
 }
 
 type Placed<'v, 'a> = (&'v Volume<'a>, OrderPosition);
@@ -250,7 +324,10 @@ pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a st
 fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
     let unsure = if own.exact { CLOCKS } else { MINUTES };
     let after = |since: Timestamp| since.duration_since(own.until) > unsure;
-    other.node != own.node && other.since.is_some_and(after)
+    // Positions of one history need no clock.
+    let has_position =
+        own.bookmark.is_some() && own.history().is_some() && own.history() == other.history();
+    other.node != own.node && !has_position && other.since.is_some_and(after)
 }
 
 /// How many writes the others have noted that a replica lacks.
@@ -293,10 +370,11 @@ fn may_be_forgotten(own: &Volume<'_>, other: &Volume<'_>, source: &Source) -> bo
 
 #[cfg(test)]
 mod tests {
-    use dynomite_protocol::order::{EntryId, Term};
+    use dynomite_protocol::order::{EntryId, LogIndex, Term};
     use proptest::prelude::*;
 
     use super::*;
+    use crate::contract::Claim;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(1_000_000 + second).expect("in range")
@@ -328,6 +406,7 @@ mod tests {
             exact: true,
             complete: true,
             received,
+            bookmark: None,
             keys: 50,
         }
     }
@@ -447,8 +526,11 @@ mod tests {
         received.position = Some(OrderPosition {
             history,
             term: if alone > 0 { Term::default() } else { term },
-            last: number + alone,
-            elected: EntryId { term, number },
+            last: LogIndex(number + alone),
+            elected: EntryId {
+                term,
+                number: LogIndex(number),
+            },
             unconfirmed: 2,
             level: true,
             ..OrderPosition::default()
@@ -476,6 +558,63 @@ mod tests {
             assert_eq!(found(&volumes), expected, "{other:?}");
             if let Basis::FewestMissing(missing) = expected.1 {
                 assert_eq!(missing_from(&volumes[0], &volumes), [("b", missing)]);
+            }
+        }
+    }
+
+    fn bookmark_at(counter: u64, number: u64, claim: Option<Claim>) -> AppliedPosition {
+        let position = placed(1, counter, number, 0).position.expect("it is set");
+        AppliedPosition {
+            lineage: 1,
+            position: OrderPosition {
+                level: false,
+                unconfirmed: 0,
+                ..position
+            },
+            claim,
+        }
+    }
+
+    #[test]
+    fn bookmarks_outrank_clocks_accounts_and_keys() {
+        use Bound::{AtLeast, Exact};
+        let plain = |number| Some(bookmark_at(2, number, None));
+        let claimed = |counter, number, bound, is_whole| {
+            Some(bookmark_at(
+                counter,
+                number,
+                Some(Claim { bound, is_whole }),
+            ))
+        };
+        let whole = |counter, number, bound| claimed(counter, number, bound, true);
+        for (case, best, other) in [
+            ("not durable", plain(51), plain(50)),
+            ("followers", whole(2, 51, Exact), whole(2, 50, Exact)),
+            ("a leader", whole(2, 1, Bound::Term), whole(2, 90, Exact)),
+            ("a later term", whole(3, 9, Exact), whole(2, 1, Bound::Term)),
+            ("a large write", whole(2, 51, AtLeast), whole(2, 50, Exact)),
+            ("a tie", whole(2, 50, Exact), whole(2, 50, AtLeast)),
+            (
+                "a copy",
+                whole(2, 50, AtLeast),
+                claimed(2, 50, AtLeast, false),
+            ),
+            ("half a copy", whole(2, 50, Exact), None),
+        ] {
+            let (few, many) = (placed(1, 2, 10, 0), placed(1, 2, 95, 0));
+            let best = Volume {
+                bookmark: best.as_ref(),
+                keys: 0,
+                ..volume("b", 100, Some(&few))
+            };
+            let other = Volume {
+                bookmark: other.as_ref(),
+                since: Some(at(200)),
+                complete: false,
+                ..volume("a", 300, Some(&many))
+            };
+            for volumes in [[best.clone(), other.clone()], [other, best]] {
+                assert_eq!(found(&volumes), ("b", Basis::AllWrites), "{case}");
             }
         }
     }
@@ -522,6 +661,7 @@ mod tests {
                 exact: true,
                 complete: life.ends[i].1,
                 received: Some(&noted[i].1),
+                bookmark: None,
                 keys: 50,
             }).collect();
             let (node, basis) = found(&volumes);

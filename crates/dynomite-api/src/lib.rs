@@ -16,6 +16,8 @@
 //! This crate does no IO. The custom resources are behind the feature `crd`, so that the sidecar
 //! carries no Kubernetes types.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 // Doc comments here become the descriptions in the schema, and explain the contract to other tools.
 #![warn(missing_docs)]
 

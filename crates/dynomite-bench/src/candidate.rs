@@ -88,7 +88,11 @@ impl Candidate {
     }
 
     /// A primary with two replicas. With credentials, the stores also keep append-only files.
-    pub fn primary(program: &Path, credentials: Option<&Rc<Credentials>>) -> Self {
+    pub fn primary(
+        program: &Path,
+        credentials: Option<&Rc<Credentials>>,
+        further_settings: &str,
+    ) -> Self {
         let ports = [(); 3].map(|()| free_port());
         let stores = ports.map(|port| {
             let dir = Dir::fresh();
@@ -98,6 +102,7 @@ impl Candidate {
                 .extend((port != ports[0]).then(|| format!("replicaof 127.0.0.1 {}", ports[0])));
             settings
                 .extend(credentials.map(|it| it.requiring_store(&dir, port) + "appendonly yes"));
+            settings.push(further_settings.to_owned());
             (
                 Store::start_with(program, &dir, "store", port, &settings.join("\n")),
                 dir,
@@ -258,7 +263,7 @@ impl Candidate {
 }
 
 /// Each round begins with another candidate, because a load can leave work for the next turn.
-pub fn rotated(mut candidates: Vec<Candidate>, round: u32) -> Vec<Candidate> {
+pub fn rotated<T>(mut candidates: Vec<T>, round: u32) -> Vec<T> {
     let first = round as usize % candidates.len();
     candidates.rotate_left(first);
     candidates

@@ -1,7 +1,7 @@
 //! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
-//! - `writes`, `order`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`: benchmarks on loopback
+//! - `writes`, `durability`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
 //! - `uniform_load`, `redis_benchmark`: the clients
@@ -14,6 +14,7 @@ mod candidate;
 mod cluster;
 mod credentials;
 mod datacenters;
+mod durability;
 mod engine;
 mod machine;
 mod order;
@@ -22,6 +23,7 @@ mod programs;
 mod redis_benchmark;
 mod rescale;
 mod samples;
+mod slow_leader;
 mod snapshot;
 mod stores;
 mod uniform_load;
@@ -49,7 +51,7 @@ struct Common {
     #[arg(long, global = true)]
     quick: bool,
     /// Number of rounds, of which the medians are reported. The default is 15 for `writes`, 5 for
-    /// `stores`, and otherwise 3.
+    /// `stores` and `durability`, and otherwise 3.
     #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
     rounds: Option<u32>,
     /// A `dynomite` that is already built, for the rings on loopback.
@@ -72,9 +74,15 @@ enum Benchmark {
     /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time, and
     /// latency.
     Writes(writes::WritesOptions),
+    /// A ring with `durability: Disk` against a primary with `WAITAOF` and against etcd: writes a second on
+    /// this machine's disk, and with syncs of 2 ms.
+    Durability(durability::DurabilityOptions),
     /// One order against the classical mode and an earlier release: rates, processor time, latency, and a
     /// leader's failover.
     Order(order::OrderOptions),
+    /// A leader whose engine, store, disk or network is twenty times slower: how soon other racks have half
+    /// of their rate again. Then the elections of a healthy ring under a saturating load.
+    SlowLeader(slow_leader::SlowLeaderOptions),
     /// The engine against nutcracker, a bare store, and Netflix's engine: processor time, throughput, and
     /// memory with idle clients.
     Engine(engine::EngineOptions),
@@ -102,7 +110,9 @@ fn main() -> anyhow::Result<()> {
     let Arguments { benchmark, common } = &Arguments::parse();
     match benchmark {
         Benchmark::Writes(options) => writes::run(options, common),
+        Benchmark::Durability(options) => durability::run(options, common),
         Benchmark::Order(options) => order::run(options, common),
+        Benchmark::SlowLeader(options) => slow_leader::run(options, common),
         Benchmark::Engine(options) => engine::run(options, common),
         Benchmark::Stores(options) => stores::run(options, common),
         Benchmark::Datacenters(options) => datacenters::run(options, common),

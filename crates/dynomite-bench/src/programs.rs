@@ -20,8 +20,12 @@ pub fn existing(program: &str) -> Result<PathBuf> {
 }
 
 pub fn engine(common: &Common) -> Result<Engine> {
+    engine_program(common).map(Engine::new)
+}
+
+pub fn engine_program(common: &Common) -> Result<PathBuf> {
     if let Some(engine) = &common.engine {
-        return Ok(Engine::new(engine));
+        return Ok(engine.clone());
     }
     let (mut build, folder) = if common.quick {
         (process::build_programs(&["dynomite"]), "debug")
@@ -31,12 +35,14 @@ pub fn engine(common: &Common) -> Result<Engine> {
         (build, "release")
     };
     Stages::new().run("build the engine", |it| process::run(&mut build, it))?;
-    Ok(Engine::new(
-        workspace::target().join(folder).join("dynomite"),
-    ))
+    Ok(workspace::target().join(folder).join("dynomite"))
 }
 
+/// `commit` may also be the path of an engine that is already built.
 pub fn earlier_engine(commit: &str) -> Result<Engine> {
+    if let Ok(program) = existing(commit) {
+        return Ok(Engine::new(program));
+    }
     Stages::new().run("build the earlier engine", |stage| {
         let checkout = image::check_out(commit, stage)?;
         let engine = checkout.with_extension("dynomite");

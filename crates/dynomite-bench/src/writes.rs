@@ -42,8 +42,9 @@ const WORKLOADS: [(&str, Workload); 6] = [
 
 #[derive(clap::Args)]
 pub struct WritesOptions {
-    /// Adds the ring of an earlier commit, which must have leaders and TLS. The page stays as it is.
-    #[arg(long, value_name = "COMMIT")]
+    /// Adds the ring of an earlier commit, or of a `dynomite` that is already built. That engine must
+    /// have leaders and TLS. The page stays as it is.
+    #[arg(long, value_name = "COMMIT|PATH")]
     from: Option<String>,
     /// Leaves out files, TLS, the password and Kvrocks. The page stays as it is.
     #[arg(long)]
@@ -190,7 +191,7 @@ impl WritesBench {
     }
 
     fn primary(&self) -> Candidate {
-        Candidate::primary(&self.rings[0].2, self.credentials.as_ref())
+        Candidate::primary(&self.rings[0].2, self.credentials.as_ref(), "")
     }
 
     /// Starts one of the rings. Its engines ask for their seeds as seldom as in pods.

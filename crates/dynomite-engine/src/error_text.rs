@@ -115,7 +115,7 @@ pub fn no_home(name: Option<&str>) -> Bytes {
         "ERR Dynomite: the home datacenter{name} is unreachable, or this datacenter has not caught up \
          with it; this request needs the home, or followed one that does, and it may have been \
          executed if the link has only just failed; reads at DC_ONE work without the home, and with \
-         spec.home.localWrites so do plain writes and all reads of keys"
+         spec.home.localWrites so do plain writes and all reads of keys, unless the ring is detached"
     ))
 }
 

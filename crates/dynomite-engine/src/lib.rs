@@ -11,7 +11,7 @@
 //! Engine::handle_session_bytes                  1. the client's bytes arrive
 //! └ Engine::settle ─ take_requests
 //!   ├ Sessions::next_input                      parses the request, and opens a slot for its answer
-//!   ├ Engine::plan ─ Features::plan_for_client  checks the command and the client's rights
+//!   ├ Features::plan ─ plan_for_client          checks the command and the client's rights
 //!   │ └ … Router::plan_keyed                    the key gives the token and its replicas
 //!   └ Engine::follow ─ Replication::start
 //!     └ Replication::launch                     makes a job, on the way that way_of has chosen
@@ -58,15 +58,25 @@
 //! | `session` | `Sessions` | accepted connections, and the order of their answers |
 //! | `link` | `Links` | connections to the store and to peers |
 //! | `ring` | `Ring` | which nodes own a key, and which racks count |
+//! | `guard` | | what scripts and functions may do |
 //! | `answer` | | the form of answers |
 //! | `store` | | the store's side of a connection |
 //! | `command` | `Catalog` | each command's keys and class |
-//! | `buffer`, `budget` | | bytes, and the accounting of memory |
+//! | `buffer`, `budget`, `lua` | | bytes, the accounting of memory, and Lua files as one line |
 //! | `interface`, [`error_text`], [`limits`] | | plain values |
 //!
 //! A part's fields are private to its folder. A higher part gets the lower parts that it may use as a
 //! `Context`, and calls their methods. A lower part never calls upwards: it returns or queues what has
 //! happened, and the engine passes that on. Only plain values, such as a plan, have open fields.
+//!
+//! # Seams
+//!
+//! `store/kind.rs` chooses what depends on the kind of store. The clients' protocol is chosen once in
+//! each part that depends on it: `session/protocol.rs` reads and answers, `feature/protocol.rs` plans,
+//! and `link/codec.rs` talks to peers and to the store.
+
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod answer;
 mod budget;
@@ -75,10 +85,12 @@ mod command;
 mod engine;
 pub mod error_text;
 mod feature;
+mod guard;
 mod interface;
 mod job;
 pub mod limits;
 mod link;
+mod lua;
 mod replicate;
 mod rescale;
 mod ring;
@@ -88,7 +100,9 @@ mod store;
 mod users;
 
 pub use command::STORE_GREETING;
-pub use dynomite_order::{Backlog, BacklogJob, Files, VolumeEvent, VolumeJob};
+pub use dynomite_order::{
+    Backlog, BacklogJob, Bottleneck, Files, ProcessorUse, VolumeEvent, VolumeJob,
+};
 pub use engine::{Engine, Report};
 pub use interface::{
     Attempt, CommandKind, Committed, Conn, Counters, Cut, CutId, CutRefused, Histogram, LinkId,

@@ -124,6 +124,24 @@ pub const IDLE_WATCH_CONNECTIONS: usize = 32;
 /// How often a blocked client's command is tried although no keeper has woken it.
 pub const BLOCKED_RETRY: Duration = Duration::from_secs(5);
 
+/// How long a replica reports its progress after a coordinator has asked for a client in `WAIT`.
+pub const HOLDING_REPORTED: Duration = Duration::from_millis(250);
+
+/// How long such a report counts if its replica falls silent.
+pub const HOLDING_KEPT: Duration = Duration::from_secs(1);
+
+/// How long each report wakes a client in `WAIT`. Then only ticks do, so that long waits stay cheap.
+pub const PROMPT_WAIT: Duration = Duration::from_millis(250);
+
+/// How long a `WAIT` may take on a connection that is about to close.
+pub const LEAVING_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a leader must lack a write before `WAIT` fails.
+pub const WRITE_MISSING: Duration = Duration::from_secs(2);
+
+/// Writes of one connection and token that are not known to be in one log; beyond, `WAIT` fails.
+pub const MAX_UNRELATED_WRITES: usize = 16;
+
 /// Bytes of the keys for which clients stand in line at one keeper; beyond, they only retry.
 pub const MAX_LINES_BYTES: usize = 16 * 1024 * 1024;
 

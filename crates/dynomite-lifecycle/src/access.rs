@@ -31,7 +31,7 @@ pub(crate) fn refuse_open_engine(
     let access = desired.and_then(|desired| desired.access.as_ref());
     let is_closed = access.is_some_and(NodeAccess::refuses_any);
     match observation {
-        EngineObservation::Facts(sight) if is_closed && sight.facts.access.is_none() => {
+        EngineObservation::Facts(info) if is_closed && info.facts.access.is_none() => {
             let why = "has no passwords and no TLS: remove spec.dynomite.image or name a later one";
             EngineObservation::Unreachable { why: why.into() }
         }

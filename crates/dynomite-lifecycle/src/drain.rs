@@ -1,17 +1,17 @@
-//! The shutdown: leave the endpoints, finish open requests, stand by, stop the engine, stop the
-//! store, save the account.
+//! A clean shutdown with connection draining: leave the endpoints, finish open requests, stand by,
+//! stop the engine, stop the store, save the account.
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Account, EngineState};
+use dynomite_api::contract::{Account, Persistence};
 use jiff::Timestamp;
 
-use crate::effect::{Command, NodeEffect};
-use crate::event::{KILLED_BY, ProcessName};
-use crate::lifecycle::Lifecycle;
+use crate::context::Context;
+use crate::effect::NodeEffect;
+use crate::event::ProcessName;
+use crate::proof::{Next, breach, last_account};
 use crate::reason;
 use crate::record::ProofRecord;
-use crate::state::State;
 use crate::time::elapsed;
 
 /// After this long without a new or open request, the clients have gone.
@@ -33,26 +33,22 @@ const STORE_GRACE: Duration = Duration::from_mins(2);
 #[derive(Clone, Debug)]
 pub(crate) struct Drain {
     /// Whether the sidecar itself ends afterwards.
-    pub(crate) exit: bool,
+    exit: bool,
     /// The time of the proof that the node had when the shutdown began.
-    pub(crate) proven_since: Option<Timestamp>,
+    proven_since: Option<Timestamp>,
     /// Whether a container has restarted meanwhile. Then only that container was terminated, and
     /// the node continues after both processes have ended.
-    pub(crate) back: bool,
-    pub(crate) step: DrainStep,
+    back: bool,
+    /// The last account, kept until the store has ended.
+    account: Option<Account>,
+    step: DrainStep,
 }
 
 /// The steps of a shutdown, in order.
 #[derive(Clone, Debug)]
-pub(crate) enum DrainStep {
-    /// Clients go elsewhere and open requests finish.
-    Quiet {
-        since: Timestamp,
-        /// The last request count, and since when it is unchanged.
-        still: Option<(u64, Timestamp)>,
-        /// The proof under which the open requests are answered.
-        proof: Box<ProofRecord>,
-    },
+enum DrainStep {
+    /// Clients go elsewhere and open requests finish, under this proof.
+    Quiet(ClientDrain, ProofRecord),
     /// The engine is ordered to standby.
     Standby {
         since: Timestamp,
@@ -61,180 +57,142 @@ pub(crate) enum DrainStep {
     Store,
     /// The last account of its files is written to disk.
     Account,
+    /// Both processes have ended.
+    Stopped,
 }
 
-impl Lifecycle {
-    /// Starts the shutdown. With `exit`, the sidecar ends too.
-    pub(crate) fn begin_drain(&mut self, now: Timestamp, exit: bool) {
-        match &mut self.state {
-            State::Draining(drain) => {
-                drain.exit |= exit;
-                drain.back = false;
-            }
-            State::Stopped { exit: has_exited } => {
-                if exit && !*has_exited {
-                    *has_exited = true;
-                    self.effects.push(NodeEffect::Exit);
-                }
-            }
-            _ => {
-                let step = if let State::Open { proof } = &self.state {
-                    DrainStep::Quiet {
-                        since: now,
-                        still: None,
-                        proof: proof.clone(),
-                    }
-                } else {
-                    DrainStep::Engine
-                };
-                let proven_since = self.proof().map(|proof| proof.since);
-                if let (DrainStep::Engine, Some(since)) = (&step, proven_since) {
-                    self.note_last_write(since);
-                }
-                self.commands.abandon();
-                self.open_stream();
-                self.warm_ups.end_renewal();
-                if self.record.proof.take().is_some() {
-                    self.save();
-                }
-                self.note(false, reason::TERMINATING, "the node leaves".to_owned());
-                self.state = State::Draining(Drain {
-                    exit,
-                    proven_since,
-                    back: false,
-                    step,
-                });
-            }
-        }
-    }
-
-    /// The next state of a draining node.
-    pub(crate) fn drain(&mut self, now: Timestamp) -> Option<State> {
-        let State::Draining(drain) = &self.state else {
-            return None;
+impl Drain {
+    /// Starts the shutdown. Only an open node has clients to wait for.
+    pub(crate) fn begin(cx: &mut Context, proof: Option<&ProofRecord>, is_open: bool) -> Self {
+        let (step, account) = match proof {
+            Some(proof) if is_open => (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None),
+            Some(proof) => (DrainStep::Engine, last_account(cx, proof.since)),
+            None => (DrainStep::Engine, None),
         };
-        let drain = drain.clone();
-        let (exit, proven_since, back) = (drain.exit, drain.proven_since, drain.back);
-        let at_step = |step| State::Draining(Drain { step, ..drain });
-        let go_on = |step| Some(at_step(step));
-        match drain.step {
-            DrainStep::Quiet { proof, .. } if self.breach(&proof).is_some() => {
-                self.withdraw();
-                go_on(DrainStep::Standby { since: now })
-            }
-            DrainStep::Quiet {
-                since,
-                still,
-                proof,
-            } => match self.quiet(now, since, still) {
-                Quiet::Yes if self.awaits_rewrite() && elapsed(now, since) < REWRITE_LIMIT => None,
-                Quiet::Yes => go_on(DrainStep::Standby { since: now }),
-                Quiet::No(still) => {
-                    let step = DrainStep::Quiet {
-                        since,
-                        still,
-                        proof,
-                    };
-                    self.state = at_step(step);
-                    None
-                }
-            },
-            DrainStep::Standby { since } => {
-                let over = elapsed(now, since) >= STANDBY_LIMIT || !self.engine_process.is_up();
-                if !over && self.engine_state()? != EngineState::Standby {
-                    self.command(now, Command::EngineState(EngineState::Standby));
-                    return None;
-                }
-                self.commands.abandon();
-                if let Some(since) = proven_since {
-                    self.note_last_write(since);
-                }
-                go_on(DrainStep::Engine)
-            }
-            DrainStep::Engine => {
-                let ended = self.stop(now, ProcessName::Engine, ENGINE_GRACE);
-                ended.then(|| at_step(DrainStep::Store))
-            }
-            DrainStep::Store => {
-                self.withdraw();
-                if !self.stop(now, ProcessName::Store, STORE_GRACE) {
-                    return None;
-                }
-                self.commands.abandon();
-                if self.command_last_account(now) {
-                    return go_on(DrainStep::Account);
-                }
-                Some(self.after_drain(exit, back))
-            }
-            DrainStep::Account if self.commands.is_busy() => None,
-            DrainStep::Account => Some(self.after_drain(exit, back)),
+        cx.outbox.abandon();
+        cx.outbox.open_stream();
+        cx.record.end_proof(&mut cx.outbox);
+        cx.inform(reason::TERMINATING, "the node leaves".to_owned());
+        Self {
+            exit: false,
+            proven_since: proof.map(|it| it.since),
+            back: false,
+            account,
+            step,
         }
     }
 
-    /// The state after both processes have ended.
-    fn after_drain(&mut self, exit: bool, back: bool) -> State {
-        if exit {
-            self.effects.push(NodeEffect::Exit);
-        } else if back {
-            return State::Unproven;
+    /// A container was told to end. With `exit`, it is the sidecar's own container.
+    pub(crate) fn handle_termination(&mut self, cx: &mut Context, exit: bool) {
+        if self.is_stopped() && exit && !self.exit {
+            cx.outbox.push(NodeEffect::Exit);
         }
-        State::Stopped { exit }
+        self.exit |= exit;
+        self.back = false;
+    }
+
+    /// Only one container was terminated, and it has restarted in the same pod. The node
+    /// continues, at the latest when its store has saved.
+    pub(crate) fn handle_launcher(&mut self) -> Option<Next> {
+        self.back = true;
+        (self.is_stopped() && !self.exit).then_some(Next::Restart)
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        matches!(self.step, DrainStep::Stopped)
+    }
+
+    /// The proof under which the last requests are answered.
+    pub(crate) fn proof(&self) -> Option<&ProofRecord> {
+        match &self.step {
+            DrainStep::Quiet(_, proof) => Some(proof),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn advance(&mut self, cx: &mut Context) -> Option<Next> {
+        self.step = match &mut self.step {
+            DrainStep::Quiet(_, proof) if breach(cx, proof).is_some() => {
+                cx.outbox.withdraw();
+                DrainStep::Standby { since: cx.now }
+            }
+            DrainStep::Quiet(clients, _) => {
+                let may_wait = elapsed(cx.now, clients.since) < REWRITE_LIMIT;
+                if !clients.poll(cx) || (cx.record.awaits_rewrite() && may_wait) {
+                    return None;
+                }
+                DrainStep::Standby { since: cx.now }
+            }
+            DrainStep::Standby { since } => {
+                if !cx.stands_by() && elapsed(cx.now, *since) < STANDBY_LIMIT {
+                    cx.command_standby();
+                    return None;
+                }
+                cx.outbox.abandon();
+                self.account = self.proven_since.and_then(|since| last_account(cx, since));
+                DrainStep::Engine
+            }
+            DrainStep::Engine if cx.stop(ProcessName::Engine, ENGINE_GRACE) => DrainStep::Store,
+            DrainStep::Store => {
+                cx.outbox.withdraw();
+                if !cx.stop(ProcessName::Store, STORE_GRACE) {
+                    return None;
+                }
+                cx.outbox.abandon();
+                let has_saved = cx.store_process.has_stopped_cleanly();
+                // An unfinished snapshot leaves the previous snapshot, whose account is on disk.
+                let is_in_files = has_saved || cx.record.persistence() != Persistence::Rdb;
+                if let Some(mut account) = self.account.take().filter(|_| is_in_files) {
+                    account.complete &= has_saved;
+                    cx.record.close_account(cx.now, account);
+                    cx.command(cx.record.sync());
+                }
+                DrainStep::Account
+            }
+            DrainStep::Account if !cx.outbox.is_busy() => {
+                if self.exit {
+                    cx.outbox.push(NodeEffect::Exit);
+                } else if self.back {
+                    return Some(Next::Restart);
+                }
+                DrainStep::Stopped
+            }
+            DrainStep::Engine | DrainStep::Account | DrainStep::Stopped => return None,
+        };
+        Some(Next::Step)
+    }
+}
+
+/// The wait for clients to go elsewhere, after the node has left the endpoints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientDrain {
+    since: Timestamp,
+    /// The last request count, and since when it is unchanged.
+    still: Option<(u64, Timestamp)>,
+}
+
+impl ClientDrain {
+    pub(crate) fn new(cx: &Context) -> Self {
+        Self {
+            since: cx.now,
+            still: None,
+        }
     }
 
     /// Whether clients have stopped sending requests. The request count must stand still for
     /// [`QUIET`]. An engine that counts open requests must also have none.
-    pub(crate) fn quiet(
-        &self,
-        now: Timestamp,
-        since: Timestamp,
-        still: Option<(u64, Timestamp)>,
-    ) -> Quiet {
-        if elapsed(now, since) >= QUIET_LIMIT || !self.engine_process.is_up() {
-            return Quiet::Yes;
+    pub(crate) fn poll(&mut self, cx: &Context) -> bool {
+        if elapsed(cx.now, self.since) >= QUIET_LIMIT || !cx.engine_process.is_up() {
+            return true;
         }
-        let Some(sight) = self.engine.last() else {
-            return Quiet::No(still);
-        };
-        if sight.in_flight.is_some_and(|open| open > 0) {
-            return Quiet::No(None);
-        }
-        match still.filter(|(count, _)| *count == sight.client_requests) {
-            Some((_, at)) if elapsed(now, at) >= QUIET => Quiet::Yes,
-            Some(_) => Quiet::No(still),
-            None => Quiet::No(Some((sight.client_requests, now))),
-        }
-    }
-
-    /// Saves the last account of a draining node after its store has ended. Returns whether there
-    /// is such an account.
-    fn command_last_account(&mut self, now: Timestamp) -> bool {
-        let Some(account) = self.accounting.leaving.take() else {
+        let Some(info) = cx.engine.last() else {
             return false;
         };
-        // A killed store has not finished writing its files.
-        let killed = self.store_process.last_exit().starts_with(KILLED_BY);
-        self.record.account = Some(Account {
-            complete: account.complete && !killed,
-            ..account
-        });
-        self.record.served_until = Some(now);
-        self.command(now, Command::Record(Box::new(self.record.clone())));
-        true
+        self.still = match self.still {
+            _ if info.in_flight.is_some_and(|open| open > 0) => None,
+            Some((count, at)) if count == info.client_requests => Some((count, at)),
+            _ => Some((info.client_requests, cx.now)),
+        };
+        matches!(self.still, Some((_, at)) if elapsed(cx.now, at) >= QUIET)
     }
-
-    pub(crate) fn launcher_is_back(&mut self) {
-        // Only one container was terminated, and it has restarted in the same pod. The node
-        // continues, at the latest when its store has saved.
-        match &mut self.state {
-            State::Stopped { exit: false } => self.state = State::Unproven,
-            State::Draining(drain) => drain.back = true,
-            _ => {}
-        }
-    }
-}
-
-/// Whether clients have stopped sending requests. `No` carries the count to compare with next time.
-pub(crate) enum Quiet {
-    Yes,
-    No(Option<(u64, Timestamp)>),
 }

@@ -171,3 +171,6 @@ pub struct Note {
     pub reason: &'static str,
     pub message: String,
 }
+
+/// A reason of one word, and a message for people.
+pub(crate) type Why = (&'static str, String);

@@ -1,10 +1,13 @@
 //! The machine's input: events from the launchers, the store, the engine, the donor and the
 //! operator.
 
-use dynomite_api::contract::{CutPoint, EngineFacts, NodeDesired, StoreFacts};
-use jiff::Timestamp;
+use std::time::Duration;
 
-use crate::hold::ProcessCall;
+use dynomite_api::contract::{
+    Bookmark, CutPoint, EngineFacts, NodeDesired, OrderFacts, StoreFacts,
+};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProcessName {
@@ -16,17 +19,67 @@ pub enum ProcessName {
 impl ProcessName {
     /// The name of its launcher: `launch <name>`, socket `<name>.sock`.
     pub fn name(self) -> &'static str {
+        self.container().name()
+    }
+
+    pub(crate) fn container(self) -> Container {
         match self {
-            Self::Store => "store",
-            Self::Engine => "dynomite",
+            Self::Store => Container::Store,
+            Self::Engine => Container::Engine,
         }
     }
 }
 
+/// A container of the node's pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Container {
+    Store,
+    Engine,
+    Sidecar,
+}
+
+impl Container {
+    pub const ALL: [Self; 3] = [Self::Store, Self::Engine, Self::Sidecar];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Store => "store",
+            Self::Engine => "dynomite",
+            Self::Sidecar => "sidecar",
+        }
+    }
+
+    /// The field that sets the container's requests and limits.
+    pub(crate) fn resources(self) -> &'static str {
+        match self {
+            Self::Store => "spec.store.resources",
+            Self::Engine => "spec.dynomite.resources",
+            Self::Sidecar => "spec.pod.sidecarResources",
+        }
+    }
+}
+
+/// What a program has lacked in the last seconds, as its launcher has measured it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Shortage {
+    /// The program has mostly waited for a processor, because of its container's CPU limit.
+    Throttled,
+    /// The program has mostly waited for a processor, because its machine is busy.
+    Contended,
+    /// Like `Contended`, but the program has waited nearly all the time.
+    Starved,
+    /// The kernel evicts pages that the program needs, or kills the program's children.
+    Memory,
+}
+
+/// Describes the exit of a process that has finished its work.
+pub(crate) const CLEAN_EXIT: &str = "exit status 0";
 /// Names the signal that ended a process. Launchers of earlier releases send only this text.
 pub const KILLED_BY: &str = "killed by signal";
 /// Ends the description of a SIGKILL that the sidecar has not ordered.
 pub const MEMORY_SUSPECTED: &str = "out of memory is the usual cause";
+/// Ends the description of a SIGKILL that the kernel has counted as a kill for memory.
+pub const MEMORY_EXHAUSTED: &str = "it ran out of memory";
 
 /// A message of a launcher about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +111,7 @@ pub enum ProcessEvent {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreObservation {
-    Facts(Box<StoreSight>),
+    Facts(Box<StoreInfo>),
     /// Nothing listens at the store's socket.
     Unreachable {
         why: String,
@@ -76,7 +129,7 @@ pub enum StoreObservation {
     clippy::struct_excessive_bools,
     reason = "each answers a question of its own"
 )]
-pub struct StoreSight {
+pub struct StoreInfo {
     pub facts: StoreFacts,
     /// Whether no database holds a key. With a home, the lifecycle looks only at database 0.
     pub empty: bool,
@@ -86,6 +139,8 @@ pub struct StoreSight {
     /// Whether the store's files hold the data that it has copied. A store rewrites its log after a
     /// copy. If it ends before that, it loads the older data.
     pub durable: bool,
+    /// It is read only while the node has no proof, and may be that of a donor.
+    pub bookmark: Bookmark,
     /// Changes since the last snapshot. The count grows while writes arrive.
     pub changes: u64,
     pub saving: bool,
@@ -120,7 +175,7 @@ pub struct ReplicaLink {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineObservation {
-    Facts(Box<EngineSight>),
+    Facts(Box<EngineInfo>),
     /// Nothing listens at the engine's REST port.
     Unreachable {
         why: String,
@@ -130,7 +185,7 @@ pub enum EngineObservation {
 
 /// The answers of the engine's REST interface and client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineSight {
+pub struct EngineInfo {
     pub facts: EngineFacts,
     /// The answer to `PING` at its client port.
     pub ping: PingAnswer,
@@ -154,7 +209,7 @@ pub enum PingAnswer {
 
 /// The facts of the donor's store, read through the replication tunnel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DonorSight {
+pub struct DonorObservation {
     /// Its incarnation.
     pub run_id: String,
     pub replication_id: String,
@@ -169,6 +224,8 @@ pub struct DonorSight {
     pub refuses: Option<String>,
     /// When the donor's data was last accepted without a proof; `None` if that was not asked.
     pub accepted: Option<Timestamp>,
+    /// The report of the donor's engine, if that was asked.
+    pub order: Option<Box<OrderFacts>>,
 }
 
 /// How much of the donor's data a store without a replication stream has got.
@@ -183,7 +240,7 @@ pub struct FillProgress {
 
 /// The donor's answer to a request for a cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CutSight {
+pub enum CutObservation {
     Cut(Box<CutPoint>),
     /// The donor's engine cannot say which writes it has received.
     Unnumbered {
@@ -217,7 +274,7 @@ pub enum WhichData {
 
 /// The progress of staged or saved data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DataSight {
+pub enum DataObservation {
     Missing,
     Coming {
         /// UID of the restore.
@@ -263,9 +320,16 @@ pub enum Event {
     Process(ProcessName, ProcessEvent),
     Store(StoreObservation),
     Engine(EngineObservation),
+    /// A check has timed out, wholly or in part, while the engine computed or waited for a processor.
+    /// The duration is the processor time that the engine has used during the check.
+    BusyEngine(EngineObservation, Duration),
+    /// Repeated every few seconds while the shortage lasts.
+    Shortage(Container, Shortage),
+    /// The kernel has killed the previous sidecar for its memory.
+    SidecarOutOfMemory,
     Done(CommandId),
-    Donor(CommandId, DonorSight),
-    Cut(CommandId, CutSight),
+    Donor(CommandId, DonorObservation),
+    Cut(CommandId, CutObservation),
     Filling(CommandId, FillProgress),
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(CommandId, Vec<String>),
@@ -290,7 +354,7 @@ pub enum Event {
         by: String,
     },
     /// The staged or saved data has changed. Also sent once after the sidecar starts.
-    Data(WhichData, DataSight),
+    Data(WhichData, DataObservation),
     /// A command to make data ready for the store was carried out.
     Provided(CommandId, Provided),
     /// The store is about to start, and its files were last written to at this time.
@@ -305,4 +369,17 @@ pub enum Event {
     Terminate,
     /// Nothing but time has passed.
     Tick,
+}
+
+/// One of the old REST calls that start or stop a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProcessCall {
+    /// `stop`: the engine stays stopped.
+    StopEngine,
+    /// `start`: the engine runs again.
+    StartEngine,
+    /// `stopstorageprocess`: the store stays stopped.
+    StopStore,
+    /// `startstorageprocess`: the store runs again.
+    StartStore,
 }

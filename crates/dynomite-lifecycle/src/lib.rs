@@ -1,70 +1,123 @@
 //! The life of one Dynomite node, as a state machine without IO.
 //!
-//! The files, in reading order:
-//!
-//! - `event`, `effect`: the machine's input and output
-//! - `state`, `lifecycle`: the states, and the loop that handles one event
-//! - `commands`: effects that get an answer
-//! - `desired`: whether the node accepts a desired document
-//! - `access`: how a ring with passwords or TLS stays closed
-//! - `record`: the node record on disk
-//! - `proof/`: when the data counts as complete, and when it stops counting
-//! - `warm_up/`: resuming, or the choice of a donor, the copy and the cut; acting as a donor
-//! - `restore/`: loading a backup, and reverting
-//! - `rescale`: saving the ring map, and the keys that a move brings
-//! - `store_files/`: when the store's files are moved aside
-//! - `hold`, `drain`: staying out of service, and shutting down
-//! - `process`, `settings`: restarting the processes, and changing their settings
-//! - `health/`: readiness, findings and their remedies, the report
-//! - `comparison/`: which value wins when replicas differ
-//! - `reason`, `time`: reason words, and time arithmetic
-//!
 //! [`Lifecycle::handle`] takes one [`Event`] and returns effects. The sidecar carries them out and
 //! reports the results as events. The machine is level-triggered: it compares the last observations
-//! with the desired state. So a lost answer or a sidecar restart needs no special rule.
+//! with the desired state. So it finds its way on after a command has timed out, or the sidecar has restarted.
+//!
+//! The *store* is Redis or a similar server, and the *engine* is the proxy in front of it. A *launcher* in each
+//! container starts its process on the sidecar's order. A *hold* is a request to stay out of service. The
+//! engine's own states, such as NORMAL, are listed in `proof/opening.rs`.
+//!
+//! A node serves only with a *proof*: a record on disk that its data was copied, resumed, restored or accepted
+//! by a grant. The proof holds for one pod, and one incarnation of store and engine.
+//! Unknown counts as unsafe, so a process without a recent observation is not healthy.
+//!
+//! # A node's way from start to serving
+//!
+//! This pod has an empty volume, and its replicas serve. Each line is called by the line that it
+//! hangs from. Each block takes one or more calls of `Lifecycle::handle`.
 //!
 //! ```text
-//!                 grant for this pod          +-----------+
-//!        +----------------------------------> | Recording | <--------+
-//!        |                                    +-----+-----+          |
-//!        |                              on disk     |                | cut done
-//!   +----+-----+  donor                       +-----v-----+     +----+---+
-//!   | Unproven +----------------------------> |  Opening  |     | WarmUp |
-//!   +--^---^---+  (to WarmUp)                 +-----+-----+     +--^--+--+
-//!      |   |                        engine NORMAL,  |              |  |
-//!      |   |  the proof broke       both doors open |   donor      |  | failed:
-//!      |   |  (store or engine      +---------------v+  chosen     |  | next donor,
-//!      |   +------------------------+      Open      |  (from      |  | with a pause
-//!      |      ended, was changed)   +----------------+  Unproven)--+  |
-//!      +--------------------------------------------------------------+
+//! Lifecycle::supervise                  1. Unproven: the desired document has arrived
+//! ├ Settings::render                    has the configuration files written
+//! └ Process::keep_up                    starts store and engine; the engine cannot reach the store
 //!
-//!   Open --told to stay out--> Held --let go--> Opening, or Unproven where writes were missed
-//!   Held, or Unproven where nobody serves --told to load a backup--> Loading --> Recording
-//!   any --told to leave--> Draining --both processes ended--> Stopped
+//! Lifecycle::step ─ seek_proof          2. the store answers; the first source that applies wins
+//! ├ proof::remembered                   a proof on disk, if only the sidecar has restarted: go to 5
+//! ├ Restore::begin                      a backup, which ends in Prover::prove
+//! ├ Prover::use_grant                   a permission to serve without a copy: go to 4
+//! └ WarmUps::begin                      a replica to copy, the donor; or the log after the node's own files
 //!
-//!   WarmUp: Connect -> Attach -> Copy <-> Follow -> Hold -> ... -> Detach
-//!                                           ^      `- the cut, bounded -'
-//!                                           +---- it did not work -----'
+//! Lifecycle::step ─ pass_to_warm_up     3. WarmUp
+//! ├ WarmUp::advance
+//! │ ├ watch_copy, follow                the store loads the donor's snapshot, and follows its stream
+//! │ └ advance_cut                       the engine holds writes, and the store leaves the donor
+//! └ WarmUps::handle_outcome
+//!   └ Prover::prove                     Command::Record with the proof
+//!
+//! Lifecycle::dispatch ─ handle_done     4. Recording
+//! └ Opening::recorded                   the proof is on disk
+//!
+//! Lifecycle::step ─ Opening::advance    5. Opening: the engine applies the writes that it has held
+//! └ bring_to_normal                     RESUMING, NORMAL, the consistency, and a PING
+//!
+//! Lifecycle::step ─ stay_open           6. Open: every event checks the proof again
+//! View::check_ready                     the processes are healthy, and the operator says `serve`
+//! Readiness::update                     Lifecycle::is_ready is true
 //! ```
 //!
-//! Only `Recording`, `Opening`, `Open` and `Held` carry a proof, and only `Open` can be ready.
-//! Unknown counts as unsafe: a process without a recent observation is not healthy. A store is
-//! unproven unless it is the incarnation that the proof names.
+//! In block 2, only a remembered proof counts while the store reports an error. Grants and warm-ups also wait
+//! until the engine has reported on the home, if the ring has one.
+//!
+//! Only an `Open` node can be ready. `health/readiness.rs` lists all conditions.
+//!
+//! # States
+//!
+//! ```text
+//!       +---------- a grant ----------+
+//!       |                             v       on disk           NORMAL
+//!   Unproven -----> WarmUp -----> Recording ---------> Opening --------> Open
+//!       |                             ^                  ^ |              |
+//!       +---------> Loading ----------+        released, | | a hold       | a hold
+//!                      ^                         in sync | v              |
+//!                      +----------- a backup ----------- Held <-----------+
+//!
+//!   a failed attempt, or a lost proof --> Unproven            SIGTERM --> Draining
+//!   Unproven, with a remembered proof --> Opening or Held
+//! ```
+//!
+//! # Layers
+//!
+//! A module uses only the modules below it in this table, and `cargo xtask tidy` checks that.
+//!
+//! | module | part | contents |
+//! |---|---|---|
+//! | `lifecycle` | [`Lifecycle`] | owns the parts, passes events to them, and changes the state |
+//! | `health` | `Readiness`, `Findings`, `SlowRequest`, `BusyEngine`, `Shortages` | judges the node, restarts hung processes, and reports |
+//! | `state` | `State` | which part is at work |
+//! | `hold` | `Hold` | staying out of service |
+//! | `restore` | `Restore`, `Load` | loading a backup, and rolling back |
+//! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or resuming from the node's files |
+//! | `drain` | `Drain` | the clean shutdown |
+//! | `store_files` | `StoreFiles` | when the store's files are moved aside |
+//! | `donor_search` | `DonorSearch` | whether a replica could replace the data |
+//! | `proof` | `Prover`, `Opening` | when data counts as complete, and when it stops counting |
+//! | `rescale` | `Rescale` | saving the ring map, and moved keys |
+//! | `settings` | `Settings` | configuration files, and changes at run time |
+//! | `context` | | the four layers below, as one argument |
+//! | `recorder` | `Recorder` | every change of the node record |
+//! | `process` | `Process`, `Observed` | restarts, and the last observations |
+//! | `desired` | `Desired` | the desired state, and which documents the node accepts |
+//! | `outbox` | `Outbox` | effects, and the command in flight |
+//! | `comparison` | [`Comparison`] | which value wins when replicas differ; the sidecar drives it |
+//! | `access`, `copy_memory` | | rules without state |
+//! | `effect`, `event`, `record`, [`reason`], `time` | | plain values |
+//!
+//! A part's fields are private to its folder. A higher part gets the `Context`, and any other lower
+//! part as an argument. A lower part never calls upwards: it returns a `Next`, and the owner changes
+//! the state. Only plain values have open fields, and `Context` and `View`, which bundle whole parts.
+
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod access;
-mod commands;
 mod comparison;
+mod context;
+mod copy_memory;
 mod desired;
+mod donor_search;
 mod drain;
 mod effect;
 mod event;
 mod health;
 mod hold;
 mod lifecycle;
+mod outbox;
 mod process;
 mod proof;
 pub mod reason;
 mod record;
+mod recorder;
 mod rescale;
 mod restore;
 mod settings;
@@ -78,16 +131,18 @@ pub use comparison::{
     Comparison, Difference, SETTLE, Verdict, has_majority, leader_has_written, merge_source,
     repairable, same, settle_time, unchanged, verdict, verdict_with_leader, vote_without_key,
 };
+pub use copy_memory::{NoRoomForCopy, buffer_limit, room_for_copy};
 pub use desired::{DesiredRefusal, accept};
 pub use effect::{Addressee, Command, NodeEffect, Note};
 pub use event::{
-    CommandId, CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event,
-    FillProgress, KILLED_BY, MEMORY_SUSPECTED, NotRendered, PingAnswer, ProcessEvent, ProcessName,
-    Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight, WhichData,
+    CommandId, Container, CutObservation, DataObservation, DonorObservation, EngineInfo,
+    EngineObservation, Event, FillProgress, KILLED_BY, MEMORY_EXHAUSTED, MEMORY_SUSPECTED,
+    NotRendered, PingAnswer, ProcessCall, ProcessEvent, ProcessName, Provided, ReplicaLink,
+    SettingFault, Shortage, StoreInfo, StoreObservation, WhichData,
 };
-pub use health::report::Outline;
-pub use hold::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
+pub use health::{CopyRefusal, Outline};
 pub use lifecycle::{Beginning, Lifecycle};
-pub use record::{LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record, Started};
-pub use warm_up::donor::CopyRefusal;
-pub use warm_up::donor::{NoRoomForCopy, buffer_limit, room_for_copy};
+pub use record::{
+    HaltedProcesses, HeldRecord, LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record,
+    Started, Stopped,
+};

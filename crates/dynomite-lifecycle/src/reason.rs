@@ -68,6 +68,14 @@ pub const ENGINE_HANGS: &str = "EngineHangs";
 pub const SLOW_REQUEST: &str = dynomite_api::contract::REASON_SLOW_REQUEST;
 /// A script has reached its time limit. The script is killed, or the store is restarted.
 pub const ENDLESS_SCRIPT: &str = "EndlessScript";
+/// A container mostly waits for a processor. A person raises its CPU request or limit.
+pub const SHORT_OF_PROCESSOR: &str = "ShortOfProcessor";
+/// A lack of memory slows a container down. A person raises its memory.
+pub const SHORT_OF_MEMORY: &str = "ShortOfMemory";
+/// The kernel has killed a process for its memory. A person raises the container's limit.
+pub const OUT_OF_MEMORY: &str = dynomite_api::contract::REASON_OUT_OF_MEMORY;
+/// A process or its container was killed, most likely for its memory.
+pub const PROCESS_KILLED: &str = "ProcessKilled";
 /// The store's memory is full, and it refuses writes. A person adds memory or removes keys.
 pub const STORE_FULL: &str = dynomite_api::contract::FINDING_STORE_FULL;
 /// The store cannot save and refuses writes. A person checks the data volume.

@@ -3,7 +3,7 @@
 //!
 //! Format 2 adds `account`, with the position in one order, and `accepted` to format 1, and format 3
 //! adds `resumable`. These files hold no number, because each release reads all three formats.
-//! Format 4 adds `rescale`. Only a node with a wish writes it, as `[4, record]`, which earlier releases refuse.
+//! Format 4 adds `rescale`. Only a node with a ring map writes it, as `[4, record]`, which earlier releases refuse.
 //! `dynomite-sim/tests/recorded/` has samples.
 
 use std::collections::BTreeMap;
@@ -14,8 +14,6 @@ use dynomite_api::contract::{
 use dynomite_protocol::rescale::RescaleWish;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::hold::{HaltedProcesses, HeldRecord};
 
 /// The node record.
 ///
@@ -60,7 +58,7 @@ pub struct Record {
     /// this field, as it must.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resumable: bool,
-    /// The latest wish of a ring that changes its size, or has changed it.
+    /// The latest ring map of a ring that changes its size, or has changed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rescale: Option<RescaleWish>,
 }
@@ -142,4 +140,32 @@ pub struct PreviousRecord {
     /// gives no proof either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unproven: bool,
+}
+
+/// The processes of a pod that were stopped with the old REST calls.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct HaltedProcesses {
+    /// The pod that got the calls. Its successor starts as usual.
+    pub pod_uid: String,
+    pub engine: Option<Stopped>,
+    pub store: Option<Stopped>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Stopped {
+    /// The common name of the client's certificate.
+    pub by: String,
+    pub at: Timestamp,
+}
+
+/// The record of a hold, for a sidecar that restarts during it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HeldRecord {
+    /// [`ProofRecord::since`] of the proof it kept.
+    pub proof_since: Timestamp,
+    /// Whether no other node can have taken writes meanwhile.
+    pub whole: bool,
 }

@@ -1,31 +1,31 @@
-//! A node's part in a change of the ring's size: it saves the operator's wish, and a move's copy.
+//! Write-ahead rules for a change of the ring's size: the ring map and moved keys go to disk first.
 //!
-//! The engine gets a wish only once it is on disk. So a node that has taken part in a handover still
-//! knows that after a crash, and does not route by the old map.
+//! The engine gets the desired ring map and its task only once they are on disk. So a node that has
+//! taken part in a handover still knows that after a crash, and does not route by the old map.
 
 use std::time::Duration;
 
 use dynomite_api::contract::Persistence;
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::RescaleWish;
 use jiff::Timestamp;
 
-use crate::commands::COMMAND_LIMIT;
+use crate::context::Context;
 use crate::effect::{Addressee, Command};
 use crate::event::{CommandId, EngineObservation};
-use crate::health::store_errors::complains;
-use crate::lifecycle::Lifecycle;
+use crate::outbox::COMMAND_LIMIT;
+use crate::process::complains;
 use crate::reason;
-use crate::state::State;
+use crate::record::ProofRecord;
 use crate::time::{after, elapsed};
 
-/// The pause before a failed write of the wish is retried.
+/// The pause before a failed write of the ring map is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A replica that keeps up lags by a second at most, and syncs its append-only file each second.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rescale {
-    /// The wish on disk. The record in memory may have a later wish.
+    /// The ring map on disk. The record in memory may have a later ring map.
     saved: Option<RescaleWish>,
     writing: Option<(CommandId, RescaleWish)>,
     /// No other write begins before this time.
@@ -66,9 +66,9 @@ impl Rescale {
         self.writing.as_ref().is_some_and(|(own, _)| *own == id)
     }
 
-    pub(crate) fn wish_saved(&mut self) {
-        if let Some((_, wish)) = self.writing.take() {
-            self.saved = Some(wish);
+    pub(crate) fn handle_saved(&mut self) {
+        if let Some((_, map)) = self.writing.take() {
+            self.saved = Some(map);
             self.write_at = Timestamp::MIN;
         }
     }
@@ -84,12 +84,9 @@ impl Rescale {
         &self,
         observation: EngineObservation,
     ) -> EngineObservation {
-        if let (Some(_), EngineObservation::Facts(sight)) = (&self.saved, &observation)
-            && sight
-                .facts
-                .order
-                .as_ref()
-                .is_none_or(|it| it.rescale.is_none())
+        if let (Some(_), EngineObservation::Facts(info)) = (&self.saved, &observation)
+            && let order = info.facts.order.as_ref()
+            && order.is_none_or(|it| it.rescale.is_none())
         {
             let why =
                 "cannot serve a rescaled ring: remove spec.dynomite.image or name a later one";
@@ -97,115 +94,85 @@ impl Rescale {
         }
         observation
     }
-}
 
-/// Whether `given` may replace `held`. Only a later map ends a move.
-fn may_follow(held: &RescaleWish, given: &RescaleWish) -> bool {
-    if given.map != held.map {
-        return given.map.rank() > held.map.rank();
-    }
-    match (&held.task, &given.task) {
-        (None | Some(RescaleTask::Sweep), _) => true,
-        (Some(RescaleTask::Copy(held)), Some(RescaleTask::HandOver(given))) => held == given,
-        (held, given) => held == given,
-    }
-}
-
-impl Lifecycle {
-    /// The wish that is on disk, for the engine and the report.
-    pub fn rescale(&self) -> Option<&RescaleWish> {
-        self.rescale.saved.as_ref()
+    /// The ring map that is on disk, for the engine and the report.
+    pub(crate) fn saved(&self) -> Option<&RescaleWish> {
+        self.saved.as_ref()
     }
 
-    /// False until the node's first wish is saved. Without a map, the engine would give a range to
-    /// each new group among its seeds.
-    pub fn may_serve_seeds(&self) -> bool {
-        self.rescale.saved.is_some() || self.desired().is_some_and(|it| it.rescale.is_none())
-    }
-
-    /// Saves the wish of the desired document, in any state of the node.
-    pub(crate) fn save_wish(&mut self, now: Timestamp) {
-        let held = &mut self.record.rescale;
-        if let Some(given) = self.desired.as_ref().and_then(|it| it.rescale.as_ref())
-            && held
-                .as_ref()
-                .is_none_or(|held| held != given && may_follow(held, given))
-        {
-            *held = Some(given.clone());
+    /// Saves the ring map of the desired document, in any state of the node.
+    pub(crate) fn save_map(&mut self, cx: &mut Context) {
+        if let Some(given) = cx.desired.get().and_then(|it| it.rescale.as_ref()) {
+            cx.record.adopt_ring_map(given);
         }
+        let held = &cx.record.rescale;
         // A command in flight may be writing more than the record in memory has.
-        let is_due = *held != self.rescale.saved
-            && now >= self.rescale.write_at
-            && self.commands.is_settled(Addressee::Files);
-        if is_due && let Some(wish) = held.clone() {
-            let id = self.issue(Command::Record(Box::new(self.record.clone())));
-            self.rescale.writing = Some((id, wish));
-            self.rescale.write_at = after(now, COMMAND_LIMIT);
+        let is_due = *held != self.saved
+            && cx.now >= self.write_at
+            && cx.outbox.is_settled(Addressee::Files);
+        if is_due && let Some(map) = held.clone() {
+            let id = cx.outbox.issue(cx.record.sync());
+            self.writing = Some((id, map));
+            self.write_at = after(cx.now, COMMAND_LIMIT);
         }
     }
 
-    pub(crate) fn wish_not_saved(&mut self, now: Timestamp, why: &str) {
-        self.rescale.writing = None;
-        self.rescale.write_at = after(now, RETRY_PAUSE);
+    pub(crate) fn handle_not_saved(&mut self, cx: &mut Context, why: &str) {
+        self.writing = None;
+        self.write_at = after(cx.now, RETRY_PAUSE);
         let message = format!(
             "the ring map could not be written to disk ({why}); check that the data volume has space"
         );
-        self.note(true, reason::RECORD_FAILED, message);
+        cx.warn(reason::RECORD_FAILED, message);
     }
 
-    fn moved_keys(&self) -> Option<MovedKeys> {
-        let since = self.proof()?.since;
-        self.rescale.copy.filter(|it| it.proof_since == since)
+    fn moved_keys(&self, proof: &ProofRecord) -> Option<MovedKeys> {
+        self.copy.filter(|it| it.proof_since == proof.since)
     }
 
     /// The epoch of the last move whose keys are on this node's disk.
-    pub(crate) fn saved_copy(&self) -> Option<u64> {
-        let keys = self.moved_keys()?;
+    pub(crate) fn saved_copy(&self, proof: &ProofRecord) -> Option<u64> {
+        let keys = self.moved_keys(proof)?;
         (keys.step == SaveStep::Saved).then_some(keys.epoch)
     }
 
     /// Brings a move's keys to the disk, because the source deletes them after the handover.
-    pub(crate) fn save_copy(&mut self, now: Timestamp) {
-        let epoch = self.desired().and_then(|it| it.save_copy);
-        let (Some(epoch), State::Open { proof }) = (epoch, &self.state) else {
+    pub(crate) fn save_copy(&mut self, cx: &mut Context, proof: &ProofRecord) {
+        let Some(epoch) = cx.desired.get().and_then(|it| it.save_copy) else {
             return;
         };
-        let proof_since = proof.since;
-        let step = self
-            .moved_keys()
-            .filter(|it| it.epoch == epoch)
-            .map(|it| it.step);
-        if let Some(step) = self.next_save_step(now, step) {
-            self.rescale.copy = Some(MovedKeys {
+        let keys = self.moved_keys(proof).filter(|it| it.epoch == epoch);
+        if let Some(step) = next_save_step(cx, keys.map(|it| it.step)) {
+            self.copy = Some(MovedKeys {
                 epoch,
-                proof_since,
+                proof_since: proof.since,
                 step,
             });
         }
     }
+}
 
-    fn next_save_step(&mut self, now: Timestamp, step: Option<SaveStep>) -> Option<SaveStep> {
-        let store = self.store.fresh()?;
-        let keeps_up = self.order_facts()?.position?.level;
-        if !keeps_up || complains(store) || store.saving || self.commands.is_busy() {
-            return None;
+fn next_save_step(cx: &mut Context, step: Option<SaveStep>) -> Option<SaveStep> {
+    let store = cx.store.fresh()?;
+    let keeps_up = cx.order_facts()?.position?.level;
+    if !keeps_up || complains(store) || store.saving || cx.outbox.is_busy() {
+        return None;
+    }
+    match (step, cx.record.persistence()) {
+        (Some(SaveStep::Saved), _) | (_, Persistence::None) => Some(SaveStep::Saved),
+        (Some(SaveStep::Syncing { since }), _) if elapsed(cx.now, since) < SYNC_TIME => None,
+        // After a warm-up, the file has the data only once it is rewritten.
+        (Some(SaveStep::Syncing { .. }), Persistence::Aof) => {
+            cx.record.before.then_some(SaveStep::Saved)
         }
-        match (step, self.persistence()) {
-            (Some(SaveStep::Saved), _) | (_, Persistence::None) => Some(SaveStep::Saved),
-            (Some(SaveStep::Syncing { since }), _) if elapsed(now, since) < SYNC_TIME => None,
-            // After a warm-up, the file has the data only once it is rewritten.
-            (Some(SaveStep::Syncing { .. }), Persistence::Aof) => {
-                self.record.before.then_some(SaveStep::Saved)
-            }
-            (Some(SaveStep::Syncing { .. }), Persistence::Rdb) => {
-                let previous = store.saved_at;
-                self.command(now, Command::SaveStore);
-                Some(SaveStep::Snapshot { previous })
-            }
-            (Some(SaveStep::Snapshot { previous }), _) if store.saved_at != previous => {
-                Some(SaveStep::Saved)
-            }
-            (None | Some(SaveStep::Snapshot { .. }), _) => Some(SaveStep::Syncing { since: now }),
+        (Some(SaveStep::Syncing { .. }), Persistence::Rdb) => {
+            let previous = store.saved_at;
+            cx.command(Command::SaveStore);
+            Some(SaveStep::Snapshot { previous })
         }
+        (Some(SaveStep::Snapshot { previous }), _) if store.saved_at != previous => {
+            Some(SaveStep::Saved)
+        }
+        (None | Some(SaveStep::Snapshot { .. }), _) => Some(SaveStep::Syncing { since: cx.now }),
     }
 }

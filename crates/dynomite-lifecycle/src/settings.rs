@@ -10,21 +10,20 @@ use std::time::Duration;
 use dynomite_api::contract::{
     EngineSettings, NodeDesired, Persistence, ReadWriteConsistency, StoreSettings,
 };
-use dynomite_protocol::store::Ability;
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
-use dynomite_protocol::store::log;
+use dynomite_protocol::store::{Ability, log};
 use jiff::Timestamp;
 
-use crate::effect::Command;
+use crate::context::Context;
+use crate::copy_memory::buffer_limit;
+use crate::effect::{Command, NodeEffect, Why};
 use crate::event::{NotRendered, SettingFault};
-use crate::health::readiness::Why;
-use crate::lifecycle::Lifecycle;
 use crate::reason;
+use crate::record::Started;
 use crate::time::elapsed;
-use crate::warm_up::donor::buffer_limit;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RejectedSetting {
+struct RejectedSetting {
     value: String,
     fault: SettingFault,
     why: String,
@@ -32,21 +31,21 @@ pub(crate) struct RejectedSetting {
 
 /// How far the desired settings have reached the configuration files and the processes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AppliedSettings {
+pub(crate) struct Settings {
     /// The settings in the configuration files, once the files exist.
-    pub(crate) rendered: Option<(StoreSettings, EngineSettings)>,
+    rendered: Option<(StoreSettings, EngineSettings)>,
     /// The settings that a starting engine may have read before the files were written again.
-    pub(crate) superseded: Option<EngineSettings>,
+    superseded: Option<EngineSettings>,
     /// Whether rendering was requested for the current desired document.
-    pub(crate) render_asked: bool,
+    render_asked: bool,
     /// Why rendering failed. The earlier files stay.
-    pub(crate) invalid: Option<String>,
+    invalid: Option<String>,
     /// The store settings that the running store rejected, by name.
-    pub(crate) refused: BTreeMap<String, RejectedSetting>,
+    refused: BTreeMap<String, RejectedSetting>,
     /// When the store last left the command for each setting unanswered. It may have either value.
     unanswered: BTreeMap<String, Timestamp>,
     /// The consistency that was set in the running engine.
-    pub(crate) consistency: Option<ReadWriteConsistency>,
+    consistency: Option<ReadWriteConsistency>,
 }
 
 /// The wait before an unanswered setting is ordered again.
@@ -77,89 +76,131 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
     all
 }
 
-impl Lifecycle {
-    pub(crate) fn store_has(&self, ability: Ability) -> bool {
-        self.desired().is_none_or(|it| it.store.kind.has(ability))
+impl Settings {
+    /// Other settings may end a rejection or a crash loop, so they are tried at once.
+    pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
+        self.render_asked = false;
+        let differs = |it: &NodeDesired| before.store != it.store || before.engine != it.engine;
+        if cx.desired.get().is_some_and(differs) {
+            self.refused.clear();
+            cx.store_process.reset_backoff(cx.now);
+            cx.engine_process.reset_backoff(cx.now);
+        }
     }
 
-    pub(crate) fn rendered(&mut self, outcome: Result<(), NotRendered>) {
-        self.settings.invalid = outcome.err().map(|NotRendered(why)| why);
-        if let Some(why) = &self.settings.invalid {
-            self.note(true, reason::SETTINGS_INVALID, why.clone());
-        } else if let Some(desired) = &self.desired {
-            let written = (self.startable(&desired.store), desired.engine.clone());
-            let before = self.settings.rendered.replace(written);
-            if self.engine_process.is_starting() && self.settings.superseded.is_none() {
-                self.settings.superseded = before.map(|(_, engine)| engine);
+    /// Has the configuration files written, once for each desired document.
+    pub(crate) fn render(&mut self, cx: &mut Context) {
+        if cx.desired.get().is_some() && !self.render_asked {
+            self.render_asked = true;
+            cx.outbox.push(NodeEffect::Render);
+        }
+    }
+
+    pub(crate) fn handle_rendered(&mut self, cx: &mut Context, outcome: Result<(), NotRendered>) {
+        self.invalid = outcome.err().map(|NotRendered(why)| why);
+        if let Some(why) = &self.invalid {
+            cx.warn(reason::SETTINGS_INVALID, why.clone());
+        } else if let Some(desired) = cx.desired.get() {
+            let written = (self.startable(cx, &desired.store), desired.engine.clone());
+            let before = self.rendered.replace(written);
+            if cx.engine_process.is_starting() && self.superseded.is_none() {
+                self.superseded = before.map(|(_, engine)| engine);
             }
         }
     }
 
-    /// Whether the configuration files exist, so that the containers of store and engine may start.
-    pub fn is_prepared(&self) -> bool {
-        self.settings.rendered.is_some()
+    pub(crate) fn is_rendered(&self) -> bool {
+        self.rendered.is_some()
     }
 
-    /// Sets the wanted consistency if the engine lacks it. Returns whether it does.
-    pub(crate) fn command_consistency(&mut self, now: Timestamp) -> bool {
-        let Some(wanted) = self.desired.as_ref().map(|desired| desired.consistency) else {
+    pub(crate) fn invalid_why(&self) -> Option<Why> {
+        Some((reason::SETTINGS_INVALID, self.invalid.clone()?))
+    }
+
+    pub(crate) fn handle_store_start(&mut self, cx: &mut Context, incarnation: String) {
+        let started = self.rendered.clone().map(|(settings, _)| Started {
+            incarnation,
+            settings,
+        });
+        // The new store has read the settings that need a restart.
+        self.refused.retain(|_, refused| refused.fault.is_bad());
+        cx.record.store_started(&mut cx.outbox, started);
+    }
+
+    pub(crate) fn handle_engine_start(&mut self, cx: &mut Context) {
+        let superseded = self.superseded.take();
+        let Some(incarnation) = cx.engine_process.incarnation() else {
+            return;
+        };
+        let known = cx.record.engine.as_ref();
+        if known.is_some_and(|known| known.incarnation == incarnation) {
+            return;
+        }
+        let incarnation = incarnation.to_owned();
+        cx.engine.forget();
+        self.consistency = None;
+        let started = self.rendered.as_ref().map(|(_, settings)| Started {
+            incarnation,
+            settings: superseded.unwrap_or_else(|| settings.clone()),
+        });
+        cx.record.engine_started(started);
+        cx.record.save(&mut cx.outbox);
+    }
+
+    pub(crate) fn handle_engine_exit(&mut self) {
+        self.superseded = None;
+        self.consistency = None;
+    }
+
+    /// Gives the command for the next setting that a running process lacks.
+    pub(crate) fn apply(&self, cx: &mut Context, is_store_busy: bool) {
+        if !self.command_consistency(cx)
+            && !self.command_timeout(cx)
+            && !is_store_busy
+            && let Some((name, value)) = self.next_setting(cx)
+        {
+            cx.command(Command::StoreSetting { name, value });
+        }
+    }
+
+    /// Sets the desired consistency if the engine lacks it. Returns whether the engine lacks it.
+    pub(crate) fn command_consistency(&self, cx: &mut Context) -> bool {
+        let Some(wanted) = cx.desired.get().map(|desired| desired.consistency) else {
             return false;
         };
-        if self.settings.consistency == Some(wanted) {
+        if self.consistency == Some(wanted) {
             return false;
         }
-        self.command(now, Command::Consistency(wanted));
+        cx.command(Command::Consistency(wanted));
         true
     }
 
-    /// Sets the next store setting that differs from the desired value.
-    pub(crate) fn command_setting(&mut self, now: Timestamp) {
-        if let Some((name, value)) = self.next_setting(now) {
-            self.command(now, Command::StoreSetting { name, value });
-        }
-    }
-
-    /// Sets the wanted timeout if the engine has another one. Returns whether it does.
-    pub(crate) fn command_timeout(&mut self, now: Timestamp) -> bool {
+    /// Sets the desired timeout if the engine lacks it. Returns whether the engine lacks it.
+    fn command_timeout(&self, cx: &mut Context) -> bool {
         let wanted = self.wanted().map(|(_, engine)| engine.timeout_ms);
-        let runs = self.record.engine.as_ref().map(|it| it.settings.timeout_ms);
+        let runs = cx.record.engine.as_ref().map(|it| it.settings.timeout_ms);
         let (Some(wanted), Some(runs)) = (wanted, runs) else {
             return false;
         };
-        if wanted == runs || self.is_own_engine() != Some(true) {
+        if wanted == runs || is_own_engine(cx) != Some(true) {
             return false;
         }
-        self.command(now, Command::Timeout(wanted));
+        cx.command(Command::Timeout(wanted));
         true
     }
 
-    pub(crate) fn timeout_taken(&mut self, timeout_ms: u32) {
-        if let Some(engine) = &mut self.record.engine {
-            engine.settings.timeout_ms = timeout_ms;
-            self.save();
-        }
-    }
-
-    /// Whether the engine is ours, which can change its timeout at run time. Netflix's engine
-    /// reports no incarnation and reads the timeout only at its start. `None` before the first
-    /// observation.
-    fn is_own_engine(&self) -> Option<bool> {
-        let sight = self.engine.last()?;
-        Some(!sight.facts.incarnation.is_empty())
-    }
-
-    fn next_setting(&self, now: Timestamp) -> Option<(String, String)> {
+    fn next_setting(&self, cx: &Context) -> Option<(String, String)> {
         let (wanted, _) = self
             .wanted()
-            .filter(|_| self.store_has(Ability::LiveSettings))?;
-        settable(wanted)
+            .filter(|_| cx.desired.store_has(Ability::LiveSettings))?;
+        with_sync_defaults(cx, wanted)
             .into_iter()
             .find(|(name, value)| {
-                let is_due = match self.settings.unanswered.get(*name) {
-                    Some(since) => elapsed(now, *since) >= SETTING_RETRY,
-                    None => self.in_force(name).as_ref() != Some(value),
+                let is_due = match self.unanswered.get(*name) {
+                    Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY,
+                    None => in_force(cx, name).as_ref() != Some(value),
                 };
-                is_due && self.settings.refused.get(*name).map(|r| &r.value) != Some(value)
+                is_due && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
             .map(|(name, value)| (name.to_owned(), value))
     }
@@ -167,40 +208,33 @@ impl Lifecycle {
     /// The desired settings, once they are known to be valid. Invalid settings need neither a
     /// change nor a restart.
     fn wanted(&self) -> Option<(&StoreSettings, &EngineSettings)> {
-        let (store, engine) = self.settings.rendered.as_ref()?;
-        self.settings.invalid.is_none().then_some((store, engine))
+        let (store, engine) = self.rendered.as_ref()?;
+        self.invalid.is_none().then_some((store, engine))
     }
 
-    /// The value that the sidecar has given the running store for a setting.
-    fn in_force(&self, name: &str) -> Option<String> {
-        if let Some(value) = self.record.live.get(name) {
-            return Some(value.clone());
+    pub(crate) fn handle_done(&mut self, cx: &mut Context, command: &Command) {
+        match command {
+            Command::Consistency(set) => self.consistency = Some(*set),
+            Command::Timeout(set) => cx.record.timeout_applied(&mut cx.outbox, *set),
+            Command::StoreSetting { name, value } => {
+                self.unanswered.remove(name);
+                self.refused.remove(name);
+                cx.record.setting_applied(&mut cx.outbox, name, value);
+            }
+            _ => {}
         }
-        let started = &self.record.store.as_ref()?.settings;
-        settable(started).remove(name)
     }
 
-    pub(crate) fn setting_unanswered(&mut self, now: Timestamp, name: &str, why: &str) {
-        if self
-            .settings
-            .unanswered
-            .insert(name.to_owned(), now)
-            .is_none()
-        {
+    pub(crate) fn handle_unanswered(&mut self, cx: &mut Context, name: &str, why: &str) {
+        if self.unanswered.insert(name.to_owned(), cx.now).is_none() {
             let message = format!("the store has not confirmed {name}, so it is set again: {why}");
-            self.note(false, reason::STORE_UNRESPONSIVE, message);
+            cx.inform(reason::STORE_UNRESPONSIVE, message);
         }
     }
 
-    pub(crate) fn setting_taken(&mut self, name: &str, value: &str) {
-        self.settings.unanswered.remove(name);
-        self.settings.refused.remove(name);
-        self.record.live.insert(name.to_owned(), value.to_owned());
-        self.save();
-    }
-
-    pub(crate) fn setting_refused(
+    pub(crate) fn handle_refusal(
         &mut self,
+        cx: &mut Context,
         name: &str,
         value: &str,
         fault: SettingFault,
@@ -214,47 +248,41 @@ impl Lifecycle {
                 "the store rejects {name} and would not start with it, so it is left out: {why}"
             ),
         };
-        self.note(fault.is_bad(), reason::SETTING_REFUSED, message);
+        cx.outbox
+            .note(fault.is_bad(), reason::SETTING_REFUSED, message);
         let refused = RejectedSetting {
             value: value.to_owned(),
             fault,
             why: why.clone(),
         };
-        self.settings.refused.insert(name.to_owned(), refused);
+        self.refused.insert(name.to_owned(), refused);
         if fault.is_bad() {
             // Render the file without the setting before the store reads it again.
-            self.settings.render_asked = false;
+            self.render_asked = false;
         }
     }
 
-    /// A store that has just started has read the settings that need a restart.
-    pub(crate) fn forget_late_settings(&mut self) {
-        self.settings
-            .refused
-            .retain(|_, refused| refused.fault.is_bad());
-    }
-
     /// Checks whether the store ended because of a line in its configuration.
-    pub(crate) fn note_bad_line(&mut self) {
-        let said = self.store_process.last_exit().to_owned();
+    pub(crate) fn handle_store_exit(&mut self, cx: &mut Context) {
+        let said = cx.store_process.last_exit().to_owned();
         let Some(named) = log::rejected_setting(&said) else {
             return;
         };
-        let desired = self.desired.as_ref().map(|desired| &desired.store.settings);
+        let desired = cx.desired.get().map(|desired| &desired.store.settings);
         let found = desired
             .into_iter()
             .flatten()
             .find(|(name, _)| name.eq_ignore_ascii_case(named));
         if let Some((name, value)) = found {
             let (name, value) = (name.clone(), value.clone());
-            self.setting_refused(&name, &value, SettingFault::Value, &said);
+            self.handle_refusal(cx, &name, &value, SettingFault::Value, &said);
         }
     }
 
     /// The desired settings that the store refuses to run with.
-    fn bad_settings(&self) -> impl Iterator<Item = (&String, &RejectedSetting)> {
-        let desired = self.desired.as_ref().map(|desired| &desired.store.settings);
-        self.settings.refused.iter().filter(move |(name, refused)| {
+    fn bad_settings(&self, cx: &Context) -> impl Iterator<Item = (&String, &RejectedSetting)> {
+        let desired = cx.desired.get().map(|desired| &desired.store.settings);
+        self.refused.iter().filter(move |(name, refused)| {
             let wanted = desired.is_some_and(|all| all.get(*name) == Some(&refused.value));
             wanted && refused.fault.is_bad()
         })
@@ -262,10 +290,10 @@ impl Lifecycle {
 
     /// The settings for the store's file. A rejected setting keeps its earlier value, or is left
     /// out.
-    pub fn startable(&self, settings: &StoreSettings) -> StoreSettings {
+    pub(crate) fn startable(&self, cx: &Context, settings: &StoreSettings) -> StoreSettings {
         let mut startable = settings.clone();
-        for (name, refused) in self.bad_settings() {
-            match self.in_force(name).filter(|value| *value != refused.value) {
+        for (name, refused) in self.bad_settings(cx) {
+            match in_force(cx, name).filter(|value| *value != refused.value) {
                 Some(before) => startable.settings.insert(name.clone(), before),
                 None => startable.settings.remove(name),
             };
@@ -274,13 +302,13 @@ impl Lifecycle {
     }
 
     /// Which settings are left out, and why, with what a person can do.
-    pub(crate) fn refused_why(&self) -> Option<Why> {
-        if let Some(why) = &self.settings.invalid {
+    pub(crate) fn refused_why(&self, cx: &Context) -> Option<Why> {
+        if let Some(why) = &self.invalid {
             let message = format!("the node goes on with its earlier settings: {why}");
             return Some((reason::SETTING_REFUSED, message));
         }
         let mut message = String::new();
-        for (name, refused) in self.bad_settings() {
+        for (name, refused) in self.bad_settings(cx) {
             let fault = match refused.fault {
                 SettingFault::Unknown => "the store does not know it",
                 SettingFault::Value | SettingFault::AtStart => "the store does not take its value",
@@ -299,38 +327,38 @@ impl Lifecycle {
     }
 
     /// Whether the engine has started before the ring took the hash tag of a backup.
-    pub(crate) fn has_other_hash_tag(&self) -> bool {
-        let both = self.record.engine.as_ref().zip(self.wanted());
+    pub(crate) fn has_other_hash_tag(&self, cx: &Context) -> bool {
+        let both = cx.record.engine.as_ref().zip(self.wanted());
         both.is_some_and(|(started, (_, wanted))| {
             started.settings.settings.get("hash_tag") != wanted.settings.get("hash_tag")
         })
     }
 
     /// The settings that take effect only when a process starts again.
-    pub fn restart_required(&self) -> Vec<String> {
+    pub(crate) fn restart_required(&self, cx: &Context) -> Vec<String> {
         let Some((store, engine)) = self.wanted() else {
             return Vec::new();
         };
         let mut names = Vec::new();
-        if let Some(started) = &self.record.engine {
+        if let Some(started) = &cx.record.engine {
             engine_differences(&started.settings, engine, &mut names);
-            let foreign = self.is_own_engine() == Some(false);
+            let foreign = is_own_engine(cx) == Some(false);
             if foreign && started.settings.timeout_ms != engine.timeout_ms {
                 names.push("dynomite.timeout".to_owned());
             }
         }
-        if let Some(started) = &self.record.store {
+        if let Some(started) = &cx.record.store {
             if started.settings.persistence != store.persistence {
                 names.push("store.persistence".to_owned());
             }
-            let wanted = settable(store);
-            if !self.store_has(Ability::LiveSettings) {
+            let wanted = with_sync_defaults(cx, store);
+            if !cx.desired.store_has(Ability::LiveSettings) {
                 let changed = wanted
                     .iter()
-                    .filter(|(name, value)| self.in_force(name).as_ref() != Some(value));
+                    .filter(|(name, value)| in_force(cx, name).as_ref() != Some(value));
                 names.extend(changed.map(|(name, _)| format!("store.{name}")));
             }
-            for (name, refused) in &self.settings.refused {
+            for (name, refused) in &self.refused {
                 if !refused.fault.is_bad() && wanted.get(name.as_str()) == Some(&refused.value) {
                     names.push(format!("store.{name}"));
                 }
@@ -338,7 +366,7 @@ impl Lifecycle {
             // A removed setting needs a restart, because the store cannot be asked for its default.
             for name in settable(&started.settings)
                 .into_keys()
-                .chain(self.record.live.keys().map(String::as_str))
+                .chain(cx.record.live.keys().map(String::as_str))
             {
                 if !wanted.contains_key(name) {
                     names.push(format!("store.{name}"));
@@ -349,17 +377,37 @@ impl Lifecycle {
         names.dedup();
         names
     }
+}
 
-    /// Other settings may end a rejection or a crash loop, so they are tried at once.
-    pub(crate) fn retry_with_new_settings(&mut self, now: Timestamp, before: &NodeDesired) {
-        let differs =
-            |after: &NodeDesired| before.store != after.store || before.engine != after.engine;
-        if self.desired().is_some_and(differs) {
-            self.settings.refused.clear();
-            self.store_process.reset_backoff(now);
-            self.engine_process.reset_backoff(now);
+/// Whether the engine is ours, which can change its timeout at run time. Netflix's engine
+/// reports no incarnation and reads the timeout only at its start. `None` before the first
+/// observation.
+fn is_own_engine(cx: &Context) -> Option<bool> {
+    let info = cx.engine.last()?;
+    Some(!info.facts.incarnation.is_empty())
+}
+
+/// The wanted settings, and the usual values for the syncs that a durable ring no longer asks for.
+fn with_sync_defaults<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
+    let mut all = settable(wanted);
+    for (name, usual) in [
+        ("appendfsync", "everysec"),
+        ("no-appendfsync-on-rewrite", "no"),
+    ] {
+        if in_force(cx, name).is_some() && !all.keys().any(|it| it.eq_ignore_ascii_case(name)) {
+            all.insert(name, usual.to_owned());
         }
     }
+    all
+}
+
+/// The value that the sidecar has given the running store for a setting.
+fn in_force(cx: &Context, name: &str) -> Option<String> {
+    if let Some(value) = cx.record.live.get(name) {
+        return Some(value.clone());
+    }
+    let started = &cx.record.store.as_ref()?.settings;
+    settable(started).remove(name)
 }
 
 fn engine_differences(started: &EngineSettings, wanted: &EngineSettings, names: &mut Vec<String>) {

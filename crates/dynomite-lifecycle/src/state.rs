@@ -1,89 +1,119 @@
-//! The states of a node, each with the data that only this state needs.
+//! The states of a node. Each state holds the part that is at work in it.
 
-use dynomite_api::contract::Received;
 use jiff::Timestamp;
 
+use crate::context::Context;
 use crate::drain::Drain;
-use crate::hold::HoldStep;
-use crate::record::ProofRecord;
+use crate::event::CommandId;
+use crate::hold::Hold;
+use crate::proof::Opening;
+use crate::record::{LoadStage, ProofRecord};
 use crate::restore::Load;
-use crate::warm_up::attempt::WarmUp;
+use crate::warm_up::WarmUp;
 
 /// The node's state. A state without a [`ProofRecord`] cannot serve.
 #[derive(Clone, Debug)]
 pub(crate) enum State {
-    /// The data is not known to be whole.
+    /// The node has no valid proof.
     Unproven,
     WarmUp(Box<WarmUp>),
     /// The proof is being written to disk.
-    Recording {
-        proof: Box<ProofRecord>,
-        entry: OpeningCause,
-    },
+    Recording(Opening),
     /// The data is proven, the engine is on its way to NORMAL.
-    Opening {
-        proof: Box<ProofRecord>,
-        entry: OpeningCause,
-    },
-    /// The data is proven and the engine is NORMAL.
-    Open {
-        proof: Box<ProofRecord>,
-    },
+    Opening(Opening),
+    /// The data is proven and the engine has reached NORMAL. A renewal may take it out of NORMAL again.
+    Open(ProofRecord),
     /// The data is proven, and the node is told to stay out of service.
-    Held {
-        proof: Box<ProofRecord>,
-        step: HoldStep,
-        /// Whether no other node can have taken writes since the engine went to standby.
-        whole: bool,
-    },
+    Held(Hold),
     /// A backup is being loaded; there is a proof until the load begins.
     Loading(Box<Load>),
-    Draining(Drain),
-    /// Both processes have ended.
-    Stopped {
-        exit: bool,
-    },
+    /// The node shuts down, or has done so.
+    Draining(Box<Drain>),
 }
 
-/// How a node came to `Opening`. That decides which engine states are acceptable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OpeningCause {
-    /// The node has missed no write, so any engine state is acceptable.
-    Grant,
-    /// A cut: the engine holds writes, until `resume_by` at the latest.
-    Copy {
-        resume_by: Timestamp,
-        /// The writes that the donor had received, until the engine has adopted them. Only an exact
-        /// cut has them.
-        commit: Option<Box<Received>>,
-    },
-    /// The store has caught up from its own files, and follows its leader on standby.
-    Resumption,
-    /// A grant, with which the engine goes on from the position in the store's files. If it has not found that
-    /// position by `until`, it begins a new history as with any grant.
-    Continuation { until: Timestamp },
-    /// The sidecar restarted, and the engine stayed NORMAL.
-    Memory,
-}
-
-/// The counters that show the progress of a copy, and when they last changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CopyProgress {
-    pub(crate) seen: (u64, u64, u64, bool),
-    pub(crate) at: Timestamp,
-}
-
-impl CopyProgress {
-    pub(crate) fn new(at: Timestamp) -> Self {
-        let seen = (0, 0, 0, false);
-        Self { seen, at }
+impl State {
+    /// The proof, in the states that have one on disk.
+    pub(crate) fn proof(&self) -> Option<&ProofRecord> {
+        match self {
+            Self::Opening(opening) => Some(opening.proof()),
+            Self::Open(proof) => Some(proof),
+            Self::Held(hold) => Some(hold.proof()),
+            Self::Loading(load) => load.proof(),
+            _ => None,
+        }
     }
-}
 
-/// The last failure, and the time of the retry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
-    pub(crate) retry_at: Timestamp,
+    /// The proof under which the store takes writes, or rests.
+    pub(crate) fn accounted_proof(&self) -> Option<&ProofRecord> {
+        match self {
+            Self::Open(_) | Self::Held(_) => self.proof(),
+            Self::Draining(drain) => drain.proof(),
+            _ => None,
+        }
+    }
+
+    /// The time of this pod's proof on disk, while it is unknown whether that proof still holds.
+    pub(crate) fn remembered_since(&self, cx: &Context) -> Option<Timestamp> {
+        let proof = cx.record.proof.as_ref();
+        let proof = proof.filter(|proof| proof.pod_uid == cx.desired.pod_uid())?;
+        self.proof().is_none().then_some(proof.since)
+    }
+
+    pub(crate) fn warm_up(&self) -> Option<&WarmUp> {
+        match self {
+            Self::WarmUp(attempt) => Some(attempt),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn awaits_fill(&self, id: CommandId) -> bool {
+        self.warm_up().is_some_and(|it| it.awaits_fill(id))
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self, Self::Open(_))
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        matches!(self, Self::Draining(_))
+    }
+
+    /// Whether the node is held and misses no write that its replicas have.
+    pub(crate) fn is_held_in_sync(&self) -> bool {
+        matches!(self, Self::Held(hold) if hold.is_in_sync())
+    }
+
+    pub(crate) fn loads_copy(&self) -> bool {
+        matches!(self, Self::WarmUp(_) | Self::Loading(_))
+    }
+
+    /// Whether the hold stops the store, and whether it stops the engine.
+    pub(crate) fn halted(&self, cx: &Context) -> (bool, bool) {
+        let out = match self {
+            Self::Unproven => true,
+            Self::Held(hold) => hold.is_at_rest(),
+            _ => false,
+        };
+        let Some(request) = cx.hold_request().filter(|_| out) else {
+            return (false, false);
+        };
+        (!request.store_runs, !request.engine_runs)
+    }
+
+    /// Whether no proof can be lost, including a proof on disk that a new sidecar has not checked
+    /// yet.
+    pub(crate) fn has_no_proof_to_lose(&self, cx: &Context) -> bool {
+        self.proof().is_none() && self.remembered_since(cx).is_none()
+    }
+
+    /// Whether the store holds nothing of value beyond its files. That is so if it has never
+    /// served, or holds half of a restore. Without replicas, an unproven store has taken no write
+    /// since its start.
+    pub(crate) fn store_has_nothing(&self, cx: &Context) -> bool {
+        let load = cx.record.load.as_ref();
+        let half = load.is_some_and(|load| !matches!(load.stage, LoadStage::Done { .. }));
+        let never_served = cx.record.served_until.is_none();
+        let replaceable = never_served || !cx.desired.has_replicas() || (half && !cx.record.before);
+        self.has_no_proof_to_lose(cx) && replaceable
+    }
 }

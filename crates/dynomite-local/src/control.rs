@@ -9,6 +9,8 @@ use dynomite_api::contract::{Grant, NodeReport};
 use dynomite_local::recovery::{Replicas, Verdict};
 use dynomite_local::{NodeDir, Request, report};
 
+use crate::foreground::say;
+
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a supervisor may take to follow a request, and nodes to answer after their start.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -62,16 +64,22 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
         nodes.as_ref().is_ok_and(|it| all_serve(it))
     });
     let nodes = nodes?;
-    println!("{:<9} {:<21} {:>9}  STATE", "NODE", "ADDRESS", "KEYS");
+    say(&format!(
+        "{:<9} {:<21} {:>9}  STATE",
+        "NODE", "ADDRESS", "KEYS"
+    ));
     for (node, report) in &nodes {
         let store = report.as_ref().and_then(|it| it.store.as_ref());
         let keys = store.map_or("?".to_owned(), |it| it.keys.to_string());
         let (address, state) = (node.site().clients(), report::state(node, report.as_ref()));
-        println!("{:<9} {address:<21} {keys:>9}  {state}", node.name());
+        say(&format!(
+            "{:<9} {address:<21} {keys:>9}  {state}",
+            node.name()
+        ));
     }
     for (node, report) in &nodes {
         for (_, text) in report::troubles(node, report.as_ref()) {
-            println!("{}: {text}", node.name());
+            say(&format!("{}: {text}", node.name()));
         }
     }
     let unready = nodes
@@ -79,7 +87,7 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
         .filter(|(_, it)| it.as_ref().is_none_or(|it| !it.ready));
     let waits = unready.filter_map(|(node, _)| Replicas::of(node).verdict(node, false).wait());
     for wait in waits.collect::<BTreeSet<_>>() {
-        println!("{wait}");
+        say(&wait);
     }
     ensure!(all_serve(&nodes), "not all nodes serve");
     Ok(())
@@ -156,7 +164,9 @@ pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
     let verdict = replicas.verdict(node, accepts_loss);
     let wait = verdict.wait().unwrap_or_default();
     match verdict {
-        Verdict::Settled(other) => println!("{other} serves already, and its replicas copy it."),
+        Verdict::Settled(other) => say(&format!(
+            "{other} serves already, and its replicas copy it."
+        )),
         Verdict::New(chosen) | Verdict::Freshest(chosen) if chosen == name => {
             replicas.grant(node, |pod_uid| Grant::AcceptLocal { pod_uid })?;
             let is_ready = || report::of(node).is_some_and(|it| it.ready);
@@ -164,9 +174,9 @@ pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
                 holds_within(PATIENCE, is_ready),
                 "{name} has the permission, but does not serve yet: see its log"
             );
-            println!("{name} serves, and its replicas copy it.");
+            say(&format!("{name} serves, and its replicas copy it."));
             if !has_all(&replicas) {
-                println!("But {}.", report::NO_MAJORITY);
+                say(&format!("But {}.", report::NO_MAJORITY));
             }
         }
         Verdict::Missing(_) => bail!(

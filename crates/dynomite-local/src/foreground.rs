@@ -139,6 +139,6 @@ fn welcome(supervisor: &Supervisor, took: Duration) -> String {
 }
 
 /// A closed terminal or pipe must not end the nodes without their shutdown.
-fn say(text: &str) {
+pub(crate) fn say(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

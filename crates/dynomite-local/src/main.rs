@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use clap::{Args, Parser, Subcommand, value_parser};
+use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use dynomite_api::contract::StoreKind;
 use dynomite_local::{Layout, NodeDir, Output, Ports, Programs, Supervisor, kind_of};
 
@@ -54,6 +54,9 @@ enum Command {
         /// The kind of store.
         #[arg(long, default_value = "redis", value_parser = StoreKind::ALL.map(StoreKind::name))]
         kind: String,
+        /// Where a majority has a write before the ring answers it.
+        #[arg(long, default_value = "memory", ignore_case = true)]
+        durability: Durability,
     },
     /// For several machines: runs the node of this machine, until Ctrl-C or SIGTERM.
     Node {
@@ -103,6 +106,29 @@ struct Start {
     /// How many nodes share the keys of a rack in a new ring. The default is 1.
     #[arg(long, value_parser = value_parser!(u8).range(1..=MOST_NODES_PER_RACK))]
     nodes_per_rack: Option<u8>,
+    /// Where a majority has a write before the ring answers it. The default is the ring's last
+    /// choice, or memory.
+    #[arg(long, ignore_case = true)]
+    durability: Option<Durability>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Durability {
+    /// A power cut of all racks loses the last second.
+    Memory,
+    /// A power cut loses no acknowledged write.
+    Disk,
+}
+
+impl Durability {
+    /// Fails if this kind of store cannot sync.
+    fn is_disk_for(self, kind: StoreKind) -> Result<bool> {
+        ensure!(
+            self == Self::Memory || !kind.sync_settings().is_empty(),
+            "{kind} keeps no files: leave out --durability disk, or choose another store"
+        );
+        Ok(self == Self::Disk)
+    }
 }
 
 fn main() -> ExitCode {
@@ -127,12 +153,19 @@ fn run(command: Command) -> Result<()> {
             hosts,
             nodes_per_rack,
             kind,
+            durability,
         } => {
             let kind = kind_of(kind.as_ref());
             let layout = Layout::new(hosts, nodes_per_rack, kind, Ports::STANDARD)?;
-            for node in layout.write(&ring.dir)? {
+            let is_durable = durability.is_disk_for(kind)?;
+            for mut node in layout.write(&ring.dir)? {
+                node.set_durable(is_durable)?;
                 let dir = ring.dir.join(node.name());
-                println!("{} is for {}", dir.display(), node.desired().node.host);
+                foreground::say(&format!(
+                    "{} is for {}",
+                    dir.display(),
+                    node.desired().node.host
+                ));
             }
             Ok(())
         }
@@ -151,9 +184,13 @@ fn start(arguments: &Start) -> Result<Supervisor> {
     let ports = arguments.port.map(Ports::beginning_at);
     let mut nodes = NodeDir::all_in(dir)?;
     let programs = Programs::find(store, nodes.first())?;
+    let kind = kind_of(&programs.store);
+    let is_durable = arguments
+        .durability
+        .map(|it| it.is_disk_for(kind))
+        .transpose()?;
     if nodes.is_empty() {
         let ports = ports.unwrap_or(Ports::beginning_at(Ports::STANDARD.client));
-        let kind = kind_of(&programs.store);
         let layout = Layout::on_loopback(arguments.nodes_per_rack.unwrap_or(1), kind, ports)?;
         nodes = layout.write(dir)?;
     }
@@ -161,6 +198,11 @@ fn start(arguments: &Start) -> Result<Supervisor> {
     let mut nodes = Layout::complete(dir, nodes)?;
     if let Some(ports) = ports {
         nodes.iter_mut().try_for_each(|it| it.use_ports(ports))?;
+    }
+    if let Some(is_durable) = is_durable {
+        nodes
+            .iter_mut()
+            .try_for_each(|it| it.set_durable(is_durable))?;
     }
     Supervisor::start(nodes, programs, Output::Files)
 }

@@ -150,6 +150,31 @@ impl NodeDir {
         self.change(|desired| ports.apply(desired))
     }
 
+    /// Chooses whether a node that does not run confirms a write only when it has it on disk.
+    pub fn set_durable(&mut self, is_durable: bool) -> Result<()> {
+        if self.desired.log.is_durable == is_durable {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        self.change(|desired| desired.log.is_durable = is_durable)
+    }
+
+    /// Brings to the disk what the node needs to find its data again after a power cut.
+    pub(crate) fn sync(&self) -> Result<()> {
+        let sync = || -> io::Result<()> {
+            fs::create_dir_all(self.path.join("data"))?;
+            let tls = self.path.join("tls");
+            let files = fs::read_dir(&tls)?.flatten().map(|it| it.path());
+            for file in files.chain([self.path.join(DESIRED)]) {
+                File::open(file)?.sync_all()?;
+            }
+            // The ring's directory may be new too. The user may lack the right to open its parent.
+            let mut folders = tls.ancestors().take(4).flat_map(File::open);
+            folders.try_for_each(|it| it.sync_all())
+        };
+        sync().with_context(|| format!("cannot sync {}: check its disk", self.path.display()))
+    }
+
     /// The start of the node that the file has a grant for.
     pub(crate) fn granted_pod(&self) -> Option<String> {
         let text = fs::read_to_string(self.path.join(DESIRED)).ok()?;

@@ -1,16 +1,21 @@
 //! Which replica serves when none has proven data: in a new ring, and after all were down.
 //!
 //! The ranking is the operator's. Unlike the operator, nothing here gives up on a missing replica
-//! by itself.
+//! by itself, unless the other replicas of a durable ring have every acknowledged write.
 
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use dynomite_api::contract::{Grant, NodePhase, NodeReport, OrderRole, Permission, Persistence};
+use dynomite_api::contract::{
+    Bookmark, DesiredWriteOrder, Grant, NodePhase, NodeReport, OrderRole, Permission, Persistence,
+};
 use dynomite_api::freshness::{Volume, freshest, was_emptied};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::{NodeDir, report};
+
+/// How many seconds a majority of whole volumes waits for the other replicas, which may save a copy.
+const GRACE_SECONDS: u32 = 10;
 
 /// The replicas of one token, each with its name and its report.
 pub struct Replicas(Vec<(String, Option<NodeReport>)>);
@@ -66,9 +71,17 @@ impl Replicas {
     /// Decides for the token of `node`. A person who `accepts_loss` waits for no replica.
     pub fn verdict(&self, node: &NodeDir, accepts_loss: bool) -> Verdict {
         let is_persistent = node.desired().store.persistence != Persistence::None;
+        let seconds = match node.desired().order {
+            DesiredWriteOrder::One {
+                wait_seconds: Some(wait),
+            } => wait.min(GRACE_SECONDS),
+            _ => GRACE_SECONDS,
+        };
+        let grace = SignedDuration::from_secs(seconds.into());
         self.decide(
             is_persistent && node.has_served(),
             accepts_loss,
+            grace,
             Timestamp::now(),
         )
     }
@@ -88,11 +101,20 @@ impl Replicas {
         self.0.iter().filter_map(|(_, report)| report.as_ref())
     }
 
-    fn decide(&self, had_data: bool, accepts_loss: bool, now: Timestamp) -> Verdict {
+    fn decide(
+        &self,
+        had_data: bool,
+        accepts_loss: bool,
+        grace: SignedDuration,
+        now: Timestamp,
+    ) -> Verdict {
         if let Some(report) = self.reports().find(|it| may_serve(it)) {
             return Verdict::Settled(report.node.clone());
         }
-        let heard = || self.reports().filter(|it| has_read_its_files(it));
+        let heard = || {
+            self.reports()
+                .filter(|it| has_read_its_files(it) && has_read_its_bookmark(it))
+        };
         let names = self.0.iter().map(|(name, _)| name.clone());
         let mut missing: Vec<_> = names
             .filter(|it| heard().all(|own| own.node != *it))
@@ -101,17 +123,39 @@ impl Replicas {
         let full = || heard().filter(|it| !was_emptied(it, heard()));
         let keys = |report: &NodeReport| report.store.as_ref().map_or(0, |it| it.keys);
         let fullest = full().max_by_key(|it| (keys(it), Reverse(&it.node)));
-        let Some(fullest) = fullest.filter(|_| missing.is_empty() || accepts_loss) else {
+        let volumes: Vec<_> = full()
+            .filter_map(|it| Volume::of(&it.node, it, now))
+            .collect();
+        let has_waited = |report: &NodeReport| {
+            let unproven = report.unproven.as_ref();
+            unproven.is_some_and(|it| report.at.duration_since(it.since) >= grace)
+        };
+        let has_all =
+            missing.is_empty() || 2 * witnesses(&volumes) > self.0.len() && heard().any(has_waited);
+        let Some(fullest) = fullest.filter(|_| has_all || accepts_loss) else {
             return Verdict::Missing(missing);
         };
-        let volumes = full().filter_map(|it| Volume::of(&it.node, it, now));
-        match freshest(&volumes.collect::<Vec<_>>()) {
+        match freshest(&volumes) {
             Some(freshest) => Verdict::Freshest(freshest.node.to_owned()),
             None if had_data && !accepts_loss => Verdict::Unknown(fullest.node.clone()),
             None if !had_data && keys(fullest) == 0 => Verdict::New(fullest.node.clone()),
             None => Verdict::Freshest(fullest.node.clone()),
         }
     }
+}
+
+/// How many whole volumes show that the freshest volume has every write which they have confirmed.
+fn witnesses(volumes: &[Volume<'_>]) -> usize {
+    let whole = || volumes.iter().filter(|it| it.is_whole());
+    let best = freshest(volumes).and_then(|best| whole().find(|it| it.node == best.node));
+    best.map_or(0, |best| {
+        whole().filter(|it| it.is_ranked_with(best)).count()
+    })
+}
+
+fn has_read_its_bookmark(report: &NodeReport) -> bool {
+    let unproven = report.unproven.as_ref();
+    unproven.is_none_or(|it| it.bookmark != Bookmark::Unread)
 }
 
 /// Whether the node has a proof, or may get one without a donor.
@@ -130,7 +174,8 @@ fn has_read_its_files(report: &NodeReport) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::{Account, ProofKind, StoreFacts, Unproven};
+    use dynomite_api::contract::{Account, OrderPosition, ProofKind, StoreFacts, Unproven};
+    use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
 
     use super::*;
 
@@ -155,6 +200,7 @@ mod tests {
             since: NOW,
             permission: None,
             account,
+            bookmark: Bookmark::Absent,
         });
         report
     }
@@ -167,7 +213,7 @@ mod tests {
                 let node = name.to_owned();
                 (node.clone(), report.map(|it| NodeReport { node, ..it }))
             });
-        Replicas(named.collect()).decide(had_data, accepts_loss, NOW)
+        Replicas(named.collect()).decide(had_data, accepts_loss, SignedDuration::from_secs(1), NOW)
     }
 
     #[test]
@@ -192,6 +238,45 @@ mod tests {
         let missing = vec!["a".to_owned(), "c".to_owned()];
         assert_eq!(decide(ring(), true, false), Verdict::Missing(missing));
         assert_eq!(decide(ring(), true, true), Verdict::Freshest("b".into()));
+    }
+
+    #[test]
+    fn a_majority_of_whole_volumes_goes_on_after_a_short_wait() {
+        let found = |history, is_whole| {
+            Bookmark::from(Some(AppliedPosition {
+                position: OrderPosition {
+                    history,
+                    ..OrderPosition::default()
+                },
+                claim: Some(Claim {
+                    bound: Bound::Exact,
+                    is_whole,
+                }),
+                lineage: 1,
+            }))
+        };
+        let missing = || Verdict::Missing(vec!["c".into()]);
+        for (second, waited, expected) in [
+            (found(1, true), 1, Verdict::Freshest("a".into())),
+            (found(1, true), 0, missing()),
+            (found(1, false), 1, missing()),
+            (found(2, true), 1, missing()),
+            (Bookmark::Absent, 1, missing()),
+            (
+                Bookmark::Unread,
+                1,
+                Verdict::Missing(vec!["b".into(), "c".into()]),
+            ),
+        ] {
+            let [first, second] = [found(1, true), second].map(|bookmark| {
+                let mut report = waiting(5, Some(60));
+                let unproven = report.unproven.as_mut().unwrap();
+                unproven.bookmark = bookmark;
+                unproven.since -= SignedDuration::from_secs(waited);
+                Some(report)
+            });
+            assert_eq!(decide([first, second, None], true, false), expected);
+        }
     }
 
     #[test]

@@ -14,9 +14,9 @@ const LARGEST: u64 = 1 << 20;
 
 /// Why a node that is ready fails quorum requests.
 pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back. A replica \
-    that has restarted meanwhile counts for a majority only after order.waitSeconds. If the missing \
-    replica will never return, set that to 0 in every desired.yaml until the ring serves; the \
-    writes that only it has are then lost";
+    that has restarted meanwhile counts for a majority only after order.waitSeconds, which a durable \
+    ring ignores. If the missing replica will never return, set that to 0 and remove log.isDurable in \
+    every desired.yaml until the ring serves; the writes that only it has are then lost";
 /// A sidecar's advice is written for Kubernetes.
 const IN_OTHER_WORDS: &str = " (Without Kubernetes, the spec is desired.yaml, the store's image is \
     --store, and the volume is the node's directory `data`.)";
@@ -107,10 +107,9 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
     let findings = report.findings.iter();
     all.extend(findings.map(|it| (it.reason.clone(), it.message.clone())));
     all.dedup_by(|one, other| one.0 == other.0);
-    // The recovery explains better why no donor serves, and only it knows when a loss is due.
+    // The recovery explains better why no donor serves.
     all.retain(|(word, text)| !word.is_empty() && !text.contains("this node does not serve"));
     for (_, text) in &mut all {
-        text.truncate(text.find(", or accept the loss").unwrap_or(text.len()));
         if ["spec.", "container", "resource"]
             .iter()
             .any(|it| text.contains(it))

@@ -40,6 +40,9 @@ impl Supervisor {
             let locks = dir.lock()?;
             dir.check_certificates()?;
             dir.site().check_free()?;
+            if dir.desired().log.is_durable {
+                dir.sync()?;
+            }
             for request in [Request::Off, Request::KillStore] {
                 dir.set_asked(request, false)?;
             }

@@ -165,8 +165,13 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
     assert!(!laptop.signal(Signal::KILL));
     let left = laptop.run_dir();
 
-    laptop.start(&any_port());
+    laptop.start(&format!("{} --durability disk", any_port()));
+    let mut store = Connection::to_socket(&laptop.run_dir().join("store.sock")).unwrap();
+    eventually("the store syncs", || {
+        store.ask_text("CONFIG GET appendfsync").contains("always")
+    });
     assert!(!left.exists() && laptop.run_dir().exists());
+    assert!(laptop.nodes().iter().all(|it| it.desired().log.is_durable));
     laptop
         .client(2)
         .expect("INCR a; INCR b; INCR c; INCR d", ":3; :4; :5; :6");
@@ -305,6 +310,10 @@ fn each_mistake_gets_an_error_that_says_what_to_do() {
         return;
     };
     laptop.refuse("status", "run `dynomite-local start`");
+    laptop.refuse(
+        "write --kind memcached --durability disk a b c",
+        "keeps no files",
+    );
     let mut without_store = Command::new(PROGRAM);
     without_store
         .arg("start")

@@ -51,6 +51,11 @@ impl AccessCache {
         self.awaited_since = plan.waits_for_sources().then_some(since);
     }
 
+    /// Makes the next pass read all objects again.
+    pub(crate) fn expire(&mut self) {
+        self.read = None;
+    }
+
     /// Takes the result of a read. The last content stays in use while the API server is away. But
     /// a credential may have been taken away meanwhile, so it becomes unknown after [`UNREADABLE`].
     fn take(
@@ -220,7 +225,7 @@ pub async fn write(
             Ok(())
         }
         Err(error) => {
-            cache.read = None;
+            cache.expire();
             match error {
                 ApplyError::Api(error) => Err(ApplyError::of_write(error)),
                 error => Err(error),

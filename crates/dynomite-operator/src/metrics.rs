@@ -86,12 +86,15 @@ struct Write {
 struct ClusterLabels {
     namespace: String,
     cluster: String,
+    /// The same name again, because Thanos and Grafana Cloud overwrite the label `cluster`.
+    ring: String,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct FindingLabels {
     namespace: String,
     cluster: String,
+    ring: String,
     reason: String,
 }
 
@@ -100,6 +103,7 @@ struct FindingLabels {
 struct NodeLabels {
     namespace: String,
     cluster: String,
+    ring: String,
     node: String,
 }
 
@@ -128,6 +132,7 @@ const BEHIND: &str = "NodeBehind";
 struct Spent {
     namespace: String,
     cluster: String,
+    ring: String,
     part: &'static str,
 }
 
@@ -482,6 +487,7 @@ impl Metrics {
             let labels = NodeLabels {
                 namespace: key.namespace.clone(),
                 cluster: key.name.clone(),
+                ring: key.name.clone(),
                 node: node.name.clone(),
             };
             let share = f64::from(copy.percent.unwrap_or(0)) / 100.0;
@@ -494,6 +500,7 @@ impl Metrics {
             let labels = FindingLabels {
                 namespace: key.namespace.clone(),
                 cluster: key.name.clone(),
+                ring: key.name.clone(),
                 reason: reason.to_owned(),
             };
             self.findings.get_or_create(&labels).set(nodes);
@@ -542,6 +549,7 @@ impl ClusterLabels {
         Self {
             namespace: key.namespace.clone(),
             cluster: key.name.clone(),
+            ring: key.name.clone(),
         }
     }
 }
@@ -551,6 +559,7 @@ impl Spent {
         Self {
             namespace: key.namespace.clone(),
             cluster: key.name.clone(),
+            ring: key.name.clone(),
             part,
         }
     }
@@ -605,9 +614,11 @@ mod tests {
         metrics.reconciled("ok", Duration::from_millis(3));
         metrics.spent(&key, Duration::from_millis(750), Duration::from_millis(250));
         let text = metrics.text().expect("text");
-        assert!(text.contains(r#"dynomite_cluster_ready{namespace="db",cluster="ring"} 0"#));
+        assert!(
+            text.contains(r#"dynomite_cluster_ready{namespace="db",cluster="ring",ring="ring"} 0"#)
+        );
         assert!(text.contains(r#"dynomite_operator_reconciles_total{outcome="ok"} 1"#));
-        let of_ring = r#"namespace="db",cluster="ring""#;
+        let of_ring = r#"namespace="db",cluster="ring",ring="ring""#;
         for (part, seconds) in [("own", "0.5"), ("nodes", "0.25")] {
             let line = format!(
                 r#"dynomite_cluster_reconcile_seconds_total{{{of_ring},part="{part}"}} {seconds}"#
@@ -661,13 +672,13 @@ mod tests {
         .expect("a status");
         metrics.cluster(&key, &status);
         let text = metrics.text().expect("text");
-        let of_node = r#"{namespace="db",cluster="ring",node="ring-a-0"}"#;
+        let of_node = r#"{namespace="db",cluster="ring",ring="ring",node="ring-a-0"}"#;
         for line in [
             format!("dynomite_cluster_warm_up_progress_ratio{of_node} 0.25"),
             format!("dynomite_cluster_warm_up_lag_bytes{of_node} 7"),
-            r#"dynomite_cluster_findings{namespace="db",cluster="ring",reason="NodeBehind"} 1"#
+            r#"dynomite_cluster_findings{namespace="db",cluster="ring",ring="ring",reason="NodeBehind"} 1"#
                 .to_owned(),
-            r#"dynomite_cluster_nodes_behind{namespace="db",cluster="ring"} 1"#.to_owned(),
+            r#"dynomite_cluster_nodes_behind{namespace="db",cluster="ring",ring="ring"} 1"#.to_owned(),
         ] {
             assert!(text.contains(&line), "{line}\n{text}");
         }
@@ -686,8 +697,9 @@ mod tests {
             (DynomiteClusterStatus::default(), "0.0"),
         ] {
             metrics.cluster(&ring(), &status);
-            let line =
-                format!(r#"rescale_progress_ratio{{namespace="db",cluster="ring"}} {value}"#);
+            let line = format!(
+                r#"rescale_progress_ratio{{namespace="db",cluster="ring",ring="ring"}} {value}"#
+            );
             assert!(metrics.text().expect("text").contains(&line), "{line}");
         }
     }
@@ -714,7 +726,7 @@ mod tests {
             ("last_verified_seconds", 7),
         ] {
             let line = format!(
-                r#"dynomite_cluster_backup_{name}{{namespace="db",cluster="ring"}} {value}"#
+                r#"dynomite_cluster_backup_{name}{{namespace="db",cluster="ring",ring="ring"}} {value}"#
             );
             assert!(text.contains(&line), "{line}\n{text}");
         }

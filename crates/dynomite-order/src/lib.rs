@@ -1,89 +1,126 @@
-//! One order for the writes of a group of replicas, as a state machine without IO.
+//! Raft for the writes of a group of replicas, as a state machine without IO.
 //!
-//! It is Raft's terms and log, with three main changes:
+//! It has Raft's terms and log, with three main changes:
 //!
-//! * The leader executes a write before a majority has it. A deposed leader's store has therefore
-//!   executed an *uncommitted suffix*, whose keys are repaired.
-//! * No write waits for a disk. A replica that restarted may lack entries that it has confirmed, or even its
+//! * The leader executes a write before a majority has it, and the log holds the write's *effects*. A deposed
+//!   leader's store has therefore executed an *uncommitted suffix*, whose keys are repaired.
+//! * Unless the ring is *durable*, no write waits for a disk. A replica that restarted may lack entries that it has confirmed, or even its
 //!   votes, and counts again only after an *admission*.
-//! * Without a majority a replica leads unelected, for `DC_ONE` only. It commits nothing.
+//! * Without a majority a replica leads *unelected*, for `DC_ONE` only. It commits nothing.
 //!
-//! `docs/internals/consensus.md` has the invariants and the argument for their safety.
+//! The *order* is this replication, which a ring can switch off. A request at `DC_ONE` has no
+//! [`Operation::quorum`], and may be answered before its commit. A replica *on standby* has no [`Config::serves`].
 //!
 //! A host drives a [`Replica`], carries its [`Message`]s, and implements [`Store`] for the data.
-//! Readers other than followers use a [`LogReader`].
+//! `docs/internals/consensus.md` has the invariants and the argument for their safety.
+//!
+//! # For readers who know Raft
+//!
+//! | in Raft | here | where |
+//! |---|---|---|
+//! | `currentTerm`, `votedFor` | the *promised* term, which names its candidate | `election/` |
+//! | pre-vote, `RequestVote`, its reply | the `PeerState` in heartbeats, which all replicas send | `message/peer_state.rs` |
+//! | when a replica votes, and wins | | `rules/election.rs` |
+//! | `AppendEntries`, its reply | `Join` and `Welcome` once, then `Append` and `Confirm` | `message/` |
+//! | `nextIndex`, `matchIndex` | `sent`, and `confirmed`: what the follower's store has executed | `leader/progress.rs` |
+//! | when an entry commits, and a client is answered | | `request/verdict.rs` |
+//! | persistent state | `HardState`, `AppliedPosition`, the backlog | `volume/` |
+//! | learner | a member that is no voter, or a *reader* in another datacenter | `group/`, `remote/` |
+//! | a restart without a synced log | the replica is not *admitted* for a time | `rules/admission.rs` |
+//! | a synced log | the store's files in a durable ring | `rules/durability.rs` |
+//! | cluster id | the *history*, which the first election creates | `Replica::win` |
+//! | client session | a *coordinator* (`origin`), which numbers its requests | `Driver::execute_once` |
+//! | `InstallSnapshot` | the host copies a store at a *cut* | [`Replica::adopt`] |
+//!
+//! # The path of a write
+//!
+//! All these methods are in `replica/replication.rs`.
 //!
 //! ```text
 //!   any replica                                      the leader
 //!   submit ─▶ forward_pending ─────── Forward ─────▶ execute ─▶ its store
 //!                                                                  │ effects, answers
-//!   its store ◀─ take_entries ◀────── Append ─────── send_entries ◀─ log_batch
+//!   its store ◀─ handle_entries ◀──── Append ─────── send_entries ◀─ log_batch
 //!       └─▶ confirm ───────────────── Confirm ─────▶ commit
 //!             └─▶ answer_pending ─▶ Output::Reply
 //! ```
 //!
-//! Each part owns its state. A rule that depends on several parts is a function of a read-only `View`,
-//! and only `replica/` carries its decision out.
+//! # Layers
 //!
-//! | in reading order | contents |
-//! |---|---|
-//! | `replica/` | the public methods; `replication` has the path above |
-//! | `state`, `view` | a replica's states, and what follows from them |
-//! | `log/` | the entries, their compaction, and their readers |
-//! | `election/`, `admission` | who leads, and whose word counts |
-//! | `leader/`, `follower/` | the two roles |
-//! | `repair` | undoing an uncommitted suffix |
-//! | `rejection/` | repairing the keys of effects that a store has rejected |
-//! | `request/` | operations that wait, and what their answers promise |
-//! | `volume/`, `resume` | what outlasts a restart, and how a replica goes on from it |
-//! | `remote/` | other datacenters, which read the log or take it over |
-//! | `local/` | the writes that those datacenters answer themselves |
-//! | `store/` | the seam to the data |
-//! | `group/`, `report`, `message/` | what replicas know of each other, and how they say it |
-//! | `workload`, `limits` | every wait and size |
+//! A module uses only the modules after it in this table, and `cargo xtask tidy` checks that.
+//!
+//! | module | kind | contents |
+//! |---|---|---|
+//! | `local` | above the consensus | [`LocalWrites`]: the writes that another datacenter answers itself |
+//! | `replica` | owner | [`Replica`] owns the parts, and carries out the rules' decisions |
+//! | `extension` | seam | what a layer above the consensus may see and do |
+//! | `request`, `report` | results | the operations that wait, and their answers; facts for the admin port |
+//! | `rules` | rules | who votes, leads, follows and counts, as functions of the view |
+//! | `view` | view | the parts below, read-only |
+//! | `state` | part | in the order or not, the role, the admission |
+//! | `leader`, `remote`, `follower` | parts | the state of each role; channels to other datacenters |
+//! | `election`, `group`, `workload` | parts | the promise and its timers; what each peer has said; slow requests |
+//! | `pace` | part | how quick this replica is, and the pauses between handovers for slowness |
+//! | `driver`, `rejection`, `repair` | part | keeps the store in step with the log; two ways to mend its keys |
+//! | `volume` | part | what outlasts a restart |
+//! | `output`, `backlog`, `message` | for the host | what to send and to save |
+//! | `log` | part | the entries, their compaction, and their readers |
+//! | `store` | seam | the replicated state machine |
+//! | `record`, [`wire`], `interface`, [`limits`] | values | encodings, ids, settings, and every wait and size |
+//!
+//! A part's fields are private to its folder. Only plain values, such as a message, have open fields.
 
-mod admission;
-mod config;
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod backlog;
+mod driver;
 mod election;
+mod extension;
 mod follower;
 mod group;
-mod id;
+mod interface;
 mod leader;
 pub mod limits;
 mod local;
 mod log;
 mod message;
-mod now;
 mod output;
-mod protection;
+mod pace;
+mod record;
 mod rejection;
 mod remote;
 mod repair;
+#[expect(private_bounds, reason = "only this crate implements extensions")]
 mod replica;
 mod report;
 mod request;
-mod resume;
+mod rules;
 mod state;
 mod store;
 mod view;
 mod volume;
+pub mod wire;
 mod workload;
 
-pub use config::{Beginning, Config, Member, Membership};
-pub use id::{CallerId, CutId, PeerId, identify, identify_bytes};
-pub use log::{Cursor, LogReader, ReadError};
-pub use message::{Message, wire};
-pub use now::Now;
-pub use output::Output;
-pub use protection::Protection;
-pub use replica::Replica;
-pub use request::{Operation, Reply, Waiter, in_messages};
-pub use store::{
-    Dialect, Effect, EffectFormat, Expiry, Failure, KeyWrite, LocalFormat, Marking, Outcome,
-    Outcomes, PlainWrite, Requester, Step, Store, StoreCut, StoreEvent, StoreHealth, StorePhase,
-    Ticket, Transaction, Unit, WriteKind,
+pub use backlog::{Backlog, BacklogJob, BacklogPiece, Files};
+pub use interface::{
+    Beginning, Bottleneck, CallerId, Config, CutId, Member, Membership, Now, Operation, PeerId,
+    ProcessorUse, Protection, Reply, Waiter, identify, identify_bytes, in_messages,
 };
-pub use volume::{Backlog, BacklogJob, BacklogPiece, Files, VolumeEvent, VolumeJob};
+pub use local::{
+    Effect, Expiry, KeyWrite, LocalFormat, LocalStore, LocalWrites, PlainWrite, Step, Transaction,
+    WriteKind, read_message,
+};
+pub use log::{Cursor, LogReader, ReadError};
+pub use message::Message;
+pub use output::{Output, VolumeEvent, VolumeJob};
+pub use replica::Replica;
+pub use request::{Ancestry, Holding, TermStart};
+pub use store::{
+    Dialect, EffectFormat, Failure, Marking, Outcome, Outcomes, Requester, Store, StoreCut,
+    StoreEvent, StoreHealth, StorePhase, Syncing, Ticket, Unit,
+};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The waits and sizes of the order. A wait decides only which replica tries, never a result.
+//! The waits and sizes of the order. No wait here makes an entry count as committed.
 //!
 //! Silence is counted in ticks, not in time: a process that was stopped sees one tick, and reads
 //! its input before it gives a replica up.
@@ -19,8 +19,10 @@ pub const SECOND: u32 = 20;
 /// Ticks for which the preferred replica must have followed before it leads again.
 pub(crate) const HAND_BACK: u32 = 30 * SECOND;
 
-/// Ticks for which a candidate waits for votes while a replica saves its ballot.
+/// Ticks for which a candidate waits for votes while a replica saves its hard state, and at most.
 pub(crate) const SLOW_VOTE: u32 = 10 * SECOND;
+/// Ticks between two serials of a busy, durable replica. A copy of its volume is exposed from this age on.
+pub(crate) const NEW_SERIAL: u32 = 5 * SECOND;
 /// Ticks for which a peer may read its backlog.
 pub(crate) const FETCH: u32 = 5 * SECOND;
 /// Ticks without progress after which a node that resumes copies instead.
@@ -37,6 +39,8 @@ pub(crate) const DEAD_CHANNEL: u32 = 5 * SECOND;
 pub(crate) const RECENTLY_HEARD: Duration = Duration::from_millis(350);
 /// A follower that has not been in sync for this long answers no reads.
 pub(crate) const LAGGING: Duration = Duration::from_secs(1);
+/// A shorter delay never makes a replica slow, however quick its peers are.
+pub(crate) const NOTABLE_DELAY: Duration = Duration::from_millis(10);
 /// How long entries stay that all replicas have: a request that is sent again finds its answer.
 pub(crate) const ENTRY_KEPT: Duration = Duration::from_secs(1);
 /// How long the last request id of a coordinator is remembered.
@@ -64,7 +68,7 @@ pub(crate) const REPAIR_KEYS: usize = 100_000;
 /// that no commit waits for takes a tenth of the leader's time at most, however often its store rejects.
 pub(crate) const REPAIR_REST: u32 = 9;
 
-/// Local requests and builds of drafts in a store at a time, and writes in one delivery.
+/// Local requests and builds of overlays in a store at a time, and writes in one delivery.
 pub(crate) const LOCAL_TRANSACTIONS: usize = 256;
 pub(crate) const DELIVERED_WRITES: usize = 1024;
 /// Ticks without progress after which pending writes are delivered again, and by every replica.

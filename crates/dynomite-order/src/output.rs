@@ -2,10 +2,13 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use dynomite_protocol::order::OrderPosition;
 
+use crate::backlog::{BacklogJob, BacklogPiece, Job};
+use crate::interface::{CallerId, CutId, PeerId, Recipient, Reply, Waiter};
 use crate::message::{Body, Message};
-use crate::{CallerId, CutId, PeerId, Reply, StoreCut, VolumeJob, Waiter};
+use crate::store::StoreCut;
 
 /// What the host must do for a replica, in polling order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +40,7 @@ impl Outbox {
     }
 
     pub(crate) fn send(&mut self, to: PeerId, body: Body) {
-        self.push(Output::Send(to, Message(body)));
+        self.push(Output::Send(to, Message::new(body)));
     }
 
     pub(crate) fn send_or_defer(&mut self, to: PeerId, body: Body, may_wait: bool) {
@@ -46,14 +49,44 @@ impl Outbox {
         } else {
             Output::Send
         };
-        self.push(output(to, Message(body)));
+        self.push(output(to, Message::new(body)));
     }
 
     pub(crate) fn relay(&mut self, over: CallerId, body: Body) {
-        self.push(Output::Relay(over, Message(body)));
+        self.push(Output::Relay(over, Message::new(body)));
+    }
+
+    /// A replica sends nothing to itself.
+    pub(crate) fn send_to(&mut self, recipient: Recipient, body: Body) {
+        match recipient {
+            Recipient::Peer(peer) => self.send(peer, body),
+            Recipient::Channel(caller) => self.relay(caller, body),
+            Recipient::Own => {}
+        }
+    }
+
+    pub(crate) fn give(&mut self, job: Job) {
+        self.push(Output::Volume(VolumeJob::Backlog(BacklogJob::new(job))));
     }
 
     pub(crate) fn pop(&mut self) -> Option<Output> {
         self.0.pop_front()
     }
+}
+
+/// Work on the volume. A hard state must not wait behind the jobs of the backlog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeJob {
+    /// Replace the hard state by these bytes, and then report [`VolumeEvent::HardStateSaved`]. They are
+    /// shorter than 512 bytes, and any bytes may follow them in the file.
+    SaveHardState(Bytes),
+    Backlog(BacklogJob),
+}
+
+/// The outcome of a [`VolumeJob`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeEvent {
+    /// No later start can find an earlier hard state, even after a power cut. It may find none.
+    HardStateSaved,
+    Read(BacklogPiece),
 }

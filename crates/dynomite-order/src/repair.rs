@@ -12,11 +12,12 @@
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::order::LogIndex;
 
 use crate::limits::REPAIR_KEYS;
 use crate::log::{Entry, Log};
 use crate::message::Join;
-use crate::{EffectFormat, Unit};
+use crate::store::{EffectFormat, Unit};
 
 fn units<'a>(
     format: &'static dyn EffectFormat,
@@ -53,7 +54,7 @@ fn spread(
 }
 
 /// The effects after `common` that this replica has acknowledged at `DC_ONE`.
-pub(crate) fn acknowledged(log: &Log, common: u64) -> Bytes {
+pub(crate) fn acknowledged(log: &Log, common: LogIndex) -> Bytes {
     let effects = log
         .acknowledged_after(common)
         .map(|entry| &entry.effects[..]);
@@ -83,7 +84,7 @@ pub(crate) fn damaged_keys(
 pub(crate) fn replay(
     format: &'static dyn EffectFormat,
     log: &Log,
-    common: u64,
+    common: LogIndex,
     mut damaged: BTreeSet<Bytes>,
 ) -> BytesMut {
     let mut commands = BytesMut::new();
@@ -134,11 +135,13 @@ pub(crate) fn merge(
 
 #[cfg(test)]
 mod tests {
+
     use std::time::Duration;
 
     use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
     use super::*;
+    use crate::interface::Attempt;
 
     /// One command on each line.
     struct Lines;
@@ -175,7 +178,7 @@ mod tests {
         let acknowledged = Bytes::from([load.clone(), effect(&["SET", "a", "1"])].concat());
         let join = Join {
             term: Term::default(),
-            attempt: 1,
+            attempt: Attempt(1),
             common: EntryId::default(),
             has_suffix: true,
             keys: Lines
@@ -183,7 +186,7 @@ mod tests {
                 .flat_map(|unit| unit.keys)
                 .collect(),
             acknowledged: Bytes::new(),
-            copied_at: 0,
+            copied_at: LogIndex(0),
             origins: Vec::new(),
         };
         let mut log = Log::at(&OrderPosition::default());

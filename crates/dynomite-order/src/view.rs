@@ -1,51 +1,60 @@
 //! A read-only view of a replica, for the rules that depend on several of its parts.
 
-use dynomite_protocol::home::HomeWish;
-use dynomite_protocol::order::{BacklogSize, OrderPosition, Term};
+use std::time::Duration;
 
-use crate::admission::{Admission, Debt};
+use dynomite_protocol::home::HomeWish;
+use dynomite_protocol::order::{BacklogSize, LogIndex, OrderPosition};
+
 use crate::election::Election;
-use crate::follower::{Follower, Lag};
-use crate::group::{Group, Peer};
+use crate::follower::{Backfill, Lag};
+use crate::group::{Group, Peer, RoundTrips};
+use crate::interface::{Config, NodeId, Now, Protections};
 use crate::leader::Leader;
-use crate::limits::{ALONE, MOST_PATIENCE};
+use crate::limits::{ALONE, LAGGING, MOST_PATIENCE, SILENT, SLOW_VOTE, TICK};
 use crate::log::Log;
-use crate::message::Stance;
-use crate::protection::Protections;
-use crate::remote::{Remotes, epoch, reader};
-use crate::resume::{self, Resume};
-use crate::state::{Life, Role, Source};
-use crate::volume::{Ballot, Volume};
+use crate::message::PeerState;
+use crate::pace::Pace;
+use crate::remote::{Channel, Reader, Remotes};
+use crate::state::{Admission, Life, Resume, Role, Source};
+use crate::store::{StoreHealth, StorePhase};
+use crate::volume::{Debt, HardState, Volume};
 use crate::workload::Workload;
-use crate::{Config, Now, StoreHealth, StorePhase};
 
 pub(crate) struct View<'a> {
-    pub(crate) id: u64,
-    pub(crate) now: Now,
-    pub(crate) config: &'a Config,
-    pub(crate) group: &'a Group,
-    pub(crate) remotes: &'a Remotes,
-    pub(crate) life: &'a Life,
-    pub(crate) source: &'a Source,
-    pub(crate) role: &'a Role,
-    pub(crate) admission: &'a Admission,
-    pub(crate) election: &'a Election,
-    pub(crate) lag: &'a Lag,
-    pub(crate) workload: &'a Workload,
-    pub(crate) volume: Option<&'a Volume>,
-    pub(crate) resume: Resume,
-    pub(crate) phase: StorePhase,
-    pub(crate) health: StoreHealth,
-    pub(crate) applied: u64,
-    pub(crate) deviates: bool,
+    pub id: NodeId,
+    pub now: Now,
+    pub config: &'a Config,
+    pub group: &'a Group,
+    pub remotes: &'a Remotes,
+    pub life: &'a Life,
+    pub source: &'a Source,
+    pub role: &'a Role,
+    pub admission: &'a Admission,
+    pub election: &'a Election,
+    pub lag: &'a Lag,
+    pub backfill: &'a Backfill,
+    pub workload: &'a Workload,
+    pub pace: &'a Pace,
+    pub volume: Option<&'a Volume>,
+    pub resume: Resume,
+    pub phase: StorePhase,
+    pub health: StoreHealth,
+    pub is_leader_pinned: bool,
+    pub applied: LogIndex,
+    pub deviates: bool,
     /// The store has rejected an effect, and its keys are not repaired yet.
-    pub(crate) is_damaged: bool,
-    pub(crate) protections: Protections,
+    pub is_damaged: bool,
+    pub protections: Protections,
 }
 
 impl View<'_> {
+    /// Whether a needless change of the leader would interrupt a copy of the store, or the host's work.
+    pub(crate) fn keeps_leader(&self) -> bool {
+        self.health.is_copied || self.is_leader_pinned
+    }
+
     pub(crate) fn home(&self) -> Option<&HomeWish> {
-        self.config.wish.as_ref()?.home.as_ref()
+        self.config.desired.as_ref()?.home.as_ref()
     }
 
     /// See [`OrderPosition::history`].
@@ -74,17 +83,15 @@ impl View<'_> {
         is_on && self.life.log().is_some_and(has_store)
     }
 
-    /// Whether neither its leader's log nor a backlog continues its own log.
-    pub(crate) fn needs_copy(&self) -> bool {
-        reader::needs_copy(self)
-            || self.lag.is_too_far()
-                && !self
-                    .life
-                    .log()
-                    .is_some_and(|log| self.lag.backfill().has_hope(self.group, log))
+    /// Whether a reader's operations can succeed: its source serves, and their entries would arrive in time.
+    pub(crate) fn reaches_home(&self) -> bool {
+        let source = self.role.reader().and_then(Reader::accepted_source);
+        let channel = source.and_then(|it| self.remotes.get(it));
+        let patience = LAGGING.max(self.config.timeout);
+        channel.is_some_and(Channel::serves) && self.lag.was_in_sync_within(self.now, patience)
     }
 
-    /// Whether it confirms nothing until it has saved another ballot.
+    /// Whether it confirms nothing until it has saved another hard state.
     pub(crate) fn rests(&self) -> bool {
         self.role.is_waiting() && !self.may_follow()
     }
@@ -92,21 +99,23 @@ impl View<'_> {
     /// Whether the winner of its promised term leads.
     pub(crate) fn hears_leader(&self) -> bool {
         self.group
-            .stances()
-            .any(|it| it.leads == Some(self.election.promised()))
+            .states()
+            .any(|it| it.leads() == Some(self.election.promised()))
     }
 
     /// What it must remember if it ends now.
-    pub(crate) fn ballot(&self) -> Ballot {
+    pub(crate) fn hard_state(&self) -> HardState {
         let debt = match *self.admission {
             Admission::Awaited => None,
             Admission::Suspended(debt) => Some(debt),
             Admission::Granted => self.life.log().map(|log| log.position().into()),
         };
-        Ballot {
+        // In a durable ring, the next hard state is saved before a confirmation counts.
+        let confirms_nothing = self.rests() || self.is_durable() && !self.admission.is_granted();
+        HardState {
             promised: self.election.promised(),
             debt: debt.map(|debt| Debt {
-                up_to: debt.up_to.filter(|_| self.rests()),
+                up_to: debt.up_to.filter(|_| confirms_nothing),
                 ..debt
             }),
             lineage: self.volume.map_or(0, Volume::lineage),
@@ -114,45 +123,46 @@ impl View<'_> {
     }
 
     /// A replica neither joins a leader nor wins before this holds.
-    pub(crate) fn has_saved_ballot(&self) -> bool {
+    pub(crate) fn has_saved_state(&self) -> bool {
         self.volume
-            .is_none_or(|it| it.ballot().holds(self.ballot()))
+            .is_none_or(|it| it.hard_state().holds(self.hard_state()))
     }
 
     pub(crate) fn is_saving(&self) -> bool {
-        self.volume.is_some_and(|it| it.ballot().is_saving())
+        self.volume.is_some_and(|it| it.hard_state().is_saving())
     }
 
-    /// A vote is told only once it is saved. A candidate may ask at once, because its own vote takes effect
-    /// only when it wins.
-    fn told_promise(&self) -> Term {
-        let promised = self.election.promised();
-        let saved = self.volume.filter(|_| promised.leader != self.id);
-        saved.map_or(promised, |it| it.ballot().saved().promised)
-    }
-
-    /// Earlier sidecars do not ask for this, and would put the bookmark into backups.
-    pub(crate) fn keeps_bookmarks(&self) -> bool {
+    /// Earlier sidecars do not ask for this, and would put the applied position into backups.
+    pub(crate) fn saves_position(&self) -> bool {
         self.volume.is_some()
             && self
                 .config
-                .wish
+                .desired
                 .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))
     }
 
-    /// The lineage of the store's bookmark; `None` if the store must have no bookmark.
+    /// Whether the store's files are to be the replica's synced log.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.config.is_durable() && self.saves_position()
+    }
+
+    pub(crate) fn saved_lineage(&self) -> u64 {
+        self.volume.map_or(0, |it| it.hard_state().saved().lineage)
+    }
+
+    /// The lineage of the store's applied position; `None` if the store can have no exact one.
     pub(crate) fn lineage(&self) -> Option<u64> {
         // Before the first commit, the history may still change.
         let is_lasting = self
             .life
             .based_log()
-            .is_some_and(|log| log.committed() > 0 && !log.has_ended());
+            .is_some_and(|log| log.committed() > LogIndex::ZERO && !log.has_ended());
         let lineage = self.volume?.lineage();
-        (lineage != 0 && is_lasting && self.keeps_bookmarks() && !self.deviates).then_some(lineage)
+        (lineage != 0 && is_lasting && self.saves_position() && !self.deviates).then_some(lineage)
     }
 
     pub(crate) fn yields(&self) -> bool {
-        self.config.wish.is_some_and(|it| it.yields)
+        self.config.desired.is_some_and(|it| it.yields)
     }
 
     pub(crate) fn may_lead(&self) -> bool {
@@ -183,13 +193,13 @@ impl View<'_> {
     /// Whether this replica knows a leader that has a majority, or that was just elected. The
     /// leader may be this replica.
     pub(crate) fn knows_majority(&self) -> bool {
-        reader::reaches_home(self)
+        self.reaches_home()
             || self.role.leader().is_some_and(Leader::is_just_elected)
             || self.is_followed_by_majority()
-            || self.group.with_logs().any(|(stance, position)| {
-                let is_valid = stance.leads >= Some(self.election.promised())
+            || self.group.with_logs().any(|(state, position)| {
+                let is_valid = state.leads() >= Some(self.election.promised())
                     || position.history != self.history();
-                (stance.majority || stance.just_elected) && is_valid
+                (state.has_majority() || state.is_just_elected()) && is_valid
             })
     }
 
@@ -197,9 +207,9 @@ impl View<'_> {
     pub(crate) fn has_quorum(&self) -> bool {
         let leader = self.followed().and_then(Peer::heard);
         let has_majority =
-            self.is_followed_by_majority() || leader.is_some_and(|it| it.stance.majority);
+            self.is_followed_by_majority() || leader.is_some_and(|it| it.state.has_majority());
         let hands_over = self.election.promised().heir().is_some();
-        has_majority && !hands_over || reader::reaches_home(self)
+        has_majority && !hands_over || self.reaches_home()
     }
 
     /// Whether the majority has been missing for longer than an election takes.
@@ -216,8 +226,22 @@ impl View<'_> {
         }
     }
 
+    /// Ticks for which a candidate waits for votes, and a new leader for its followers. With a fixed wait,
+    /// a slow network would never finish an election.
+    pub(crate) fn election_ticks(&self) -> u32 {
+        let round_trip = self.group.round_trip_to_majority(RoundTrips::shortest);
+        let ticks = u32::try_from(3 * round_trip.as_millis() / TICK.as_millis());
+        ticks.map_or(SLOW_VOTE, |it| it.clamp(SILENT, SLOW_VOTE))
+    }
+
+    /// The requests that arrived before this time have timed out.
+    pub(crate) fn timed_out_before(&self) -> Duration {
+        let timeout = self.config.timeout;
+        self.workload.timed_out_before(self.now, timeout)
+    }
+
     /// Whether the own store has a slow or large request, or its entry is on the way to a follower.
-    pub(crate) fn works(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         let sends = self
             .role
             .leader()
@@ -226,7 +250,7 @@ impl View<'_> {
     }
 
     /// See [`OrderPosition::level`].
-    pub(crate) fn is_level(&self) -> bool {
+    pub(crate) fn is_in_sync(&self) -> bool {
         match self.role {
             Role::Leader(_) => true,
             Role::Follower(_) | Role::Reader(_) => {
@@ -242,44 +266,15 @@ impl View<'_> {
 
         Some(OrderPosition {
             unconfirmed: log.unconfirmed(),
-            level: self.is_level(),
+            level: self.is_in_sync(),
             ..log.position_at(self.applied)
         })
     }
 
-    /// See [`Stance::preference`].
+    /// See [`PeerState::preference`].
     pub(crate) fn preference(&self) -> u64 {
-        let yields = if self.yields() { Stance::YIELDS } else { 0 };
-        self.health.rank << u32::BITS | yields | self.group.preference()
-    }
-
-    pub(crate) fn stance(&self) -> Stance {
-        Stance {
-            id: self.id,
-            away: !self.config.serves || self.life.is_lost(),
-            active: self.is_active() && !self.lag.is_too_far(),
-            promised: self.told_promise(),
-            stands: self.election.stands(),
-            admitted: self.admission.is_granted(),
-            began: *self.source == Source::Own,
-            fit: self.is_fit(),
-            copied: self.health.is_copied,
-            orphaned: !self.knows_majority(),
-            overrun: matches!(self.life, Life::Lost { overrun: true }) || self.health.is_endless,
-            preference: self.preference(),
-            leads: self.role.leader().map(Leader::term),
-            majority: self.is_followed_by_majority(),
-            just_elected: self.role.leader().is_some_and(Leader::is_just_elected),
-            follows: self.role.follower().map(Follower::term),
-            successor: self.election.successor(),
-            works: self.works(),
-            serial: self.volume.map_or(0, |it| it.ballot().serial()),
-            saves: self.is_saving(),
-            has_backlog: self.volume.is_some_and(|it| it.archived().is_some()),
-            farewell: self.election.has_said_farewell(),
-            files_of: resume::history_of_files(self),
-            ready_to_inherit: epoch::is_ready_to_inherit(self),
-            level: reader::reaches_home(self) && self.lag.is_in_sync(self.now),
-        }
+        let yields = if self.yields() { PeerState::YIELDS } else { 0 };
+        let slow = self.pace.bottleneck().map_or(0, |_| PeerState::SLOW);
+        self.health.rank << u32::BITS | slow | yields | self.group.preference()
     }
 }

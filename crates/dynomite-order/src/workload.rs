@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT;
 
-use crate::Now;
+use crate::interface::Now;
 use crate::limits::{MOST_PATIENCE, TICK};
 
 #[derive(Debug, Clone, Default)]

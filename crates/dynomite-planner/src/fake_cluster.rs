@@ -2,6 +2,7 @@
 
 mod access;
 mod actions;
+mod advice;
 mod controllers;
 mod datacenters;
 mod engines;
@@ -14,8 +15,8 @@ mod stores;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Account, Call, CallOutcome, CompareReport, NodeDesired, OrderFacts, ProofKind, Received,
-    RestoreReport, SnapshotReport, StoreFacts, StoreKind,
+    Account, AppliedPosition, Call, CallOutcome, CompareReport, NodeDesired, OrderFacts, ProofKind,
+    Received, RestoreReport, SnapshotReport, StoreFacts, StoreKind,
 };
 use dynomite_api::crd::DynomiteCluster;
 use jiff::{SignedDuration, Timestamp};
@@ -23,16 +24,14 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use crate::api_replies::TrialVerdict;
-use crate::backup::tests::storage;
-use crate::cluster::{Cluster, Defaults};
-use crate::observed::Observed;
-use crate::plan::{Outcome, Plan, Resources, StepName};
-use crate::repair::schedule::NextComparison;
+use crate::capabilities::backup::tests::storage;
+use crate::observed::{Observed, Resources, TrialVerdict};
+use crate::plan::{NextComparison, Pass, Plan, StepName};
 use crate::ring::Ring;
-use crate::status::status;
-use crate::step::Pass;
-use crate::steps::plan;
+use crate::spec::{Cluster, Defaults};
+use crate::status::{Outcome, status};
+use crate::steps::{history, plan};
+use crate::turns::Underway;
 use crate::wait::Wait;
 
 pub(crate) use engines::Engines;
@@ -107,6 +106,8 @@ pub(crate) struct Life {
     pub(crate) served_until: Option<Timestamp>,
     /// The account of the writes in its files.
     pub(crate) account: Option<Account>,
+    /// The position in its files.
+    pub(crate) bookmark: Option<AppliedPosition>,
     /// Since when it has been without a proof.
     pub(crate) unproven_since: Option<Timestamp>,
     /// Its donor.
@@ -221,7 +222,9 @@ impl FakeCluster {
     }
 
     pub(crate) fn plan(&self) -> Plan {
-        plan(&self.cluster(), &self.observed, self.now)
+        let plan = plan(&self.cluster(), &self.observed, self.now);
+        advice::check(&plan);
+        plan
     }
 
     /// Calls a part of the planner with the input of a first step.
@@ -232,7 +235,8 @@ impl FakeCluster {
             cluster: &cluster,
             observed: &self.observed,
             ring: &ring,
-            history: crate::history::of(&cluster, &self.observed, &ring, self.now),
+            underway: &Underway::new(&cluster, &self.observed, &ring, self.now),
+            history: history::of(&cluster, &self.observed, &ring, self.now),
             now: self.now,
             earlier: &Plan::default(),
             compared: &NextComparison::default(),

@@ -1,128 +1,111 @@
 //! Every decision of the operator as pure functions: the spec and the observed state go in, a plan and a status come out.
 //!
-//! ```text
-//! DynomiteCluster --Cluster::new--> Cluster --+
-//!                                             +--plan--> Plan { actions, waits }
-//! lists, node reports ----> Observed ---------+             |
-//!                                                           | the operator acts
-//!                                             status <--- Outcome
-//! ```
-//!
 //! There is no client, clock or randomness: the time is an argument. The operator remembers no
 //! progress, so every pass starts from the observed state.
 //!
-//! The files, in reading order:
+//! # A pass
 //!
-//! | part | files |
-//! |---|---|
-//! | input | `cluster`, `settings`, `store_kind`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `object_names`, `tokens`, `hash_tag`, `recreated_ring`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `ownership` |
-//! | output | `plan`, `wait`, `reason/`, `status` |
-//! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
-//! | may this pod go? | `safety/` |
-//! | Kubernetes objects | `objects/` builds them, `provisioning/` applies and deletes them |
-//! | passwords, TLS, network policy | `access/` |
-//! | a node gets data | `warm_up/` (grants, donors, the queue of copies), `recovery/` (no replica has a proof) |
-//! | one leader for each token | `write_order` |
-//! | datacenters that follow a home | `home/` |
-//! | replicas differ | `repair/` |
-//! | a change of the spec | `pod_resources/`, `roll/`, `trial/` (dry runs), `removed_racks` |
-//! | a change of size | `rescale/` |
-//! | the whole ring stops and starts | `hibernation` |
-//! | a node is lost | `replacement/` |
-//! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `history`, `bucket_tasks`, `rest_calls`, `orphans`, `url_secrets` |
-//! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
-//! | tests | `fake_cluster`, `tests/` |
+//! ```text
+//! Cluster::new       1. checks the resource, and resolves its defaults
+//! Observed           2. the operator lists the objects, and asks each node for its report
+//! plan               3. decides what to do now
+//! ├ Ring::new           joins each declared node with its pod, its claim and its report
+//! ├ Underway::new       finds the operations that others may have to wait for
+//! └ each of STEPS       gets a Pass, and returns a Step with actions and waits; for example:
+//!   └ roll              finds an outdated pod
+//!     ├ Pass::is_moving   has an earlier step taken a node out?
+//!     ├ safety::may_roll  can the ring spare this node?
+//!     └ Action::Evict     or Wait::MayNotLeave, with the reason
+//! Outcome            4. the operator carries out the Plan, and notes what has failed
+//! status             5. reports the ring, the waits and the failures
+//! ```
+//!
+//! # Layers
+//!
+//! A module uses only the modules below it in this table, and `cargo xtask tidy` checks that.
+//!
+//! | module | main types | contents |
+//! |---|---|---|
+//! | `status` | [`Outcome`] | the status after a pass |
+//! | `steps` | | the order of the steps, and the steps that join several capabilities |
+//! | `capabilities` | | what the operator can do, such as a roll, a backup or a change of size |
+//! | `plan` | [`Plan`], [`Action`], `Pass`, `Step` | the input and the decisions of a step |
+//! | `turns` | `Underway` | which work is under way, so that other work can wait for it |
+//! | `objects` | | the Kubernetes objects as the operator wants them |
+//! | [`safety`] | | whether the ring can spare a node |
+//! | `ring` | [`Ring`], [`Node`] | what follows from the spec and the observed state together |
+//! | `observed` | [`Observed`] | objects, reports, and the API server's replies |
+//! | `wait` | [`Wait`], [`Notice`] | why something does not happen yet |
+//! | `spec` | [`Cluster`] | the checked resource, and the names of its objects |
+//! | `reason` | | the reasons in statuses and Events |
+//! | `helpers` | | digests, quantities, and `kubectl` commands for messages |
+//!
+//! Tests run whole passes against `fake_cluster`.
+//!
+//! # Adding a capability
+//!
+//! 1. Check its fields in `spec`, and add the facts that it needs to `observed`. State that other
+//!    capabilities read too goes into `ring`.
+//! 2. Give it a module in `capabilities`, with a function from a `Pass` to a `Step`. That function
+//!    asks `safety` before it takes a node out, and `Underway` whether other work goes first.
+//! 3. List the function in `STEPS`, and decide in `steps/suspension.rs` whether it waits for a restore.
+//!    Orders to the nodes go into `steps/node_documents.rs`.
+//! 4. Name its waits and Events in `reason`.
 
-mod access;
-mod api_replies;
-mod backup;
-mod backup_store;
-mod bucket_tasks;
-mod cluster;
-mod damaged_backups;
-mod digest;
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod capabilities;
 #[cfg(test)]
 mod fake_cluster;
-mod hash_tag;
-mod hibernation;
-mod history;
-mod home;
-mod kubectl;
-mod object_names;
+mod helpers;
 mod objects;
 mod observed;
-mod orphans;
-mod ownership;
 mod plan;
-mod pod_blockers;
-mod pod_resources;
-pub mod pod_status;
-mod provisioning;
-mod quantity;
 mod reason;
-mod recovery;
-mod recreated_ring;
-mod remotes;
-mod removed_racks;
-mod repair;
-mod replacement;
-mod rescale;
-mod rest_calls;
-mod restore;
 mod ring;
-mod roll;
 pub mod safety;
-mod settings;
+mod spec;
 mod status;
-mod step;
 mod steps;
-mod store_kind;
 #[cfg(test)]
 mod tests;
-mod tokens;
-pub mod trial;
-mod url_secrets;
+mod turns;
 mod wait;
-mod warm_up;
-mod write_order;
 
-pub use access::{
-    AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,
-    password_of,
-};
-pub use api_replies::{Contest, EvictionRefused, GrowthTrial, LatestReplies, Trial, TrialVerdict};
-pub use backup::{Due, backups_need_stores, due};
-pub use orphans::{Orphaned, orphaned_backup, orphaned_restore};
-
-pub use bucket_tasks::TaskState;
-pub use cluster::{Cluster, DeclaredRack, Defaults, Violation, Violations};
-pub use digest::digest;
-pub use home::journals::local_write_figures;
-pub use home::lag::DatacenterLag;
+pub use capabilities::access::password_of;
+pub use capabilities::backup::backups_need_stores;
+pub use capabilities::provisioning::certificates::renewal_time;
+pub use capabilities::provisioning::drift::{FieldDifference, differences};
+pub use helpers::digest;
 pub use objects::knows_same_zone;
+pub use observed::ownership::{is_ours, other_ring};
 pub use observed::{
-    Claims, HOST_LABELS, KubernetesNode, Observed, ResizeRefused, Scratch, SecretFacts, Seen,
-    VolumeFacts,
+    AccessSources, ByContainer, CONTEST_LOST, CertificateFacts, Claims, Contest, Described,
+    EvictionRefused, GrowthTrial, HOST_LABELS, KubernetesNode, LatestReplies, Observed,
+    ResizeRefused, Resources, Scratch, SecretFacts, Seen, SourceObject, TaskState, Trial,
+    TrialVerdict, VolumeFacts, pod_status, trial,
 };
-pub use ownership::{is_ours, other_ring};
 pub use plan::{
-    Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
-    Plan, Planned, Resources, StepName, Waiting,
+    AccessWrite, Action, AsSeen, Certificates, Content, EventKind, Object, Plan, Planned, StepName,
+    Waiting, event_digest,
 };
-pub use provisioning::certificates::renewal_time;
-pub use provisioning::drift::{FieldDifference, differences};
-pub use provisioning::foreign_changes::CONTEST_LOST;
-pub use remotes::{DescribeUrl, Described, REMOTE_NODES_MAX, Remote, read_description};
-pub use rescale::{ChangeProgress, RescaleState};
+pub use ring::home::journals::local_write_figures;
+pub use ring::home::lag::DatacenterLag;
 pub use ring::missed_writes::{Behind, SyncState};
 pub use ring::quorum_racks::{Counted, Headroom};
-pub use ring::{Node, Ring};
-pub use settings::InvalidSetting;
+pub use ring::remotes::{REMOTE_NODES_MAX, read_description};
+pub use ring::rescale::{ChangeProgress, RescaleState};
+pub use ring::tokens::{RECORD_KEY, Tokens};
+pub use ring::{Node, POD_TERMINATES, Ring};
+pub use spec::cron::{Due, due};
+pub use spec::datacenters::{DescribeUrl, Remote};
+pub use spec::settings::InvalidSetting;
+pub use spec::{
+    Cluster, DeclaredRack, Defaults, ObjectKind, SourceKind, SourceName, Violation, Violations,
+};
 pub use status::grace::GracePeriods;
-pub use status::nodes::POD_TERMINATES;
-pub use status::{invalid_status, status};
-pub use step::event_digest;
+pub use status::{Failure, Outcome, invalid_status, status};
+pub use steps::orphans::{Orphaned, orphaned_backup, orphaned_restore};
 pub use steps::{blocked_by_spec, plan};
-pub use tokens::{RECORD_KEY, Tokens};
 pub use wait::{Lost, Notice, Wait, Weight};

@@ -13,6 +13,7 @@
 //! | `dnode` | the peer protocol |
 //! | `received` | which numbered writes a node has, and which it lacks |
 //! | `order` | one order for a token's writes: positions, and an engine's report |
+//! | `applied_position` | the position that a store keeps with its data |
 //! | `home` | datacenters that follow a home: epochs, and an engine's report |
 //! | `ring_map`, `rescale` | a ring that changes its size: who owns a key, moves, and an engine's report |
 //! | `replication` | the replication stream between a donor and its replica |
@@ -26,9 +27,12 @@
 //! size that a peer merely declared: buffers grow with the bytes that arrived, and every parser
 //! takes its [`limits`] as an argument.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 #[cfg(feature = "serde")]
 pub mod access;
 pub mod acl;
+pub mod applied_position;
 pub mod backoff;
 #[cfg(feature = "x509")]
 pub mod certificate;

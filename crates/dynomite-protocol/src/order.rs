@@ -4,6 +4,7 @@
 //! a log. The other replicas repeat the entries. The protocol itself is in `dynomite-order`.
 
 use std::fmt;
+use std::ops::Add;
 use std::time::Duration;
 
 use crate::home::{HomeFacts, HomeWish, Tally};
@@ -51,16 +52,51 @@ pub const BACKLOG_FOLDER: &str = "backlog";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Term {
-    /// Grows with each election; 0 for a replica that leads without an election.
+    /// Grows with each election; 0 for a replica that leads without an election. With a home datacenter,
+    /// its bits also hold the epoch, the home and the heir.
     pub counter: u64,
     /// A random number of the leader, so that no term has two leaders.
     pub leader: u64,
 }
 
 impl Term {
-    /// Whether a majority has voted for the leader.
+    /// Whether the term belongs to an election, won or not.
     pub fn is_elected(self) -> bool {
         self.counter > 0
+    }
+}
+
+/// The place of an entry in a log, from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct LogIndex(pub u64);
+
+impl LogIndex {
+    /// Stands for the data before the first entry.
+    pub const ZERO: Self = Self(0);
+    pub const MAX: Self = Self(u64::MAX);
+    /// More entries than a term can have: 100,000 a second for five years. The log of a leader that has
+    /// crashed in a durable ring goes on so far after its term's first entry.
+    pub const TERM_SPAN: u64 = 1 << 44;
+
+    /// How many entries this index is ahead of `earlier`; 0 if it is not ahead.
+    pub fn since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
+    }
+
+    /// The index so many entries earlier, or [`ZERO`](Self::ZERO).
+    #[must_use]
+    pub fn back(self, entries: u64) -> Self {
+        Self(self.0.saturating_sub(entries))
+    }
+}
+
+impl Add<u64> for LogIndex {
+    type Output = Self;
+
+    fn add(self, entries: u64) -> Self {
+        Self(self.0 + entries)
     }
 }
 
@@ -69,11 +105,10 @@ impl Term {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryId {
     pub term: Term,
-    /// The entry's number, from 1; 0 stands for the data before the first entry.
-    pub number: u64,
+    pub number: LogIndex,
 }
 
-/// The entries that a store has executed.
+/// A place in a log: its end in a heartbeat, and the last entry that the store has executed in a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct OrderPosition {
@@ -84,12 +119,12 @@ pub struct OrderPosition {
     pub base: u64,
     pub term: Term,
     /// The number of the last entry.
-    pub last: u64,
+    pub last: LogIndex,
     /// The last entry of an elected leader. The replica with the highest one has every write that a
     /// majority acknowledged.
     pub elected: EntryId,
     /// Entries up to this number are known to be on a majority.
-    pub committed: u64,
+    pub committed: LogIndex,
     /// How many later entries have a write that was acknowledged at `DC_ONE`.
     pub unconfirmed: u64,
     /// Whether the replica leads, or gets its leader's entries without delay.
@@ -112,10 +147,11 @@ impl OrderPosition {
     /// How many entries `other` is ahead; at least 1 if it is ahead at all.
     pub fn lags(&self, other: &Self) -> u64 {
         let is_ahead = (other.elected, other.last) > (self.elected, self.last);
-        if is_ahead {
-            other.last.saturating_sub(self.last).max(1)
-        } else {
-            0
+        match other.last.since(self.last) {
+            _ if !is_ahead => 0,
+            // Nobody knows how many entries a crashed leader has written.
+            entries if entries > LogIndex::TERM_SPAN / 2 => 1,
+            entries => entries.max(1),
         }
     }
 }
@@ -185,6 +221,13 @@ pub struct OrderFacts {
     pub conflicts: u64,
     /// Whether the store keeps its position with its data, so that the node may resume after a restart.
     pub resumable: bool,
+    /// The [lineage](crate::applied_position::AppliedPosition::lineage) in its saved votes; 0 if they have
+    /// none. Absent at earlier engines, which also ignore [`OrderWish::is_durable`].
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub lineage: Option<u64>,
+    /// Whether the replica is admitted, and has each entry on its disk before it confirms that entry.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub is_durable: bool,
     /// Present from the order to resume until the node serves or has a copy.
     pub resumption: Option<Resumption>,
     /// Earlier engines ignore the home in a wish, and would elect a leader in each datacenter.
@@ -263,11 +306,13 @@ pub struct OrderWish {
     pub home: Option<HomeWish>,
     /// Outside the home, plain writes are answered locally, until so many bytes of them are pending.
     pub local_writes: Option<u64>,
+    /// A write is answered when a majority has it on disk. The store must be set to sync.
+    pub is_durable: bool,
 }
 
 impl OrderWish {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>` and `yields`, each behind a semicolon.
+    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `disk` and `yields`, each behind a semicolon.
     /// Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
@@ -277,6 +322,7 @@ impl OrderWish {
             wait: number("wait=").map(Duration::from_secs),
             backlog: number("volume=").map_or(in_memory, BacklogSize::OnVolume),
             yields: parts().any(|part| part == "yields"),
+            is_durable: parts().any(|part| part == "disk"),
             local_writes: number("local="),
             home: parts().find_map(|part| HomeWish::parse(part.strip_prefix("home=")?)),
         })
@@ -300,6 +346,7 @@ impl fmt::Display for OrderWish {
         if let Some(bytes) = self.local_writes {
             write!(f, "; local={bytes}")?;
         }
+        f.write_str(if self.is_durable { "; disk" } else { "" })?;
         f.write_str(if self.yields { "; yields" } else { "" })
     }
 }
@@ -318,6 +365,7 @@ mod tests {
                 yields: wait.is_some(),
                 home: None,
                 local_writes: None,
+                is_durable: wait.is_none(),
             };
             assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
         }
@@ -329,7 +377,7 @@ mod tests {
     #[test]
     fn a_later_term_is_ahead_of_a_longer_log() {
         let at = |counter, last| {
-            let term = Term { counter, leader: 1 };
+            let (term, last) = (Term { counter, leader: 1 }, LogIndex(last));
             OrderPosition {
                 term,
                 last,
@@ -339,6 +387,7 @@ mod tests {
         };
         assert_eq!(at(1, 10).lags(&at(1, 14)), 4);
         assert_eq!(at(1, 14).lags(&at(2, 10)), 1);
+        assert_eq!(at(1, 14).lags(&at(1, LogIndex::TERM_SPAN)), 1);
         assert_eq!(at(2, 10).lags(&at(1, 14)), 0);
     }
 }

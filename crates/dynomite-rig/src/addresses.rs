@@ -1,6 +1,7 @@
 //! Addresses on loopback that no other test uses.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Where one node listens.
@@ -32,10 +33,19 @@ impl Addresses {
 
 /// A free port of 127.0.0.1, below the range of outgoing connections, which could take it meanwhile.
 pub fn free_port() -> u16 {
+    const BLOCK: u16 = 1000;
+    /// A port is bound only some time after it was found free, so processes must not share a block.
+    /// The UDP socket at a block's first port claims the block until the process ends.
+    static CLAIM: LazyLock<UdpSocket> = LazyLock::new(|| {
+        let claim = |block: u16| UdpSocket::bind(("127.0.0.1", block * BLOCK)).ok();
+        let found = (11..32).find_map(claim);
+        found.expect("all blocks of ports are taken: run fewer test programs at a time")
+    });
     static GIVEN: AtomicU32 = AtomicU32::new(0);
+    let first = CLAIM.local_addr().unwrap().port();
     loop {
-        let next = std::process::id() % 100 * 211 + GIVEN.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(11_000 + next % 21_100).unwrap();
+        let next = GIVEN.fetch_add(1, Ordering::Relaxed) % u32::from(BLOCK);
+        let port = first + u16::try_from(next).unwrap();
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }

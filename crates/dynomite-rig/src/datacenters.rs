@@ -27,11 +27,11 @@ impl Datacenters {
         let home = Ring::start(engine, stores[0], shape);
         let following = Ring::start(engine, stores[1], shape.in_datacenter("dc2"));
         let channels = channels(&home, &following, delay);
-        for rack in following.racks() {
+        for node in following.nodes() {
             eventually("the engine is asked for the order", || {
-                following.facts(rack).wanted
+                following.facts(node).wanted
             });
-            following.copy(rack, &home, rack);
+            following.copy(node, &home, node);
         }
         let both = Self {
             channels,
@@ -50,9 +50,9 @@ impl Datacenters {
             (&self.home, HomeRole::Home),
             (&self.following, HomeRole::Following),
         ] {
-            for rack in ring.racks() {
+            for node in ring.nodes() {
                 eventually("the replica has its role in the epoch", || {
-                    let facts = ring.facts(rack);
+                    let facts = ring.facts(node);
                     assert!(!facts.needs_copy, "{facts:?}");
                     facts.majority
                         && facts
@@ -61,7 +61,9 @@ impl Datacenters {
                 });
             }
         }
-        self.home.leader();
+        for replicas in self.home.replicas() {
+            self.home.leader_among(&replicas);
+        }
     }
 
     /// Makes the following datacenter the home.
@@ -96,15 +98,17 @@ impl Datacenters {
 
 fn channels(home: &Ring, following: &Ring, delay: Duration) -> Vec<Relay> {
     let mut channels = Vec::new();
-    for rack in following.racks() {
-        let open = |at_home| {
-            Relay::channel(
-                following.channel_end(rack),
-                home.channel_end(at_home),
-                delay,
-            )
-        };
-        channels.extend(home.racks().into_iter().map(open));
+    for (readers, sources) in following.replicas().zip(home.replicas()) {
+        for reader in readers {
+            let open = |&source: &usize| {
+                Relay::channel(
+                    following.channel_end(reader),
+                    home.channel_end(source),
+                    delay,
+                )
+            };
+            channels.extend(sources.iter().map(open));
+        }
     }
     channels
 }

@@ -2,7 +2,7 @@
 //!
 //! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
 //!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
-//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars.
+//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. A [`Disk`] fails under them.
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
@@ -18,6 +18,7 @@ mod connection;
 mod datacenters;
 pub mod digest;
 mod dir;
+mod disk;
 mod groups;
 mod load;
 pub mod metrics_page;
@@ -40,6 +41,7 @@ pub use authority::{Authority, HOST, Identity, PEER};
 pub use connection::Connection;
 pub use datacenters::Datacenters;
 pub use dir::Dir;
+pub use disk::{Disk, DiskFault, Tail};
 pub use dynomite_local::{Launcher, NodeProcess};
 pub use groups::{Groups, NEW, OLD, tag_of};
 pub use load::{CLOCK, Load, Writes, burst};

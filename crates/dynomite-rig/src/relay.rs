@@ -20,6 +20,8 @@ const REDIAL_PAUSE: Duration = Duration::from_millis(50);
 struct State {
     is_cut: bool,
     is_dropped: bool,
+    /// Comes on top of the delay with which the relay has started.
+    further_delay: Duration,
     /// All bytes, if the relay is a tap.
     seen: Option<Vec<u8>>,
     /// The least length of the chunk in which a bit is flipped.
@@ -152,6 +154,10 @@ impl Relay {
         self.change(|it| it.is_cut = false);
     }
 
+    pub(crate) fn set_further_delay(&self, delay: Duration) {
+        self.change(|it| it.further_delay = delay);
+    }
+
     /// The next short answer with these bytes arrives so many times.
     pub fn spoil(&self, answer: &str, copies: usize) {
         self.change(|it| it.spoils = Some((answer.to_owned(), copies)));
@@ -204,8 +210,11 @@ fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::
                     return;
                 }
                 let mut bytes = chunk[..count].to_vec();
-                shared.0.lock().unwrap().pass(&mut bytes, is_answer);
-                if delayed.send((Instant::now(), bytes)).is_err() {
+                let mut state = shared.0.lock().unwrap();
+                state.pass(&mut bytes, is_answer);
+                let due = Instant::now() + delay + state.further_delay;
+                drop(state);
+                if delayed.send((due, bytes)).is_err() {
                     return;
                 }
             }
@@ -215,14 +224,14 @@ fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::
     forward(far, near, true)
 }
 
-/// Writes each chunk `delay` after its arrival, and closes the connection after the last chunk.
+/// Writes each chunk when it is due, and closes the connection after the last chunk.
 fn write_late(mut to: Socket, delay: Duration) -> SyncSender<(Instant, Vec<u8>)> {
     // A longer way holds more chunks.
     let room = 64 * delay.subsec_millis().max(1) as usize;
     let (sender, chunks) = sync_channel::<(Instant, Vec<u8>)>(room);
     thread::spawn(move || {
-        for (arrival, chunk) in chunks {
-            thread::sleep(delay.saturating_sub(arrival.elapsed()));
+        for (due, chunk) in chunks {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
             if to.write_all(&chunk).is_err() {
                 break;
             }

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use dynomite_local::kind_of;
 use dynomite_protocol::access::AccessFile;
 use dynomite_protocol::home::HomeWish;
 use dynomite_protocol::order::{
@@ -84,7 +85,7 @@ impl Ring {
             dir: Dir::fresh(),
         };
         let all = (0..shape.racks * shape.tokens.len()).collect::<Vec<_>>();
-        for node in all.iter().filter(|_| shape.has_volumes) {
+        for node in all.iter().filter(|_| shape.has_volumes()) {
             fs::create_dir_all(ring.volume(*node).join("log")).unwrap();
         }
         ring.members = ring.start_members(&all, stores, ring.follows());
@@ -121,6 +122,10 @@ impl Ring {
                     settings
                         .extend(on_standby.then(|| format!("replicaof 127.0.0.1 {feed_port}\n")));
                 }
+            }
+            if shape.is_durable() {
+                let syncs = kind_of(program).sync_settings().iter();
+                settings.extend(syncs.map(|(name, value)| format!("{name} {value}\n")));
             }
             // A copy leaves these files, and the next store of the node must begin empty.
             let _ = fs::remove_file(dir.join(format!("{name}.rdb")));
@@ -194,7 +199,7 @@ impl Ring {
     }
 
     /// For each token, its nodes that were not killed.
-    fn replicas(&self) -> impl Iterator<Item = Vec<usize>> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = Vec<usize>> {
         self.shape.tokens.iter().map(|token| {
             let nodes = self.nodes().into_iter();
             nodes
@@ -326,6 +331,7 @@ impl Ring {
             backlog: BacklogSize::OnVolume(256 << 20),
             home: self.shape.home,
             local_writes: self.shape.local_writes,
+            is_durable: self.shape.is_durable(),
             ..OrderWish::default()
         };
         for (node, member) in self.members.iter().enumerate() {
@@ -434,7 +440,7 @@ impl Ring {
             if !store.info("kvrocks_version").is_empty() {
                 return format!("{:?}", digest::contents(store));
             }
-            if !self.shape.has_volumes {
+            if !self.shape.has_volumes() {
                 return digest::of_store(store);
             }
             // The digest of all databases would include a follower's position.
@@ -575,6 +581,14 @@ impl Ring {
             if [(one, other), (other, one)].contains(&(*from, *to)) {
                 relay.cut();
             }
+        }
+    }
+
+    /// All messages between a rack and its peers take so much longer.
+    pub fn delay(&self, rack: usize, further: Duration) {
+        assert!(!self.relays.is_empty(), "the ring has no relays");
+        for (.., relay) in self.relays.iter().filter(|it| it.0 == rack || it.1 == rack) {
+            relay.set_further_delay(further);
         }
     }
 

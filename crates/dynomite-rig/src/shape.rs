@@ -6,6 +6,13 @@ use dynomite_protocol::home::HomeWish;
 
 use crate::{PATIENCE, TOKEN};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Storage {
+    Memory,
+    Volumes,
+    SyncedVolumes,
+}
+
 #[derive(Clone, Copy)]
 pub struct Shape {
     pub(crate) datacenter: &'static str,
@@ -21,7 +28,7 @@ pub struct Shape {
     pub(crate) relayed: Option<Duration>,
     /// Seconds by which each rack's clock is ahead of the rack before it.
     pub(crate) skew: usize,
-    pub(crate) has_volumes: bool,
+    pub(crate) storage: Storage,
     pub(crate) has_store_relays: bool,
     pub(crate) seeds_interval: Duration,
     pub(crate) timeout: Duration,
@@ -49,7 +56,7 @@ impl Shape {
             ordered: true,
             relayed: None,
             skew: 0,
-            has_volumes: false,
+            storage: Storage::Memory,
             has_store_relays: false,
             seeds_interval: Duration::from_millis(250),
             timeout: Duration::from_secs(PATIENCE.as_secs() / 2),
@@ -87,8 +94,23 @@ impl Shape {
     /// The stores keep append-only files, and the engines their logs.
     #[must_use]
     pub fn on_volumes(mut self) -> Self {
-        self.has_volumes = true;
+        self.storage = Storage::Volumes;
         self
+    }
+
+    /// A ring on volumes that answers a write when a majority has it on disk.
+    #[must_use]
+    pub fn durable(mut self) -> Self {
+        self.storage = Storage::SyncedVolumes;
+        self
+    }
+
+    pub(crate) fn has_volumes(self) -> bool {
+        self.storage != Storage::Memory
+    }
+
+    pub(crate) fn is_durable(self) -> bool {
+        self.storage == Storage::SyncedVolumes
     }
 
     #[must_use]

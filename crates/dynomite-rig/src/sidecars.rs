@@ -4,19 +4,22 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use dynomite_api::contract::NodeDesired;
-use dynomite_local::{Layout, NodeDir, NodeProcess, Output, Ports, Programs, Supervisor, kind_of};
+use dynomite_api::contract::{DesiredWriteOrder, NodeDesired};
+use dynomite_local::{
+    Layout, NodeDir, NodeProcess, Output, Ports, Programs, Request, Supervisor, kind_of, report,
+};
+use dynomite_protocol::order::OrderFacts;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::print_after_failure;
 use crate::patience::eventually_some;
 use crate::turn::Turn;
-use crate::{Addresses, Connection, Dir, eventually, http};
+use crate::{Addresses, Connection, Dir, Disk, eventually, http};
 
 /// Three racks, whose nodes are numbered rack after rack.
 pub struct SidecarRing {
     supervisor: Supervisor,
-    _dir: Dir,
+    dirs: Vec<Dir>,
     _turn: Turn,
 }
 
@@ -51,18 +54,62 @@ impl SidecarRing {
         }
         let mut ring = Self {
             supervisor: Supervisor::start(nodes, programs, Output::Files).unwrap(),
-            _dir: dir,
+            dirs: vec![dir],
             _turn: turn,
         };
         ring.wait_until_all_serve();
         ring
     }
 
-    pub fn wait_until_all_serve(&mut self) {
-        eventually("all nodes serve", || {
-            self.supervisor.tend().unwrap();
-            self.supervisor.all_serve()
+    /// A node in each rack, each with a [`Disk`]. The ring waits only a second for a missing replica.
+    pub fn on_disks(programs: Programs, change: impl Fn(&mut NodeDesired)) -> Self {
+        let scripts = Dir::fresh();
+        let mut ring = Self::start(Disk::under(programs, &scripts), 1, |desired| {
+            desired.order = DesiredWriteOrder::One {
+                wait_seconds: Some(1),
+            };
+            change(desired);
         });
+        ring.dirs.push(scripts);
+        ring
+    }
+
+    pub fn wait_until_all_serve(&mut self) {
+        self.wait_until("all nodes serve", |it| it.supervisor.all_serve());
+    }
+
+    /// Does the supervisor's work until a condition holds.
+    #[track_caller]
+    pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
+        eventually(what, || {
+            // Each round costs several reports.
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            self.supervisor.tend().unwrap();
+            holds(self)
+        });
+    }
+
+    /// Kills all processes of these nodes, or starts them again.
+    pub fn switch(&mut self, nodes: &[usize], is_on: bool) {
+        for node in nodes {
+            self.node(*node).set_asked(Request::Off, !is_on).unwrap();
+            // In a power cut, no engine sees the end of its store or of its peers.
+            if !is_on && let Some(engine) = self.supervisor.pid(*node, NodeProcess::Engine) {
+                let _ = kill_process(engine, Signal::STOP);
+            }
+        }
+        self.supervisor.tend().unwrap();
+    }
+
+    /// What a node has reported during the last wait, if it served then.
+    pub fn serving(&self, node: usize) -> Option<&OrderFacts> {
+        let (_, found) = self.supervisor.nodes().nth(node)?;
+        found
+            .filter(|it| report::serves(it))?
+            .engine
+            .as_ref()?
+            .order
+            .as_ref()
     }
 
     pub fn node(&self, node: usize) -> &NodeDir {
@@ -75,8 +122,11 @@ impl SidecarRing {
 
     /// A connection to the store of a ready node that bypasses the engine.
     pub fn store(&self, node: usize) -> Connection {
-        let run_dir = self.supervisor.run_dir(node).unwrap();
-        Connection::to_socket(&run_dir.join("store.sock")).unwrap()
+        self.try_store(node).unwrap()
+    }
+
+    pub fn try_store(&self, node: usize) -> Option<Connection> {
+        Connection::to_socket(&self.supervisor.run_dir(node)?.join("store.sock")).ok()
     }
 
     /// Waits until the process runs.
@@ -96,7 +146,10 @@ impl SidecarRing {
 
 impl Drop for SidecarRing {
     fn drop(&mut self) {
-        for (node, _) in self.supervisor.nodes() {
+        for (node, report) in self.supervisor.nodes() {
+            if std::thread::panicking() {
+                println!("{}: {}", node.name(), serde_json::json!(report));
+            }
             for process in NodeProcess::ALL {
                 print_after_failure(&node.path().join(process.log()));
             }

@@ -17,6 +17,7 @@ mod connections;
 mod dialer;
 mod links;
 mod listeners;
+mod processor_meter;
 mod store_activity;
 mod store_limits;
 mod threads;
@@ -55,6 +56,7 @@ use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
 use links::Links;
 use listeners::{CALLERS, Listeners};
+use processor_meter::ProcessorMeter;
 use store_activity::StoreActivity;
 use transfer::{Reading, Writing};
 
@@ -88,6 +90,7 @@ pub(crate) fn run(
         links: Links::new(config),
         cipher: NetflixCipher::new(config)?,
         store_activity: StoreActivity::new(config.server.clone()),
+        processor_meter: ProcessorMeter::new(Instant::now(), None),
         cuts: HashMap::new(),
         volume: None,
         stop_by: None,
@@ -134,6 +137,7 @@ struct Driver {
     /// `None` without a `secure_server_option`.
     cipher: Option<NetflixCipher>,
     store_activity: StoreActivity,
+    processor_meter: ProcessorMeter,
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
     volume: Option<Volume>,
     /// After SIGTERM: when open requests are given up.
@@ -155,6 +159,9 @@ impl Driver {
     fn tick(&mut self, now: Instant) {
         if self.engine.awaits_store() && self.store_activity.has_worked(now) {
             self.engine.note_store_works(self.clock.now());
+        }
+        if let Some(used) = self.processor_meter.read(now, &self.store_activity) {
+            self.engine.set_processor_use(used);
         }
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();

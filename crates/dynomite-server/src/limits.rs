@@ -37,13 +37,14 @@ pub(crate) const FIRST_READ_BYTES: usize = 2 * 1024;
 
 pub(crate) const PIECES_PER_WRITE: usize = 64;
 
-/// How long connecting to a peer or the store may take, name lookup included. The TLS
-/// handshake with a peer may take as long again.
+/// How long connecting to a peer may take, name lookup included.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long after the start clients wait for the engine to meet its store and its peers.
 pub(crate) const MEET_PEERS: Duration = Duration::from_secs(2);
 
+/// How long a TLS handshake or the store's greeting may take. Each attempt begins again, so a starved
+/// process would never finish within a short limit.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);

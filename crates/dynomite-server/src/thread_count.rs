@@ -59,7 +59,7 @@ fn processors() -> u8 {
     std::thread::available_parallelism().map_or(1, |it| u8::try_from(it.get()).unwrap_or(u8::MAX))
 }
 
-fn processor_time() -> Duration {
+pub(crate) fn processor_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 

@@ -83,7 +83,7 @@ impl Volume {
         named("ballot").spawn(move || {
             for ballot in new_ballots {
                 replace_ballot(&dir, &ballot);
-                report(VolumeEvent::BallotSaved);
+                report(VolumeEvent::HardStateSaved);
             }
         })?;
         Ok((
@@ -102,7 +102,7 @@ impl Volume {
     /// The threads end only with this value, so sending cannot fail.
     pub(crate) fn give(&mut self, job: VolumeJob) {
         match job {
-            VolumeJob::SaveBallot(ballot) => drop(self.ballots.send(ballot)),
+            VolumeJob::SaveHardState(ballot) => drop(self.ballots.send(ballot)),
             VolumeJob::Backlog(job) => {
                 let (bytes, queued) = (job.bytes(), self.queue.bytes.load(Ordering::Relaxed));
                 if queued == 0 {
@@ -182,6 +182,12 @@ fn write_ballot(dir: &Path, ballot: &[u8]) -> io::Result<()> {
         .create(true)
         .truncate(false)
         .open(dir.join(BALLOT))?;
+    if file.metadata()?.len() == 0 {
+        // A new file and its new folder are on disk only once their parents are.
+        for folder in std::path::absolute(dir)?.ancestors().take(2) {
+            File::open(folder)?.sync_all()?;
+        }
+    }
     let mut sector = ballot.to_vec();
     sector.resize(SECTOR, 0);
     file.write_all_at(&sector, 0)?;

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;
@@ -17,7 +16,6 @@ pub const REPLICATION_ID: &str = "f9718e654c0e1a2b9c3b6df5ad39393deb7f49e6";
 #[derive(Default)]
 struct Shared {
     data: HashMap<String, String>,
-    delay: Duration,
     sessions: Vec<UnixStream>,
     stopped: bool,
 }
@@ -55,15 +53,16 @@ impl FakeStore {
         self.shared.lock().unwrap().data.get(key).cloned()
     }
 
-    /// From now on every answer takes this long.
-    pub fn delay(&self, delay: Duration) {
-        self.shared.lock().unwrap().delay = delay;
+    /// The store executes nothing until `steps` have ended.
+    pub fn stall_during(&self, steps: impl FnOnce()) {
+        let _held = self.shared.lock().unwrap();
+        steps();
     }
 }
 
 impl Drop for FakeStore {
     fn drop(&mut self) {
-        let mut shared = self.shared.lock().unwrap();
+        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         shared.stopped = true;
         for session in &shared.sessions {
             let _ = session.shutdown(std::net::Shutdown::Both);
@@ -85,8 +84,6 @@ fn serve(mut stream: UnixStream, shared: &Mutex<Shared>) {
         }
         inbox.extend_from_slice(&chunk[..count]);
         while let Ok(Some(request)) = parser.parse(&mut inbox, &Limits::REQUEST) {
-            let delay = shared.lock().unwrap().delay;
-            std::thread::sleep(delay);
             let reply = execute(&mut shared.lock().unwrap().data, &request);
             if stream.write_all(&reply).is_err() {
                 return;

@@ -2,7 +2,6 @@
 
 use std::mem::MaybeUninit;
 use std::process::Command;
-use std::time::Duration;
 
 use dynomite_rig::{Dir, Node, NodeConfig, THREADS, TOKEN, eventually, http};
 use rustix::process::Signal;
@@ -415,12 +414,14 @@ fn sigterm_finishes_open_requests_and_ends_well() {
     let mut client = node.client();
     let mut idle = node.client();
     idle.expect("PING", "+PONG");
-    store.delay(Duration::from_millis(300));
-    client.send_text("SET k v");
-    eventually("the request is open", || {
-        node.info()["client_in_flight"] == 1
+    store.stall_during(|| {
+        client.send_text("SET k v");
+        eventually("the request is open", || {
+            node.info()["client_in_flight"] == 1
+        });
+        node.signal(Signal::TERM);
+        node.wait_for_log("stopping: ");
     });
-    node.signal(Signal::TERM);
     assert_eq!(client.read_to_end(), "+OK\r\n");
     assert_eq!(idle.read_to_end(), "");
     assert!(node.wait().success());

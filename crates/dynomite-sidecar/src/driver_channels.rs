@@ -59,6 +59,8 @@ pub(crate) enum Input {
     ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
+    /// The kernel has killed the previous sidecar for its memory.
+    OutOfMemory,
     Terminate,
 }
 
@@ -114,6 +116,7 @@ pub(crate) struct SidecarView {
     pub(crate) store_socket: PathBuf,
     /// When the operator last called.
     pub(crate) operator_heard_at: Option<Instant>,
+    pub(crate) started_at: Instant,
 }
 
 impl SidecarView {
@@ -134,6 +137,7 @@ impl SidecarView {
             serves_seeds: false,
             store_socket: site.store_private_socket(),
             operator_heard_at: None,
+            started_at: Instant::now(),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use dynomite_api::contract::{CutPoint, Key, OrderFacts, Received, RingView};
-use dynomite_lifecycle::CutSight;
+use dynomite_lifecycle::CutObservation;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -127,24 +127,24 @@ pub(crate) async fn post(
 }
 
 /// Reads a cut: the store's replication offset together with the writes that it includes.
-pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutSight, EngineError> {
+pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, EngineError> {
     let asked = async {
         let answered = exchange(admin, Method::GET, "/cut", Bytes::new()).await?;
         if answered.status == StatusCode::OK {
             // Netflix's engine answers OK to every path.
             let cut = serde_json::from_slice::<CutPoint>(&answered.body);
             return Ok(cut.map_or_else(
-                |_| CutSight::Unnumbered {
+                |_| CutObservation::Unnumbered {
                     why: "the donor's engine does not number its writes".to_owned(),
                 },
-                |cut| CutSight::Cut(Box::new(cut)),
+                |cut| CutObservation::Cut(Box::new(cut)),
             ));
         }
         let why = answered.words();
         // An engine that numbers its writes can give a cut later.
         match received(admin).await? {
             Some(_) => Err(EngineError::Refused(why)),
-            None => Ok(CutSight::Unnumbered { why }),
+            None => Ok(CutObservation::Unnumbered { why }),
         }
     };
     tokio::time::timeout(ASKED_TIMEOUT, asked).await?

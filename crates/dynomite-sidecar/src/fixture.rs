@@ -179,5 +179,6 @@ pub(crate) fn view() -> SidecarView {
         donates: true,
         store_socket: site().store_socket(),
         operator_heard_at: None,
+        started_at: tokio::time::Instant::now(),
     }
 }

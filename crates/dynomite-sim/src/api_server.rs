@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
 use dynomite_planner::{
-    Action, Certificates, Cluster, Object, ObjectKind, Observed, SecretFacts, Seen,
+    Action, Certificates, Cluster, Content, Object, ObjectKind, Observed, SecretFacts, Seen,
+    SourceName, SourceObject,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -254,6 +255,54 @@ impl Server {
         self.objects.ca_secret = Seen::Known(Some(ca));
     }
 
+    pub(crate) fn source(&self, name: &SourceName) -> Option<&SourceObject> {
+        self.objects
+            .access
+            .as_ref()?
+            .objects
+            .get(name)?
+            .known()?
+            .as_ref()
+    }
+
+    pub(crate) fn put_source(&mut self, name: SourceName, object: SourceObject) {
+        if self.source(&name) != Some(&object) {
+            self.bump();
+            let sources = self.objects.access.get_or_insert_default();
+            sources.objects.insert(name, Seen::Known(Some(object)));
+        }
+    }
+
+    /// Deletes the resource with the objects that only it owns, and creates it again with its spec.
+    pub(crate) fn recreate(&mut self, now: Timestamp) {
+        let uid = self.fresh("ring");
+        let old = std::mem::take(&mut self.resource.metadata);
+        self.resource.metadata = ObjectMeta {
+            name: old.name,
+            namespace: old.namespace,
+            uid: Some(uid.clone()),
+            generation: Some(1),
+            creation_timestamp: Some(Time(now)),
+            ..ObjectMeta::default()
+        };
+        self.resource.status = None;
+        let is_kept = |it: &ObjectMeta| it.owner_references.is_none();
+        let o = &mut self.objects;
+        o.stateful_sets.clear();
+        o.services.clear();
+        o.pod_disruption_budgets.clear();
+        o.config_maps.retain(|_, it| is_kept(&it.metadata));
+        if let Some(sources) = &mut o.access {
+            let sources = &mut sources.objects;
+            sources.retain(|_, it| matches!(it, Seen::Known(Some(it)) if is_kept(&it.metadata)));
+        }
+        (o.node_secret, o.admin_secret) = (Seen::Known(None), Seen::Known(None));
+        // The volume claims keep the CA for the new ring.
+        if let Seen::Known(Some(ca)) = &mut o.ca_secret {
+            ca.owner_uid = Some(uid);
+        }
+    }
+
     pub fn publish(&mut self, status: DynomiteClusterStatus) {
         self.resource.metadata.resource_version = Some(self.bump());
         self.resource.status = Some(status);
@@ -289,6 +338,17 @@ impl Server {
                 self.issue(now, what);
                 Ok(())
             }
+            Action::WriteAccess(write) => {
+                if let Content::Entries { entries, .. } = &write.content {
+                    let secret = SourceObject {
+                        metadata: write.metadata.clone(),
+                        entries: entries.clone(),
+                        ..SourceObject::default()
+                    };
+                    self.put_source(write.name.clone(), secret);
+                }
+                Ok(())
+            }
             Action::SetFinalizer { present } => {
                 let finalizer = dynomite_api::annotations::FINALIZER.to_owned();
                 self.resource.metadata.finalizers = present.then(|| vec![finalizer]);
@@ -307,7 +367,7 @@ impl Server {
             | Action::TryGrowth(_)
             | Action::Orphan { .. }
             | Action::Assign { .. }
-            | Action::WriteAccess(_)
+            | Action::SetSecretOwners { .. }
             | Action::HandCredentials { .. }
             | Action::RunBucketTask { .. }
             | Action::AnswerCall { .. }

@@ -27,8 +27,6 @@ pub(crate) struct Federation {
     pub(crate) application: Application,
     pub(crate) ledger: Ledger,
     worlds: Vec<World>,
-    /// The datacenter that a person has last named as the home.
-    home: usize,
 }
 
 impl Federation {
@@ -45,7 +43,6 @@ impl Federation {
             application: Application::new(config),
             ledger: Ledger::default(),
             worlds: Vec::new(),
-            home: 0,
         }
     }
 
@@ -78,7 +75,7 @@ impl Federation {
     }
 
     pub(crate) fn home(&self) -> usize {
-        self.home
+        self.ring.home
     }
 
     pub(crate) fn config(&mut self, datacenter: usize) -> &mut WorldConfig {
@@ -107,16 +104,20 @@ impl Federation {
     /// Every spec names the first datacenter as the home, and lists the other datacenters.
     pub(crate) fn link(&mut self) {
         for own in self.all() {
-            let others = self.all().filter(|it| *it != own).map(|it| DATACENTERS[it]);
-            let remotes = others
-                .map(|name| json!({"name": name, "linkSecret": name}))
-                .collect();
-            let remotes = serde_json::from_value(remotes).expect("a field of the schema");
-            self.at(own, |world| {
-                world.edit(|spec| spec.remote_datacenters = remotes);
-            });
+            self.list_remotes(own);
             self.name_home(own, 0, 1, false);
         }
+    }
+
+    pub(crate) fn list_remotes(&mut self, own: usize) {
+        let others = self.all().filter(|it| *it != own).map(|it| DATACENTERS[it]);
+        let remotes = others
+            .map(|name| json!({"name": name, "linkSecret": name}))
+            .collect();
+        let remotes = serde_json::from_value(remotes).expect("a field of the schema");
+        self.at(own, |world| {
+            world.edit(|spec| spec.remote_datacenters = remotes);
+        });
     }
 
     /// Changes one spec. The other specs stay as they are.
@@ -137,7 +138,7 @@ impl Federation {
                 spec.home = Some(named);
             });
         });
-        self.home = home;
+        self.ring.home = home;
         for world in &mut self.worlds {
             world.config.follows = world.config.datacenter != home;
         }
@@ -231,11 +232,11 @@ impl Federation {
         })
     }
 
-    fn is_settled(&mut self, datacenter: usize) -> bool {
+    pub(crate) fn is_settled(&mut self, datacenter: usize) -> bool {
         let world = &self.worlds[datacenter];
         world.operator.idle >= 2
             && self.has_condition(datacenter, "Ready")
-            && (world.server.resource.spec.home.is_none() || self.has_home(datacenter, self.home))
+            && (world.server.resource.spec.home.is_none() || self.has_home(datacenter, self.home()))
             && self.at(datacenter, |world| world.all_ready())
     }
 

@@ -13,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference,
 use crate::mutation::Without;
 use crate::random::Random;
 use crate::ring::{Disk, Freeze};
+use crate::store::NEWER_IMAGE;
 use crate::time::{moment, ms};
 use crate::world::World;
 
@@ -74,6 +75,9 @@ impl World {
             .values()
             .filter_map(|it| it.metadata.uid.clone())
             .collect();
+        for node in self.own() {
+            self.collect_claim(&self.ring.nodes[node].name.clone());
+        }
         for set in sets.values() {
             self.run_set(set);
         }
@@ -136,7 +140,6 @@ impl World {
         for ordinal in 0..replicas {
             let pod = format!("{name}-{ordinal}");
             let has_claim = spec.volume_claim_templates.is_some();
-            self.collect_claim(&pod);
             if self.server.objects.pods.contains_key(&pod) {
                 if has_claim && !self.server.is_placed(&pod) {
                     self.make_claim(&pod);
@@ -154,10 +157,12 @@ impl World {
         }
         for ordinal in replicas.cast_unsigned()..self.config.grows_to.unwrap_or(0) {
             let pod = format!("{name}-{ordinal}");
-            self.collect_claim(&pod);
             let found = self.server.objects.pods.get(&pod);
             if found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()) {
-                self.check_scaled_away(&pod);
+                // A hibernated ring keeps its nodes.
+                if replicas > 0 {
+                    self.check_scaled_away(&pod);
+                }
                 self.begin_deletion(&pod);
             }
         }
@@ -275,10 +280,10 @@ impl World {
         if self.config.local {
             self.homes.insert(name.to_owned(), host.clone());
         }
-        let uid = {
-            let pod = &self.server.objects.pods[name];
-            pod.metadata.uid.clone().unwrap_or_default()
-        };
+        let pod = &self.server.objects.pods[name];
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let mut containers = pod.spec.iter().flat_map(|it| &it.containers);
+        let has_newer_image = containers.any(|it| it.image.as_deref() == Some(NEWER_IMAGE));
         self.addresses += 1;
         let address = format!(
             "10.{}.{}.{}",
@@ -307,6 +312,7 @@ impl World {
         }
         self.ring
             .start_pod(self.index(name), uid, address.clone(), 1500);
+        self.node_mut(name).has_newer_image = has_newer_image;
         if let Some(runtime) = self.runtimes.get_mut(name) {
             runtime.probe_at = self.now + self.random.below(PROBE_MS);
         }

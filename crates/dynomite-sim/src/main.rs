@@ -44,7 +44,11 @@ fn main() -> ExitCode {
                 );
             }
             Err(found) => {
-                println!("{found}");
+                if options.count == 1 {
+                    println!("{found:#}");
+                } else {
+                    println!("{found}");
+                }
                 broken += 1;
             }
         }

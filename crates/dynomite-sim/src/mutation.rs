@@ -1,6 +1,6 @@
 //! The protections that a test can take out.
 
-use dynomite_api::contract::NodeReport;
+use dynomite_api::contract::{Bookmark, NodeReport};
 use dynomite_engine::Protection;
 
 /// A protection that is removed from a world, to check that its oracles notice.
@@ -34,6 +34,10 @@ pub enum Without {
     Files,
     /// Nodes forget the account of their writes when they end.
     Accounts,
+    /// The planner does not learn the positions in the stores' files.
+    Bookmarks,
+    /// A node does not learn how far its donor is.
+    DonorPosition,
     /// The donor's stream runs past the cut, unnoticed.
     Cut,
     /// The planner takes every replica for admitted.
@@ -51,6 +55,9 @@ impl Without {
     pub(crate) fn hide_in(self, report: &mut NodeReport) {
         if let (Self::OrderOfDocuments, Some(mark)) = (self, &mut report.desired) {
             mark.cluster_generation = 0;
+        }
+        if let (Self::Bookmarks, Some(unproven)) = (self, &mut report.unproven) {
+            unproven.bookmark = Bookmark::Absent;
         }
         let Some(engine) = &mut report.engine else {
             return;

@@ -115,7 +115,7 @@ impl World {
         if !self.sees_news() {
             return;
         }
-        let view = self.observe();
+        let mut view = self.observe();
         self.operator.passes += 1;
         let now = shown(self.ring.now, self.operator.clock_ms);
         let cluster = match Cluster::new(&view.resource, &defaults()) {
@@ -126,6 +126,12 @@ impl World {
                 return;
             }
         };
+        if self.ring.needs_links {
+            let sources = view.observed.access.get_or_insert_default();
+            for name in cluster.access_sources() {
+                sources.objects.entry(name).or_insert(Seen::Known(None));
+            }
+        }
         let mut plan = plan(&cluster, &view.observed, now).without_budgets();
         self.check_plan(&cluster, &view.observed, &plan);
         if self.config.without == Without::Headroom {

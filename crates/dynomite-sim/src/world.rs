@@ -45,6 +45,8 @@ pub struct WorldConfig {
     pub persistent: bool,
     /// Whether writes need a quorum.
     pub quorum: bool,
+    /// Whether the spec has `durability: Disk`. No crash then excuses a loss.
+    pub durable: bool,
     /// Whether engines start NORMAL, or else on standby.
     pub starts_normal: bool,
     /// A client writes once in so many steps; 0 is never.
@@ -87,6 +89,7 @@ impl Default for WorldConfig {
             grows_to: None,
             persistent: true,
             quorum: true,
+            durable: false,
             starts_normal: true,
             write_every: 3,
             calm: false,
@@ -107,6 +110,11 @@ impl Default for WorldConfig {
 }
 
 impl WorldConfig {
+    pub(crate) fn make_durable(&mut self) {
+        (self.durable, self.persistent, self.quorum) = (true, true, true);
+        (self.racks, self.classical) = (3, false);
+    }
+
     fn most_nodes(&self) -> u32 {
         self.grows_to.unwrap_or(self.nodes)
     }
@@ -159,6 +167,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         "DC_ONE"
     };
     let order = config.classical.then_some("Classical");
+    let durability = config.durable.then_some("Disk");
     let medium = if config.persistent { "Volume" } else { "None" };
     serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
@@ -168,7 +177,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         },
         "spec": {
             "datacenter": datacenter, "racks": racks, "nodesPerRack": config.nodes,
-            "consistency": {"read": level, "write": level, "order": order},
+            "consistency": {"read": level, "write": level, "order": order, "durability": durability},
             "store": {"image": "docker.io/valkey/valkey:8.1"},
             "storage": {"medium": medium},
         },

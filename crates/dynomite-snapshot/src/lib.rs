@@ -19,6 +19,9 @@
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
 //! random suffixes, keys and salts are arguments.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
 pub mod archive;
 pub mod catalog;
 pub mod commands;

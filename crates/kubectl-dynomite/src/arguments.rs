@@ -3,14 +3,19 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use jiff::SignedDuration;
 
+use crate::connection::Connection;
 use crate::output::Format;
+
+pub(crate) const CLI_HINT: &str =
+    "put -- before a Redis command, as in `kubectl dynomite cli -- GET greeting`";
 
 /// Show and steer Dynomite rings
 #[derive(Parser)]
-#[command(version, bin_name = "kubectl dynomite")]
+#[command(version, bin_name = "kubectl dynomite", args_override_self = true)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub connection: Connection,
@@ -18,27 +23,19 @@ pub(crate) struct Arguments {
     pub command: Command,
 }
 
-#[derive(Args, Clone)]
-#[command(next_help_heading = "Connection")]
-pub(crate) struct Connection {
-    /// The ring's namespace [default: that of the context]
-    #[arg(short, long, global = true, value_parser = name)]
-    pub namespace: Option<String>,
-    /// The context of the kubeconfig
-    #[arg(long, global = true)]
-    pub context: Option<String>,
-    /// The kubeconfig file
-    #[arg(long, global = true, value_name = "FILE")]
-    pub kubeconfig: Option<PathBuf>,
-    /// The user to impersonate
-    #[arg(long = "as", global = true)]
-    pub user: Option<String>,
-    /// How long the API server or a store may take to answer
-    #[arg(long, global = true, default_value = "30s", value_parser = duration, value_name = "TIME")]
-    pub request_timeout: Duration,
-    /// How long a node's metrics may take before they are shown as a gap
-    #[arg(long, global = true, default_value = "2s", value_parser = duration, value_name = "TIME")]
-    pub node_timeout: Duration,
+impl Arguments {
+    /// Ends the program if the command line is wrong.
+    pub(crate) fn read() -> Self {
+        Self::try_parse().unwrap_or_else(|mut error| {
+            let lenient = Self::command().ignore_errors(true).try_get_matches();
+            let is_cli = lenient.is_ok_and(|it| it.subcommand_name() == Some("cli"));
+            if is_cli && std::env::args_os().all(|word| word != "--") {
+                let tips = ContextValue::StyledStrs(vec![CLI_HINT.into()]);
+                error.insert(ContextKind::Suggested, tips);
+            }
+            error.exit()
+        })
+    }
 }
 
 #[derive(Args)]
@@ -75,6 +72,19 @@ pub(crate) struct OtherRing {
     pub namespace: Option<String>,
     /// Its context of the kubeconfig [default: that of this ring]
     #[arg(long = "to-context", id = "to-context", value_name = "CONTEXT")]
+    pub context: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct HomeRing {
+    /// The ring that is the home
+    #[arg(long = "from", id = "from", value_parser = name, value_name = "RING")]
+    pub name: String,
+    /// Its namespace [default: that of this ring]
+    #[arg(long = "from-namespace", id = "from-namespace", value_parser = name, value_name = "NAMESPACE")]
+    pub namespace: Option<String>,
+    /// Its context of the kubeconfig [default: that of this ring]
+    #[arg(long = "from-context", id = "from-context", value_name = "CONTEXT")]
     pub context: Option<String>,
 }
 
@@ -148,6 +158,20 @@ pub(crate) enum Command {
         /// Let this ring answer plain writes itself, also while the home is unreachable
         #[arg(long)]
         local_writes: bool,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Unlink a following ring from its home, so that the home can grow
+    #[command(
+        after_help = "Example: kubectl dynomite detach far --context west --from near --from-context east"
+    )]
+    Detach {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        home: HomeRing,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -312,6 +336,15 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// The node that the command names, which also tells the ring.
+    pub(crate) fn node(&self) -> Option<&str> {
+        match self {
+            Self::Replace { node, .. } => Some(node),
+            Self::Cli { node, .. } | Self::Logs { node, .. } => node.as_deref(),
+            _ => None,
+        }
+    }
+
     pub(crate) fn target(&self) -> &Target {
         match self {
             Self::Status { target, .. }
@@ -320,6 +353,7 @@ impl Command {
             | Self::Cli { target, .. }
             | Self::Ui { target, .. }
             | Self::Join { target, .. }
+            | Self::Detach { target, .. }
             | Self::Backup { target, .. }
             | Self::Backups { target, .. }
             | Self::Restore { target, .. }
@@ -340,7 +374,7 @@ impl Command {
 }
 
 /// Names become parts of URLs and arguments of kubectl.
-fn name(text: &str) -> Result<String, &'static str> {
+pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name =
         text.starts_with(is_letter) && text.chars().all(|c| is_letter(c) || "-.".contains(c));
@@ -349,7 +383,7 @@ fn name(text: &str) -> Result<String, &'static str> {
         .ok_or("a name has only lower-case letters, digits, '-' and '.'")
 }
 
-fn duration(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     let signed = text.parse::<SignedDuration>().ok();
     signed
         .and_then(|it| it.try_into().ok())

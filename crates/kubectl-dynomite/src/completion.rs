@@ -9,7 +9,8 @@ use anyhow::Result;
 use clap::{Arg, CommandFactory as _, FromArgMatches as _};
 use kube::ResourceExt as _;
 
-use crate::arguments::{Arguments, Connection};
+use crate::arguments::Arguments;
+use crate::connection::Connection;
 use crate::kubernetes::Kubernetes;
 use crate::{output, ring};
 
@@ -51,7 +52,8 @@ async fn candidates(before: &[String], begun: &str) -> Option<Vec<String>> {
     let command = root.find_subcommand(name)?;
     let long = |flag: &Arg| Some(format!("--{}", flag.get_long()?));
     if begun.starts_with('-') {
-        return Some(command.get_arguments().filter_map(long).collect());
+        let shown = command.get_arguments().filter(|it| !it.is_hide_set());
+        return Some(shown.filter_map(long).collect());
     }
     let awaits_value = |flag: &&Arg| {
         let short = flag.get_short().map(|letter| format!("-{letter}"));
@@ -76,10 +78,8 @@ async fn candidates(before: &[String], begun: &str) -> Option<Vec<String>> {
                 .collect(),
         );
     }
-    let connection = Connection {
-        request_timeout: PATIENCE,
-        ..Connection::from_arg_matches(&matches).ok()?
-    };
+    let mut connection = Connection::from_arg_matches(&matches).ok()?;
+    connection.request_timeout = Some(PATIENCE);
     let rings = ring::all(&Kubernetes::connect(connection).await.ok()?)
         .await
         .ok()?;

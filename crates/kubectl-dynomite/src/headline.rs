@@ -15,7 +15,7 @@ const SHARED_SILENCE_SECONDS: u64 = 20;
 
 /// Findings that explain other findings, with their runbooks, the deepest cause first. For example,
 /// a full volume at a donor keeps another node from copying.
-const CAUSES: [(&str, &str); 13] = [
+const CAUSES: [(&str, &str); 15] = [
     ("MachineDown", "lost-zone"),
     ("Unschedulable", "pod-cannot-start"),
     ("ZoneWithoutNodes", "pod-cannot-start"),
@@ -29,10 +29,13 @@ const CAUSES: [(&str, &str); 13] = [
     ("StoreCrashing", "node-fails"),
     ("EngineCrashing", "node-fails"),
     ("NodeUnknown", "unreachable"),
+    ("ShortOfMemory", "node-fails"),
+    ("ShortOfProcessor", "node-fails"),
 ];
 
 /// Conditions that can be false while every node serves, with their runbooks.
-const LESSER: [(ConditionType, &str); 5] = [
+const LESSER: [(ConditionType, &str); 6] = [
+    (ConditionType::Durable, "change-waits"),
     (ConditionType::ReplicasLevel, "replicas-differ"),
     (ConditionType::RemotesKnown, "unreachable"),
     (ConditionType::BackupHealthy, "backup-fails"),

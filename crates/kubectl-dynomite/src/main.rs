@@ -1,10 +1,10 @@
 //! `kubectl dynomite`: shows and steers rings. It uses only the resources, annotations and routes
 //! that a person can use with kubectl. Its modules, in reading order:
 //!
-//! - `arguments`, `completion`: the command line
-//! - `kubernetes`, `ring`: requests to the API server, and their errors
+//! - `arguments`, `connection`, `completion`: the command line
+//! - `kubernetes/`, `ring`: requests to the API server, and their errors
 //! - `scrape`, `store`: a node's metrics, and scripts in its store
-//! - `view`, `headline`: the ring's status joined with the metrics, and its worst problem
+//! - `view`, `headline`, `troubles`, `promise`: the ring's status joined with the metrics, and its problems
 //! - `text`, `output`, `screen`, `progress`: what the terminal shows
 //! - `commands/`: one file for each group of commands
 //! - `page/`: the live page and its server
@@ -12,21 +12,22 @@
 mod arguments;
 mod commands;
 mod completion;
+mod connection;
 mod headline;
 mod kubernetes;
 mod output;
 mod page;
 mod progress;
+mod promise;
 mod ring;
 mod scrape;
 mod screen;
 mod store;
 mod text;
+mod troubles;
 mod view;
 
 use std::process::ExitCode;
-
-use clap::Parser as _;
 
 use crate::arguments::Arguments;
 use crate::output::ReaderGone;
@@ -35,7 +36,7 @@ use crate::output::ReaderGone;
 async fn main() -> ExitCode {
     let outcome = match completion::typed_words() {
         Some(words) => completion::answer(&words).await,
-        None => commands::run(Arguments::parse()).await,
+        None => commands::run(Arguments::read()).await,
     };
     match outcome {
         Ok(code) => code,

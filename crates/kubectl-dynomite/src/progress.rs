@@ -1,4 +1,4 @@
-//! Follows the operator's work: with a bar on a terminal, and with a line for each change elsewhere.
+//! Follows the operator's work: with a bar on a terminal, and with a line for each change or tenth elsewhere.
 
 use std::time::{Duration, Instant};
 
@@ -45,7 +45,7 @@ pub(crate) async fn follow(
     let bar = ProgressBar::new(100)
         .with_style(style)
         .with_finish(ProgressFinish::AndClear);
-    let (start, mut shown, mut reached) = (Instant::now(), String::new(), 0);
+    let (start, mut shown, mut reached) = (Instant::now(), (String::new(), 0), 0);
     loop {
         let message = match look().await {
             Ok(Progress::Done(sentence)) => {
@@ -65,7 +65,7 @@ pub(crate) async fn follow(
         let left = left
             .map(|it| format!(", about {} left", HumanDuration(it)))
             .unwrap_or_default();
-        if bar.is_hidden() && message != shown {
+        if bar.is_hidden() && (&message, reached / 10) != (&shown.0, shown.1) {
             output::note(&format!("{reached}%{left}: {message}"));
         }
         bar.set_position(reached.into());
@@ -75,7 +75,7 @@ pub(crate) async fn follow(
             waiting.timeout.is_none_or(|limit| start.elapsed() < limit),
             "{work} has not finished in time, and stays requested: {message}"
         );
-        shown = message;
+        shown = (message, reached / 10);
         tokio::time::sleep(INTERVAL).await;
     }
 }

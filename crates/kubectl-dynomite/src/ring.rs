@@ -9,7 +9,7 @@ use dynomite_api::crd::{
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use crate::arguments::Target;
+use crate::arguments::Command;
 use crate::kubernetes::{Kubernetes, OURS, if_missing};
 
 /// A ring as it was last read.
@@ -36,11 +36,20 @@ pub(crate) fn nodes(resource: &DynomiteCluster) -> impl Iterator<Item = &NodeSta
 }
 
 impl Ring {
-    pub(crate) async fn find(api: Kubernetes, target: &Target) -> Result<Self> {
-        if let Some(name) = &target.ring {
+    pub(crate) async fn find(api: Kubernetes, command: &Command) -> Result<Self> {
+        if let Some(name) = &command.target().ring {
             return Self::read(api, name).await;
         }
         let (mut rings, namespace) = (all(&api).await?, api.namespace());
+        if let Some(name) = command.node()
+            && rings.len() > 1
+        {
+            rings.retain(|ring| nodes(ring).any(|node| node.name == name));
+            ensure!(
+                !rings.is_empty(),
+                "no ring of namespace {namespace} has a node {name}: `kubectl get pods` lists the nodes"
+            );
+        }
         if rings.len() > 1 {
             let names: Vec<_> = rings.iter().map(ResourceExt::name_any).collect();
             bail!(
@@ -134,6 +143,16 @@ impl Ring {
             "labelSelector={LABEL_NAME}%3D{APP_NAME},{LABEL_INSTANCE}%3D{}",
             self.name()
         )
+    }
+
+    /// Fails if a hibernation has stopped all pods.
+    pub(crate) fn ensure_awake(&self) -> Result<()> {
+        ensure!(
+            !self.spec().hibernated || self.nodes().any(|node| node.pod_uid.is_some()),
+            "ring {} is hibernated: run `kubectl dynomite resume` first",
+            self.name()
+        );
+        Ok(())
     }
 
     /// Fails if the operator would leave a request lying, and carry it out at a surprising time.

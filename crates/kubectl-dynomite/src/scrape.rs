@@ -15,7 +15,7 @@ pub(crate) type Scrapes = BTreeMap<String, Result<Scrape, &'static str>>;
 pub(crate) async fn all(ring: &Ring) -> Scrapes {
     let with_pods = ring.nodes().filter(|node| node.pod_uid.is_some());
     let scrapes = stream::iter(with_pods).map(async |node| {
-        let page = ring.api().metrics(&node.name).await;
+        let page = ring.api().metrics(node).await;
         (
             node.name.clone(),
             page.map(|page| Scrape {
@@ -40,6 +40,12 @@ impl Scrape {
     /// The value of a metric that has no labels and counts whole things.
     pub(crate) fn gauge(&self, name: &str) -> Option<u64> {
         self.samples(name).next()?.1.parse().ok()
+    }
+
+    /// The part of the node for which its engine counts it as slow.
+    pub(crate) fn slow_part(&self) -> Option<&str> {
+        let mut parts = self.samples("dynomite_engine_order_slow");
+        label(parts.find(|(_, value)| *value == "1")?.0, "cause")
     }
 
     /// The labels and the value of each sample of a metric.

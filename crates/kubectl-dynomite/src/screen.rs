@@ -30,7 +30,9 @@ pub(crate) fn draw(view: &View) -> String {
         view.datacenter,
         or_gap(view.keys()),
         view.consistency,
-        view.store
+        view.store_release
+            .clone()
+            .unwrap_or_else(|| view.store.to_string())
     );
     let top = format!(
         "{reason} {}{runbook}\n{}",
@@ -101,8 +103,11 @@ fn grid(view: &View, racks: &[String]) -> String {
                     .map(|node| cell(view, node)),
             )
         };
+        // After a change of size, a node's own token only identifies its group of replicas.
+        let range = view.ranges.iter().find(|it| it.token == first.token);
+        let token = range.map_or_else(|| "-".to_owned(), |it| it.end.to_string());
         rows.push(
-            [format!("{ordinal:<2} {}", first.token)]
+            [format!("{ordinal:<2} {token}")]
                 .into_iter()
                 .chain(racks.iter().map(of_rack))
                 .collect(),
@@ -181,17 +186,6 @@ fn shares(view: &View) -> Option<String> {
 }
 
 fn details(view: &View) -> String {
-    let is_planned = |problem: &&String| {
-        view.plan
-            .iter()
-            .any(|entry| entry.message.contains(*problem))
-    };
-    let problems = view.nodes.iter().flat_map(|node| {
-        node.problems
-            .iter()
-            .filter(|it| !is_planned(it))
-            .map(|problem| format!("{}: {problem}", node.name))
-    });
     let copies = view.nodes.iter().filter_map(|node| {
         let copy = node.copy.as_ref()?;
         Some(format!(
@@ -206,24 +200,21 @@ fn details(view: &View) -> String {
         Some(nodes) => format!("{} ({nodes} nodes): {}", it.name, it.state),
         None => format!("{}: {}", it.name, it.state),
     });
-    let mut plan: Vec<_> = view
-        .plan
-        .iter()
-        .map(|it| format!("{}: {}", it.reason, it.message))
-        .collect();
-    if plan.is_empty() {
-        plan.push("waits for nothing".to_owned());
-    }
     let sections = [
-        ("Nodes", problems.collect()),
+        ("Nodes", view.troubles.nodes.clone()),
+        (
+            "Last failover",
+            view.last_failover.iter().cloned().collect(),
+        ),
         ("Copies", copies.collect()),
         ("Size", view.rescale.clone()),
         ("Shares", shares(view).into_iter().collect()),
         ("Home", view.home.iter().cloned().collect()),
         ("Local writes", view.local_writes.clone()),
         ("Datacenters", datacenters.collect()),
+        ("Writes", vec![view.writes.clone()]),
         ("Backups", vec![view.backups.clone()]),
-        ("Operator", plan),
+        ("Operator", view.troubles.operator.clone()),
         ("Gaps (?)", view.gaps.clone()),
     ];
     let mut rows = Vec::new();

@@ -10,11 +10,9 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use crate::kubernetes::Kubernetes;
+use crate::kubernetes::{Kubernetes, NO_KUBECTL};
 use crate::ring::Ring;
 
-pub(crate) const NO_KUBECTL: &str =
-    "kubectl cannot be started: put it on the PATH, or name it in KUBECTL_PATH";
 /// How many kubectl processes run at once.
 pub(crate) const SESSIONS_MAX: usize = 8;
 

@@ -29,6 +29,11 @@ pub(crate) fn or_gap(value: Option<impl ToString>) -> String {
     value.map_or_else(|| GAP.to_owned(), |it| it.to_string())
 }
 
+/// For a sentence such as "its 7 keys", which reads "its keys" if the store does not count them.
+pub(crate) fn keys(count: Option<u64>) -> String {
+    count.map_or_else(|| "keys".to_owned(), |count| format!("{count} keys"))
+}
+
 pub(crate) fn bytes(amount: Option<u64>) -> String {
     or_gap(amount.map(HumanBytes))
 }

@@ -16,12 +16,16 @@ use indicatif::HumanDuration;
 use serde::Serialize;
 
 use crate::headline::{Headline, Health};
+use crate::promise;
 use crate::ring::Ring;
 use crate::scrape::{self, Scrape, Scrapes};
 use crate::text;
+use crate::troubles::Troubles;
 
 /// A gap names this many nodes, and counts more.
 const NAMED_MAX: usize = 3;
+/// The state of a node whose missing figures need no explanation.
+const DOWN: &str = "Down";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,8 +35,12 @@ pub(crate) struct View {
     pub namespace: String,
     pub datacenter: String,
     pub store: StoreKind,
+    pub store_release: Option<String>,
+    pub last_failover: Option<String>,
     pub phase: Option<ClusterPhase>,
     pub consistency: String,
+    /// What acknowledged writes survive.
+    pub writes: String,
     pub racks: Vec<String>,
     pub tokens: Vec<Token>,
     pub ranges: Vec<RangeStatus>,
@@ -44,6 +52,7 @@ pub(crate) struct View {
     pub datacenters: Vec<Datacenter>,
     pub backups: String,
     pub plan: Vec<PlanStatus>,
+    pub troubles: Troubles,
     pub gaps: Vec<String>,
 }
 
@@ -103,18 +112,24 @@ impl View {
         for token in &tokens {
             mark_leader(*token, &mut nodes, status, scrapes);
         }
+        let headline = Headline::of(ring, scrapes);
+        let troubles = Troubles::new(ring, &headline.message, &nodes, &status.plan);
+        let gaps = gaps(kind, &nodes, scrapes);
         Self {
-            headline: Headline::of(ring, scrapes),
+            headline,
             name: ring.name(),
             namespace: ring.api().namespace().to_owned(),
             datacenter: spec.datacenter.clone(),
             store: kind,
+            store_release: status.store_release.clone(),
+            last_failover: last_failover(status),
             phase: status.phase,
             consistency: format!(
                 "read {}, write {}",
                 spec.consistency.read.name(),
                 spec.consistency.write.name()
             ),
+            writes: promise::describe(spec, status),
             racks: status.racks.iter().map(|rack| rack.name.clone()).collect(),
             tokens,
             ranges: ring.ranges(),
@@ -135,7 +150,8 @@ impl View {
                 .collect(),
             backups: backups(kind, status),
             plan: status.plan.clone(),
-            gaps: gaps(kind, scrapes),
+            troubles,
+            gaps,
         }
     }
 
@@ -176,7 +192,7 @@ impl Node {
         let (health, state) = match node.phase {
             None if status.hibernates() => (Health::Stopped, "Stopped".to_owned()),
             None if ready => (Health::Warning, "Unknown".to_owned()),
-            None => (Health::Critical, "Down".to_owned()),
+            None => (Health::Critical, DOWN.to_owned()),
             Some(NodePhase::Failed) => (Health::Critical, "Failed".to_owned()),
             Some(NodePhase::Serving) if !ready => (Health::Warning, "NotReady".to_owned()),
             Some(NodePhase::Serving) if node.findings.is_empty() => {
@@ -192,6 +208,12 @@ impl Node {
             .collect();
         if problems.is_empty() && !node.message.is_empty() && !status.hibernates() {
             problems.push(node.message.clone());
+        }
+        if let Some(part) = scrapes
+            .get(&node.name)
+            .and_then(|it| it.as_ref().ok()?.slow_part())
+        {
+            problems.push(format!("its {part} was slow lately, so it leads only if no other node can (see docs/runbooks/slow-node.md)"));
         }
         Self {
             name: node.name.clone(),
@@ -290,6 +312,15 @@ impl Datacenter {
     }
 }
 
+fn last_failover(status: &DynomiteClusterStatus) -> Option<String> {
+    let (since, leader) = status
+        .tokens
+        .iter()
+        .filter_map(|it| it.leader_since.as_ref().zip(it.leader.as_ref()))
+        .max()?;
+    Some(format!("{leader} took the lead at {:.0}", since.0))
+}
+
 fn rescale(change: &RescaleStatus) -> Vec<String> {
     let mut parts = vec![format!(
         "{} → {} nodes per rack: {}% moved",
@@ -370,6 +401,7 @@ fn lag(remote: &RemoteLagStatus) -> String {
         remote
             .lag_seconds
             .zip(remote.lag_writes)
+            .filter(|lag| remote.reachable || *lag != (0, 0))
             .map(|lag| match lag {
                 (0, 0) => "in step".to_owned(),
                 // A ring that is cut off cannot know how many writes it has missed.
@@ -420,11 +452,12 @@ fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
     parts.join(", ")
 }
 
-fn gaps(kind: StoreKind, scrapes: &Scrapes) -> Vec<String> {
+fn gaps(kind: StoreKind, nodes: &[Node], scrapes: &Scrapes) -> Vec<String> {
     let lacks_disk = |it: &Scrape| it.gauge("dynomite_volume_used_bytes").is_none();
     let mut causes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (node, scrape) in scrapes {
         let cause = match scrape {
+            Err(_) if nodes.iter().any(|it| it.name == *node && it.state == DOWN) => continue,
             Err(why) => ("metrics", *why),
             Ok(it) if lacks_disk(it) && kind.has(Ability::Volume) => (
                 "disk use",

@@ -50,11 +50,20 @@ pub const KUBERNETES: PackageSet = PackageSet {
             file: "kubernetes-node-1.34.3-h6950dcc_0.conda",
             digest: "d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16",
         },
-        Package {
-            file: "kubernetes-client-1.34.3-h6950dcc_0.conda",
-            digest: "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",
-        },
+        KUBERNETES_CLIENT,
     ],
+};
+
+const KUBERNETES_CLIENT: Package = Package {
+    file: "kubernetes-client-1.34.3-h6950dcc_0.conda",
+    digest: "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",
+};
+
+/// kubectl alone, for the plugin's tests without a cluster.
+pub const KUBECTL: PackageSet = PackageSet {
+    name: "kubectl",
+    version: KUBERNETES.version,
+    packages: &[KUBERNETES_CLIENT],
 };
 
 /// The API server's store.

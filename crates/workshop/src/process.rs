@@ -210,6 +210,18 @@ pub fn build_programs(names: &[&str]) -> Command {
     command
 }
 
+/// The environment in which Go programs, such as those of Kubernetes, use the least processor time.
+///
+/// They collect garbage less often. And since dozens of them share the machine, each takes only half
+/// of the processors: a thread without work spins before it sleeps.
+pub fn go_settings() -> [(&'static str, String); 2] {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    [
+        ("GOGC", "400".to_owned()),
+        ("GOMAXPROCS", processors.div_ceil(2).to_string()),
+    ]
+}
+
 /// Finds `name` on the search path or in the `sbin` directories.
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -49,16 +49,17 @@ fn measure(root: &Path) -> Result<RepositorySize> {
     Ok(RepositorySize { lines, words })
 }
 
-/// Comments and empty lines count. Test modules do not, whether inline or in files of their own.
+/// Comments and empty lines do not count. Nor do test modules, whether inline or in files of their own.
 fn lines_by_crate(sources: &[Source]) -> BTreeMap<String, usize> {
     let mut lines = BTreeMap::new();
     for source in rust_source::outside_tests(sources) {
         let Some(package) = source.package() else {
             continue;
         };
-        let tests = source.modules().filter(|it| it.is_inline && it.is_test);
-        let of_tests: usize = tests.map(|it| source.code[it.range].lines().count()).sum();
-        *lines.entry(package.to_owned()).or_default() += source.code.lines().count() - of_tests;
+        let all = (1..).zip(source.text.lines().map(str::trim));
+        let code =
+            all.filter(|(line, it)| source.ships(*line) && !it.is_empty() && !it.starts_with("//"));
+        *lines.entry(package.to_owned()).or_default() += code.count();
     }
     lines
 }
@@ -106,7 +107,7 @@ mod tests {
             ("tests/e2e/src/lib.rs", "fn h() {}\n"),
         ];
         let lines = lines_by_crate(&sources.map(|(path, text)| Source::new(path.into(), text)));
-        assert_eq!(lines, [("a".to_owned(), 4), ("g".to_owned(), 1)].into());
+        assert_eq!(lines, [("a".to_owned(), 1), ("g".to_owned(), 1)].into());
     }
 
     #[test]

@@ -1,5 +1,7 @@
 """A Django site with sessions, on Django's own Redis cache and on django-redis."""
 
+import os
+
 import django
 from django.conf import settings
 from django.core.cache import caches
@@ -10,7 +12,10 @@ from redis.backoff import ExponentialBackoff
 from redis.retry import Retry
 
 import contract
+import partition
 
+FOLLOWING_HOST = os.environ.get("FOLLOWING_HOST")
+URL = f"redis://{FOLLOWING_HOST}:{os.environ['RING_PORT']}" if FOLLOWING_HOST else contract.URL
 CONNECTION = {"socket_connect_timeout": 2, "socket_timeout": 10,
               "retry": Retry(ExponentialBackoff(cap=1, base=0.1), 10)}
 
@@ -18,13 +23,13 @@ settings.configure(
     CACHES={
         "default": {
             "BACKEND": "django.core.cache.backends.redis.RedisCache",
-            "LOCATION": contract.URL,
+            "LOCATION": URL,
             "KEY_PREFIX": "own",
             "OPTIONS": CONNECTION,
         },
         "django-redis": {
             "BACKEND": "django_redis.cache.RedisCache",
-            "LOCATION": contract.URL,
+            "LOCATION": URL,
             # A hash tag puts the whole cache on one node, where its transactions work.
             "KEY_PREFIX": "{other}" if contract.NEEDS_TAGS else "other",
             "OPTIONS": {"CONNECTION_POOL_KWARGS": CONNECTION},
@@ -71,6 +76,9 @@ def fill(name: str) -> None:
 def main() -> None:
     contract.print_versions("django", "django-redis", "redis")
     django.setup()
+    if FOLLOWING_HOST:
+        partition.check()
+        return
     visits = {Client(): 0 for _ in range(10)}
     browse(visits, seconds=0)
     contract.pause("halfway")

@@ -10,6 +10,7 @@ use redis::{
 };
 
 use crate::dial::{Dial, Stream};
+use crate::wait_for;
 
 /// The entries of a Secret for applications.
 pub type Binding = BTreeMap<String, String>;
@@ -27,6 +28,12 @@ pub fn connect(target: &str) -> Result<Connection> {
     connection.set_read_timeout(Some(PATIENCE))?;
     connection.set_write_timeout(Some(PATIENCE))?;
     Ok(connection)
+}
+
+/// Retries a first connection. The rules of a Service follow its endpoints a moment later, so it may
+/// refuse connections while the ring is Ready.
+pub fn once_routed<T>(target: &str, connect: impl Fn(&str) -> Result<T>) -> Result<T> {
+    wait_for(target, 3 * PATIENCE, || connect(target).map(Ok))
 }
 
 /// A connection to `host:port`, with the TLS and the password of a closed ring's Secret.

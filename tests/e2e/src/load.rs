@@ -80,6 +80,18 @@ impl Load {
         Ok(())
     }
 
+    /// Waits until the node at this address says that it is ready. That needs no API server.
+    pub fn wait_node_ready(address: &str, limit: Duration) -> Result<()> {
+        let target = format!("--target={address}:8080");
+        let seconds = format!("--seconds={}", limit.as_secs());
+        Self::run(&["probe", &target, "--path=/readyz", &seconds]).map(drop)
+    }
+
+    /// Waits until a new Service takes connections; see [`crate::client::once_routed`].
+    pub fn wait_routed(target: &str) -> Result<()> {
+        Self::verify(target, "0")
+    }
+
     /// Starts a load; returns once it says that it is under way.
     pub fn start(args: &[&str]) -> Result<Self> {
         Self::start_program("dynomite-load", args)

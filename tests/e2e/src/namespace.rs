@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::TestCluster;
 use crate::cluster::variable;
+use crate::{TestCluster, holds, wait_for};
 
 /// A namespace that goes away with the test, unless the test fails: then it
 /// stays to be looked at, until its job ends.
@@ -37,6 +37,14 @@ impl Namespace {
     /// Runs kubectl in this namespace.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         self.cluster.kubectl(&[&["-n", &self.name], args].concat())
+    }
+
+    /// Waits until a new quota has its status. The API server does not enforce the quota before.
+    pub fn wait_quota(&self, name: &str) -> Result<()> {
+        wait_for("the quota to count", Duration::from_mins(3), || {
+            let used = self.kubectl(&["get", "quota", name, "-o=jsonpath={.status.used}"])?;
+            Ok(holds(!used.is_empty(), "it has no status"))
+        })
     }
 
     /// Deletes the namespace and all that is in it, and waits until it is gone.

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::cluster::{TestCluster, run, variable};
-use crate::{Namespace, harm, holds, wait_for};
+use crate::{Load, Namespace, harm, holds, wait_for};
 
 /// Where a node's store listens for its engine.
 const STORE_SOCKET: &str = "/run/dynomite/store.sock";
@@ -64,7 +64,7 @@ impl<'a> TestRing<'a> {
                 "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
                 "store": {
                     "image": variable("DYNOMITE_E2E_STORE_IMAGE")?,
-                    "resources": {"requests": {"cpu": "50m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
+                    "resources": {"requests": {"cpu": "20m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
                 },
                 "storage": {"medium": medium, "size": "64Mi"},
             },
@@ -393,6 +393,14 @@ impl<'a> TestRing<'a> {
             .collect();
         names.sort();
         Ok(names)
+    }
+
+    /// Kills a node's store, and waits until the node serves again. The endpoints cannot tell that,
+    /// because they may not have lost the node yet.
+    pub fn crash_store(&self, pod: &str) -> Result<()> {
+        harm::kill_and_see_others(&self.pod_uids()?[pod], harm::STORE, Duration::from_secs(30))?;
+        Load::wait_node_ready(&self.address(pod)?, Duration::from_mins(1))?;
+        self.wait_endpoint(pod, true, Duration::from_mins(1))
     }
 
     /// Waits until a pod is, or is not, a ready endpoint of the ring's Service.

@@ -747,6 +747,12 @@ spec:
                   How many replicas must agree before a client is answered. It can be changed while the ring
                   serves.
                 properties:
+                  durability:
+                    description: Where a write is when its client gets the answer.
+                    enum:
+                    - Memory
+                    - Disk
+                    type: string
                   order:
                     description: How the writes of a token reach its replicas.
                     enum:
@@ -1031,6 +1037,12 @@ spec:
                     x-kubernetes-validations:
                     - message: 'an annotation''s key is a name such as note or example.com/note: up to 63 letters, digits, ''-'', ''_'' and ''.'', perhaps after a domain and ''/'''
                       rule: self.all(key, key.matches(r'(?i)^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[a-z0-9]([-\w.]{0,61}[a-z0-9])?$'))
+                  externalTrafficPolicy:
+                    description: Where traffic from outside goes.
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
                   loadBalancerSourceRanges:
                     description: |-
                       The networks of the other datacenters, such as 10.0.0.0/8. Absent: the load balancer accepts
@@ -1054,6 +1066,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'gateway.loadBalancerSourceRanges needs a load balancer: set gateway.type to LoadBalancer, or leave it out'
                   rule: '!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || has(self.type) && self.type == ''LoadBalancer'''
+                - message: 'gateway.externalTrafficPolicy needs an exposed gateway: set gateway.type to LoadBalancer or NodePort, or leave it out'
+                  rule: '!has(self.externalTrafficPolicy) || has(self.type) && self.type != ''ClusterIP'''
               health:
                 default:
                   failureThreshold: 2
@@ -1111,6 +1125,11 @@ spec:
                     x-kubernetes-validations:
                     - message: 'a datacenter''s name is made of lower-case letters, digits and ''-'', such as dc1: nodes and seeds carry it'
                       rule: self.matches(r'^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                  detached:
+                    description: |-
+                      A following ring delivers its pending writes, and then closes its links, so that the home can
+                      grow. It keeps its data, answers DC_ONE reads, and refuses writes.
+                    type: boolean
                   epoch:
                     default: 1
                     description: |-
@@ -2552,7 +2571,8 @@ spec:
                     default: Serve
                     description: |-
                       The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-                      token waits until a missing node is back, or a person decides.
+                      token waits until a missing node is back, or a person decides. A ring with
+                      `consistency.durability: Disk` always asks.
                     enum:
                     - Serve
                     - Ask
@@ -3330,6 +3350,8 @@ spec:
               rule: self.store.kind != 'kvrocks' || !has(self.store.resources) || !has(self.store.resources.limits) || !('memory' in self.store.resources.limits) || string(self.store.resources.limits['memory']) == '0' || !isQuantity(string(self.store.resources.limits['memory'])) || !quantity(string(self.store.resources.limits['memory'])).isLessThan(quantity('128Mi'))
             - message: 'consistency.order: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.consistency.order) && self.consistency.order == 'One')
+            - message: 'consistency.durability: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.consistency.durability) && self.consistency.durability == 'Disk')
             - message: 'storage.backlogSize: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.storage.backlogSize))
             - message: 'storage: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: remove size and className'
@@ -3360,6 +3382,16 @@ spec:
               rule: self.store.kind != 'memcached' || !(has(self.tls) && has(self.tls.netflix))
             - message: 'nodesPerRack: a store of kind memcached lacks the ability "moving keys between tokens", because moves need one order of writes: keep the number and give the nodes more room, or create a second ring'
               rule: self.store.kind != 'memcached' || !(self.nodesPerRack != oldSelf.nodesPerRack)
+            - message: 'consistency.durability: Disk needs quorum writes, because DC_ONE answers before a majority has a write: set consistency.write to DC_QUORUM'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && self.consistency.write == ''DC_ONE'')'
+            - message: 'consistency.durability: Disk needs volumes: create a ring with storage.medium Volume'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && self.storage.medium == ''None'')'
+            - message: 'consistency.durability: Disk needs the append-only file, because no other file has every write: set store.persistence to aof'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.store.persistence) && self.store.persistence != ''aof'')'
+            - message: 'consistency.durability: Disk needs one order, because only its log shows which volume has every write: set consistency.order to One'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.consistency.order) && self.consistency.order == ''Classical'')'
+            - message: 'consistency.durability: Disk excludes home.localWrites, because a local write is answered before it is on disk: remove one of the two'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.home) && has(self.home.localWrites) && self.home.localWrites)'
           status:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
@@ -3505,6 +3537,9 @@ spec:
                     maximum: 65535.0
                     minimum: 0.0
                     type: integer
+                  lacksData:
+                    description: Whether this ring has yet to copy the home, or was promoted by force before that copy.
+                    type: boolean
                   lastWriteAt:
                     description: |-
                       While the home is unreachable: when it executed the last write that has arrived here. A forced
@@ -4136,7 +4171,7 @@ spec:
                 - to
                 type: object
               selector:
-                description: Selects the pods of the first rack, because an autoscaler multiplies by the pods that it finds.
+                description: 'Selects the pods of the first rack, or of all racks with the annotation dynomite.io/autoscaler: vertical.'
                 type: string
               servedSince:
                 description: |-
@@ -4166,6 +4201,10 @@ spec:
                       type: integer
                     leader:
                       description: The node that leads the token in one order.
+                      type: string
+                    leaderSince:
+                      description: When the operator saw that node take over.
+                      format: date-time
                       type: string
                     ready:
                       description: How many of its replicas serve. For a quorum in one order, only the voters count.

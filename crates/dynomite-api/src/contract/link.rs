@@ -22,6 +22,11 @@ pub struct DatacenterLink {
     pub replicas: usize,
 }
 
+impl DatacenterLink {
+    /// How a node's link error begins if one ring refuses the certificates of the other.
+    pub const DISTRUST: &str = "new connections fail";
+}
+
 impl super::NodeDesired {
     /// The link to a datacenter, if the node has one.
     pub fn link(&self, datacenter: &str) -> Option<&DatacenterLink> {

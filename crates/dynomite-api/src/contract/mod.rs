@@ -32,6 +32,7 @@ pub use desired::{
     SettingsByName, StoreKind, StoreSettings,
 };
 pub use dynomite_protocol::access::{AccessFacts, ClientTls};
+pub use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
 pub use dynomite_protocol::hidden::Hidden;
 pub use dynomite_protocol::home::{
@@ -52,9 +53,9 @@ pub use report::{
     FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
     FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
     Finding, ForwardingFacts, NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind,
-    REASON_COPIED, REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING, REASON_RESUMED,
-    REASON_SLOW_REQUEST, Remedy, StoreFacts, StoreMake, StoreRole, Unproven, WarmUpProgress,
-    WarmUpStage,
+    REASON_COPIED, REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING, REASON_OUT_OF_MEMORY,
+    REASON_RESUMED, REASON_SLOW_REQUEST, Remedy, StoreFacts, StoreMake, StoreRole, Unproven,
+    WarmUpProgress, WarmUpStage,
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{
@@ -62,4 +63,4 @@ pub use restore::{
 };
 pub use service_url::{ServiceUrl, without_url_secrets};
 pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};
-pub use write_order::{DesiredLog, DesiredWriteOrder};
+pub use write_order::{Bookmark, DesiredLog, DesiredWriteOrder};

@@ -117,6 +117,7 @@ impl NodeReport {
             super::BucketAction::FEATURE_EXPIRE,
             super::DesiredLog::FEATURE_HOME,
             super::DesiredLog::FEATURE_LOCAL_WRITES,
+            super::DesiredLog::FEATURE_DURABILITY,
             super::NodeDesired::FEATURE_RESCALE,
         ];
         let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);
@@ -194,6 +195,8 @@ pub const FINDING_STORE_HANGS: &str = "StoreHangs";
 pub const REASON_DONOR_UNAVAILABLE: &str = "DonorUnavailable";
 /// The finding of a node with a store that has long worked on one request.
 pub const REASON_SLOW_REQUEST: &str = "SlowRequest";
+/// The kernel has killed a process for its memory.
+pub const REASON_OUT_OF_MEMORY: &str = "OutOfMemory";
 /// Finding: the store's memory is full, and it refuses writes.
 pub const FINDING_STORE_FULL: &str = "StoreFull";
 /// Finding: the store cannot save, and it refuses writes.
@@ -356,6 +359,9 @@ pub struct Unproven {
     /// Which writes of clients the store's files hold; absent when the node never noted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<Account>,
+    /// Unlike the account, it is never behind the files, and never ahead of them.
+    #[serde(default, skip_serializing_if = "super::Bookmark::is_absent")]
+    pub bookmark: super::Bookmark,
 }
 
 /// Whether a permission to serve unproven data can still be used.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::home::HomeWish;
 use dynomite_protocol::order::{BacklogSize, OrderWish};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,40 @@ impl DesiredWriteOrder {
     }
 }
 
+/// The position that a store keeps with its data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+pub enum Bookmark {
+    /// The files have no position, or the sidecar is too old to read one.
+    #[default]
+    Absent,
+    /// The store or the engine has yet to answer.
+    Unread,
+    /// The files have this position.
+    Found(Box<AppliedPosition>),
+}
+
+impl Bookmark {
+    /// The position, if there is one.
+    pub fn found(&self) -> Option<&AppliedPosition> {
+        match self {
+            Self::Found(found) => Some(found),
+            Self::Absent | Self::Unread => None,
+        }
+    }
+
+    /// Whether a report can leave it out.
+    pub fn is_absent(&self) -> bool {
+        *self == Self::Absent
+    }
+}
+
+impl From<Option<AppliedPosition>> for Bookmark {
+    fn from(found: Option<AppliedPosition>) -> Self {
+        found.map_or(Self::Absent, |it| Self::Found(Box::new(it)))
+    }
+}
+
 /// How a node keeps the log of its token, and whether it may lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -49,6 +84,9 @@ pub struct DesiredLog {
     /// The [`OrderWish::local_writes`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_writes: Option<u64>,
+    /// The [`OrderWish::is_durable`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_durable: bool,
 }
 
 impl DesiredLog {
@@ -56,6 +94,8 @@ impl DesiredLog {
     pub const FEATURE_HOME: &str = "home";
     /// The feature of a sidecar that passes local writes on to its engine.
     pub const FEATURE_LOCAL_WRITES: &str = "localWrites";
+    /// The feature of a sidecar that knows durable rings.
+    pub const FEATURE_DURABILITY: &str = "durability";
 
     /// Whether a document can leave it out.
     pub fn is_default(&self) -> bool {
@@ -70,7 +110,11 @@ impl NodeDesired {
             return None;
         };
         Some(OrderWish {
-            wait: wait_seconds.map(|seconds| Duration::from_secs(seconds.into())),
+            // No timer gives up a write of a durable ring.
+            wait: wait_seconds
+                .filter(|_| !self.log.is_durable)
+                .map(|seconds| Duration::from_secs(seconds.into())),
+            is_durable: self.log.is_durable,
             backlog: match (self.log.backlog_bytes, self.store.persistence) {
                 (None, _) => BacklogSize::Usual,
                 (Some(bytes), Persistence::None) => BacklogSize::InMemory(bytes),

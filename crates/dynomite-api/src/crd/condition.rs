@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 /// The types of conditions a `DynomiteCluster` has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConditionType {
-    /// Every node of the declared state is ready.
+    /// Every node is ready, and the ring matches its spec, unless it is paused.
     Ready,
     /// The operator is changing something, or waits while it does.
     Reconciling,
@@ -18,6 +18,8 @@ pub enum ConditionType {
     ReplicasLevel,
     /// The writes of each token go through one leader.
     OneOrder,
+    /// Every voter has a write on its disk before it confirms the write. Only with `durability: Disk`.
+    Durable,
     /// The datacenters agree on the home, and keep up with its writes.
     DatacentersLevel,
     /// Clients need a password and TLS, and peers need TLS.
@@ -55,6 +57,7 @@ impl ConditionType {
             Self::Available => "Available",
             Self::ReplicasLevel => "ReplicasLevel",
             Self::OneOrder => "OneOrder",
+            Self::Durable => "Durable",
             Self::DatacentersLevel => "DatacentersLevel",
             Self::Closed => "Closed",
             Self::TokensAssigned => "TokensAssigned",

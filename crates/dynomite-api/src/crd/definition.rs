@@ -6,8 +6,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 
 use super::{
-    DynomiteBackup, DynomiteCluster, DynomiteRestore, quantities, schema, settings_spec,
-    store_abilities, text_formats,
+    DynomiteBackup, DynomiteCluster, DynomiteRestore, durability, quantities, schema,
+    settings_spec, store_abilities, text_formats,
 };
 
 /// The definition of `DynomiteCluster`: the derived schema, with rules for text fields, amounts
@@ -37,6 +37,7 @@ fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinitio
         simplify(schema, path);
         if is_cluster && path == ".spec" {
             store_abilities::constrain(schema);
+            durability::constrain(schema);
         }
         if path.starts_with(".spec.") {
             text_formats::constrain(schema, path);

@@ -257,6 +257,19 @@ pub struct ConsistencySpec {
     /// latency. One when absent, except for memcached. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
+    /// Disk: a write is answered when a majority has it on disk, so it survives a power cut of all
+    /// zones. Memory when absent: stores sync later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub durability: Option<Durability>,
+}
+
+/// Where a write is when its client gets the answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Durability {
+    /// In the stores, which sync it later.
+    Memory,
+    /// On the disks of a majority.
+    Disk,
 }
 
 /// How the writes of a token reach its replicas.

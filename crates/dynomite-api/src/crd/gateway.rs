@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-use super::service::ServiceType;
+use super::service::{ExternalTrafficPolicy, ServiceType};
 
 /// The Service `<cluster>-gateway`, through which linked datacenters reach every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || has(self.type) && self.type == 'LoadBalancer'").message("gateway.loadBalancerSourceRanges needs a load balancer: set gateway.type to LoadBalancer, or leave it out")
+    validation = Rule::new("!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || has(self.type) && self.type == 'LoadBalancer'").message("gateway.loadBalancerSourceRanges needs a load balancer: set gateway.type to LoadBalancer, or leave it out"),
+    validation = Rule::new("!has(self.externalTrafficPolicy) || has(self.type) && self.type != 'ClusterIP'").message("gateway.externalTrafficPolicy needs an exposed gateway: set gateway.type to LoadBalancer or NodePort, or leave it out")
 )]
 pub struct GatewaySpec {
     /// ClusterIP, NodePort or LoadBalancer. Absent: ClusterIP.
@@ -26,6 +27,9 @@ pub struct GatewaySpec {
     /// load balancer internal.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+    /// Cluster or Local. Local keeps the caller's address, which networkPolicy.peersFrom needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<ExternalTrafficPolicy>,
     /// The networks of the other datacenters, such as 10.0.0.0/8. Absent: the load balancer accepts
     /// all networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

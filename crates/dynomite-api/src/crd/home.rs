@@ -40,6 +40,10 @@ pub struct HomeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))").message("home.journalSize must be a quantity of at least 1Mi, such as 256Mi"))]
     pub journal_size: Option<Quantity>,
+    /// A following ring delivers its pending writes, and then closes its links, so that the home can
+    /// grow. It keeps its data, answers DC_ONE reads, and refuses writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detached: bool,
 }
 
 fn first_epoch() -> u16 {
@@ -72,6 +76,9 @@ pub struct HomeStatus {
     /// promotion loses all later writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_write_at: Option<Time>,
+    /// Whether this ring has yet to copy the home, or was promoted by force before that copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_data: bool,
     /// Why this following ring should not become the home now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion_risk: Option<String>,
@@ -98,6 +105,11 @@ pub struct HomeStatus {
 impl HomeStatus {
     /// How `promotionRisk` begins if the stores' releases are the only risk, which a person may accept.
     pub const STORE_RISK: &str = "the stores differ";
+
+    /// The value of `accept-loss` that lets the ring with this UID take over without the home's data.
+    pub fn consent_to_erase(uid: &str) -> String {
+        format!("erase-other-datacenters-{uid}")
+    }
 }
 
 /// The writes that this ring has answered without the home. The figures change every 10 s at most.

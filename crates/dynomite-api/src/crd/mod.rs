@@ -13,6 +13,7 @@ mod backup_spec;
 mod backup_store;
 mod condition;
 mod definition;
+mod durability;
 mod dynomite_cluster;
 mod gateway;
 mod home;
@@ -55,8 +56,8 @@ pub use condition::{
 };
 pub use definition::{definition, definitions};
 pub use dynomite_cluster::{
-    CompareSpec, ConsistencySpec, DynomiteCluster, DynomiteClusterSpec, EngineSpec, HealthSpec,
-    PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
+    CompareSpec, ConsistencySpec, Durability, DynomiteCluster, DynomiteClusterSpec, EngineSpec,
+    HealthSpec, PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
 pub use gateway::GatewaySpec;
 pub use home::{HomeSpec, HomeStatus, LocalWritesStatus, RemoteLagStatus, UndeliveredStatus};

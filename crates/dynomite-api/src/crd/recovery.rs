@@ -14,7 +14,8 @@ pub struct RecoverySpec {
     #[schemars(range(min = 0, max = 604_800))]
     pub wait_seconds: u32,
     /// The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-    /// token waits until a missing node is back, or a person decides.
+    /// token waits until a missing node is back, or a person decides. A ring with
+    /// `consistency.durability: Disk` always asks.
     #[serde(default)]
     pub afterwards: Afterwards,
 }

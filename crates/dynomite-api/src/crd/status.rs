@@ -27,7 +27,7 @@ pub struct DynomiteClusterStatus {
     /// The nodes of each rack. During a change of size, it includes the nodes that own no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_per_rack: Option<u32>,
-    /// Selects the pods of the first rack, because an autoscaler multiplies by the pods that it finds.
+    /// Selects the pods of the first rack, or of all racks with the annotation dynomite.io/autoscaler: vertical.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
     /// The change of nodesPerRack, until it has ended.
@@ -337,6 +337,9 @@ pub struct TokenStatus {
     /// The node that leads the token in one order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
+    /// When the operator saw that node take over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_since: Option<Time>,
     /// The nodes that count for a majority in one order now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

@@ -6,6 +6,7 @@
 use dynomite_protocol::store::{Ability, StoreKind};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 
+use super::durability::IS_DURABLE;
 use super::schema::{require, rule};
 use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
 use crate::contract::Persistence;
@@ -35,6 +36,13 @@ const DEMANDS: &[Demand] = &[
         ability: Ability::ClassicalRing,
         cel: "has(self.consistency.order) && self.consistency.order == 'Classical'",
         is_made: |spec| spec.consistency.order == Some(WriteOrder::Classical),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "consistency.durability",
+        ability: Ability::Volume,
+        cel: IS_DURABLE,
+        is_made: DynomiteClusterSpec::is_durable,
         remedy: REMOVE,
     },
     Demand {

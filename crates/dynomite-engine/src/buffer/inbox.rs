@@ -18,6 +18,13 @@ pub(crate) fn append(inbox: &mut BytesMut, bytes: BytesMut) {
     }
 }
 
+/// Frees the memory of an empty inbox, which a large message may have grown.
+pub(crate) fn release_if_empty(inbox: &mut BytesMut) {
+    if inbox.is_empty() {
+        *inbox = BytesMut::new();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -52,12 +52,9 @@ pub(crate) fn rewrite(
 
 /// Parses a request in wire form, if it has one of these names. Other requests are not copied.
 pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
-    let mut lines = payload.split(|&byte| byte == b'\n');
-    let (count, name) = (lines.next()?, lines.nth(1)?.trim_ascii_end());
-    let is = |wanted: &&str| name.eq_ignore_ascii_case(wanted.as_bytes());
     // The most frequent write has no option to rewrite.
-    let is_plain_set = count == b"*3\r" && is(&"set");
-    if is_plain_set || !names.iter().any(is) {
+    let is_plain_set = payload.starts_with(b"*3\r") && super::is_named(payload, &["set"]);
+    if is_plain_set || !super::is_named(payload, names) {
         return None;
     }
     let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), limits);

@@ -65,6 +65,15 @@ pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usi
     }
 }
 
+/// The keys at the places that [`all_keys_of`] finds.
+pub(crate) fn key_args<'a>(
+    command: &Command,
+    request: &'a Request,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let places = all_keys_of(command, request).unwrap_or_default();
+    places.into_iter().map(|at| request.arg(at))
+}
+
 /// A store's error if the keys of a request cannot be found.
 pub fn key_error(command: &Command, request: &Request) -> Bytes {
     let name = command.name;

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod deterministic;
+mod effect_keys;
 pub(crate) mod glob;
 mod keys;
 mod netflix;
@@ -10,6 +11,7 @@ mod refusal;
 mod table;
 mod vocabulary;
 mod weight;
+mod wire;
 
 use std::sync::LazyLock;
 
@@ -21,13 +23,17 @@ pub(crate) use self::catalog::{Catalog, StoreAbility, name_of};
 pub(crate) use self::deterministic::{
     StreamClock, absolute_times, parse_if_named, rewrite, without_pxat,
 };
-pub(crate) use self::keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
+pub(crate) use self::effect_keys::{KEYLESS_EFFECTS, without_sources};
+pub(crate) use self::keys::{
+    all_keys_of, is, key_args, key_error, keys_of, sort_pattern, stream_option,
+};
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::plain::{may_be_local, plain_kind};
 pub(crate) use self::refusal::{Refusal, unknown, unknown_subcommand};
 pub(crate) use self::table::row;
 pub(crate) use self::vocabulary::Vocabulary;
 pub(crate) use self::weight::is_heavy;
+pub(crate) use self::wire::{first_words, is_named, name_in};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {

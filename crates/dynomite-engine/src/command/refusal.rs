@@ -17,7 +17,7 @@ use bytes::Bytes;
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
-use self::Refusal::{Dangerous, Databases, NoCluster, OneNode, Waiting};
+use self::Refusal::{Dangerous, Databases, NoCluster, OneNode};
 use super::keys::is;
 use super::table::row;
 use super::{Access, Class, Command};
@@ -32,7 +32,6 @@ pub(super) const COMMANDS: &[Command] = &[
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("asking", NoCluster), no("cluster", NoCluster), no("pfdebug", Dangerous), no("pfselftest", OneNode),
-    no("wait", Waiting), no("waitaof", Waiting),
 ];
 
 /// Refused commands and subcommands, and what to do instead. A subcommand has a `|`, or else shares
@@ -45,12 +44,12 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "to get the ring's data, create a DynomiteBackup and export that backup; for libraries, use FUNCTION DUMP"),
     ("replicaof slaveof", "add replicas in spec.racks, or bring data in by restoring an RDB file as a backup"),
     ("migrate restore-asking", "copy keys with DUMP and RESTORE"),
-    ("failover shutdown", "delete a node's pod to restart it, and its leader hands over first"),
+    ("failover shutdown", "delete a node's pod to restart it, which loses data that only its memory has; a leader hands over first"),
     ("monitor", "use SLOWLOG GET, CLIENT LIST, keyspace notifications or the ring's metrics"),
     ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
     ("pfselftest script|debug", "use a store outside the ring"),
     ("move swapdb", "separate keys by a prefix, and move them with RENAME"),
-    ("client|kill", "disable the client's user in spec.access, or delete the pod at its laddr in CLIENT LIST"),
+    ("client|kill", "disable the client's user in spec.access, or delete the pod at its laddr in CLIENT LIST, which loses data that only the pod's memory has"),
     ("client|pause client|unpause", "to stop writes, take that right from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
     ("acl|genpass", "use `openssl rand -hex 32`"),
@@ -130,8 +129,6 @@ pub enum Refusal {
     StoreSettings,
     /// A ring has one database.
     Databases,
-    /// The level of consistency decides for how many replicas a write waits.
-    Waiting,
     /// It belongs to Redis Cluster.
     NoCluster,
     /// A command of the store that a ring cannot route.
@@ -153,9 +150,6 @@ impl Refusal {
                 "is refused: it would change one store of the ring only; use spec.store.settings"
             }
             Self::Databases => "is not supported: a ring has one database, number 0",
-            Self::Waiting => {
-                "is not supported: to wait for replicas, set spec.consistency.write to DC_QUORUM"
-            }
             Self::NoCluster => {
                 "is not supported: a ring has cluster support disabled; connect as to a single Redis"
             }
@@ -202,7 +196,7 @@ mod tests {
     #[test]
     fn every_refused_command_has_an_alternative() {
         for command in COMMANDS {
-            let is_in_reason = matches!(command.class, Class::Refused(Waiting | NoCluster));
+            let is_in_reason = matches!(command.class, Class::Refused(NoCluster));
             assert_eq!(
                 alternative(command.name).is_empty(),
                 is_in_reason,

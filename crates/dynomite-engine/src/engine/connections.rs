@@ -1,5 +1,7 @@
 //! Sessions and links that begin and end.
 
+use dynomite_order::ProcessorUse;
+
 use super::Engine;
 use crate::command::StoreAbility;
 use crate::interface::{Attempt, LinkId, Now, SessionId};
@@ -133,7 +135,7 @@ impl Engine {
     ) -> bool {
         let is_wanted = if id >= LinkId::FIRST_ORDER_WATCH {
             self.replication
-                .ordered_mut()
+                .replica_io()
                 .handle_store_link(now, id, attempt, event)
         } else if id >= LinkId::FIRST_WATCH {
             self.links.handle_watch(id, attempt, event)
@@ -166,6 +168,11 @@ impl Engine {
     /// The store uses processor time: it works on a request, and is not frozen.
     pub fn note_store_works(&mut self, now: Now) {
         self.take_link_event(now, LinkEvent::StoreWorks);
+    }
+
+    /// Call this about once a second, so that a loaded leader is not taken for a slow one.
+    pub fn set_processor_use(&mut self, used: ProcessorUse) {
+        self.replication.replica_io().set_processor_use(used);
     }
 
     pub fn note_link_trouble(&mut self, id: LinkId, why: &str) {

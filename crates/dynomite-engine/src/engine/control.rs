@@ -14,7 +14,6 @@ use dynomite_protocol::store::lifted_limits::ClientLimits;
 
 use super::Engine;
 use crate::interface::{Committed, CutId, CutRefused, Histogram, NotCaptured, Now, RunState};
-use crate::store::memcached::WriteStamp;
 
 impl Engine {
     /// Replaces the list of peers. The local node is skipped if listed. A node with a new address
@@ -30,10 +29,7 @@ impl Engine {
         self.ring.set_peers(&peers);
         self.take_link_events(now);
         let (replication, mut cx) = self.replication(now);
-        replication
-            .ordered_mut()
-            .note_new_ring(cx.settings, cx.ring);
-        replication.review_order(&mut cx);
+        replication.note_new_ring(&mut cx);
         self.settle(now);
     }
 
@@ -42,7 +38,6 @@ impl Engine {
     pub fn set_quorum_racks(&mut self, racks: Vec<String>) {
         if let Some(former) = self.ring.set_quorum_racks(racks) {
             self.replication
-                .ordered_mut()
                 .note_new_racks(&self.settings, &self.ring, former);
         }
     }
@@ -52,8 +47,7 @@ impl Engine {
     pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
         let wish = wish.filter(|_| self.settings.store_kind.has(Ability::OneOrder));
         let (replication, mut cx) = self.replication(now);
-        replication.ordered_mut().set_wish(wish, feed);
-        replication.review_order(&mut cx);
+        replication.set_order(&mut cx, wish, feed);
     }
 
     /// Sets the default consistency of reads. A client's own choice overrides it.
@@ -121,23 +115,25 @@ impl Engine {
     /// The store of a memcached ring is about to get the items of a donor whose cut had this offset.
     /// A write from before that cut then only deletes its key.
     pub fn handle_copy_floor(&mut self, offset: u64) {
-        self.links.begin_copy(WriteStamp(offset));
+        self.links.begin_copy(offset);
     }
 
     /// Goes on from the position in the store's files; [`order_facts`](Self::order_facts) shows how that
     /// goes. Returns false unless the engine is on standby, and was asked for one order.
     pub fn handle_resume(&mut self, now: Now) -> bool {
-        self.replication.ordered_mut().resume(now)
+        self.replication.replica_io().resume(now)
     }
 
     /// Gives a new engine a volume, before any other event. `ballot` is empty if the volume has none.
     pub fn open_volume(&mut self, ballot: Bytes) {
-        self.replication.ordered_mut().open_volume(ballot);
+        self.replication.replica_io().open_volume(ballot);
     }
 
     /// Takes the outcome of an [`Output::Volume`](crate::Output::Volume).
     pub fn handle_volume(&mut self, now: Now, event: VolumeEvent) {
-        self.replication.ordered_mut().take_volume_event(now, event);
+        self.replication
+            .replica_io()
+            .handle_volume_event(now, event);
     }
 
     pub fn reset_histograms(&mut self) {
@@ -151,6 +147,7 @@ impl Engine {
 impl Engine {
     /// Runs without one protection, so that a test can show what it prevents. Call it once.
     pub fn take_out(&mut self, protection: crate::interface::Protection) {
+        self.protections.without = Some(protection);
         self.replication.take_out(protection);
     }
 

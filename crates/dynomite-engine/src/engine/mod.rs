@@ -18,16 +18,13 @@ mod report;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use dynomite_protocol::dnode::{Header, Kind};
-use dynomite_protocol::memcached;
-use dynomite_protocol::resp::Request;
 
 use crate::answer::Merge;
 use crate::buffer::inbox;
 use crate::command::Catalog;
 use crate::feature::Features;
 use crate::interface::{
-    Attempt, Conn, Counters, Histogram, LinkId, Now, Output, SessionId, Settings,
+    Attempt, Conn, Counters, Histogram, LinkId, Now, Output, Protections, SessionId, Settings,
 };
 use crate::job::{Jobs, RequestPlan};
 use crate::link::{Link, LinkEvent, Links, OrderMessage};
@@ -60,6 +57,7 @@ pub struct Engine {
     replication: Replication,
     rescale: Rescale,
     last_errand: u64,
+    protections: Protections,
     features: Features,
     counters: Counters,
     /// The sizes of requests.
@@ -82,6 +80,7 @@ impl Engine {
             replication: Replication::new(&settings),
             rescale: Rescale::new(settings.store.clone()),
             last_errand: 0,
+            protections: Protections::default(),
             features: Features::new(&settings.store, &catalog),
             catalog,
             counters: Counters::default(),
@@ -99,15 +98,19 @@ impl Engine {
         if !self.sessions.takes_input(id) {
             return;
         }
-        let order = self.replication.ordered_mut();
+        let replica = self.replication.replica_io();
         if self.sessions.is_store(id) {
-            return order.feed_bytes(now, id, &bytes);
+            for notice in replica.feed_bytes(now, id, &bytes) {
+                let (features, mut cx) = self.features(now);
+                features.take_remote_notice(&mut cx, id, notice);
+            }
+            return;
         }
-        order.note_peer_bytes(id);
+        replica.note_peer_bytes(id);
         self.sessions.receive(now, id, bytes);
         self.settle(now);
         // A replica's entry must arrive whatever its size.
-        if self.sessions.overflows_input(id) && !self.replication.ordered().is_replica(id) {
+        if self.sessions.overflows_input(id) && !self.replication.order().is_replica(id) {
             self.sessions.abort(id);
         }
     }
@@ -118,7 +121,7 @@ impl Engine {
         self.take_link_events(now);
         if self
             .links
-            .review_load(now, || self.replication.ordered().stays_busy(now))
+            .review_load(now, || self.replication.order().stays_busy(now))
         {
             self.sessions.wake_waiting();
         }
@@ -148,18 +151,17 @@ impl Engine {
             match self.sessions.next_input(&self.settings, id, load, in_lane) {
                 None => return,
                 Some(Input::Request(sequence, request, header)) => {
-                    let plan = self.plan(now, id, &request, header.as_ref());
+                    self.payload.record(request.bytes() as u64);
+                    let (features, mut cx) = self.features(now);
+                    let plan = features.plan(&mut cx, id, request, header.as_ref());
                     self.follow(now, id, sequence, plan);
-                }
-                Some(Input::Memcached(sequence, command)) => {
-                    self.take_memcached(now, id, sequence, command);
                 }
                 Some(Input::Order(message)) => {
                     let is_hello = matches!(message, OrderMessage::Hello(_));
                     let (replication, mut cx) = self.replication(now);
                     replication.take_order_message(&mut cx, id, message);
                     if is_hello {
-                        self.with_rescale(now, |rescale, cx| rescale.take_stance(cx, id));
+                        self.with_rescale(now, |rescale, cx| rescale.handle_map_status(cx, id));
                     }
                 }
                 Some(Input::Control(tag)) => {
@@ -180,47 +182,6 @@ impl Engine {
                 }
             }
         }
-    }
-
-    fn take_memcached(
-        &mut self,
-        now: Now,
-        id: SessionId,
-        sequence: u64,
-        command: memcached::Command,
-    ) {
-        self.payload.record(command.bytes() as u64);
-        let plan = feature::memcached::plan_for_client(&mut self.features(now).1, id, command);
-        self.follow(now, id, sequence, plan);
-    }
-
-    /// Decides what to do for a request. Only a peer's request has a header.
-    fn plan(
-        &mut self,
-        now: Now,
-        id: SessionId,
-        request: &Request,
-        header: Option<&Header>,
-    ) -> RequestPlan {
-        self.payload.record(request.raw().len() as u64);
-        if let Some(header) = header {
-            let (replication, mut cx) = self.replication(now);
-            replication.take_header(&mut cx, id, header, request);
-        }
-        let (features, mut cx) = self.features(now);
-        let plan = match header {
-            None => features.plan_for_client(&mut cx, id, request),
-            Some(header) if cx.sessions.speaks_memcached(id) => {
-                feature::memcached::plan_for_peer(&mut cx, id, header, request).into()
-            }
-            Some(header) if header.kind == Kind::Forward => {
-                features.plan_for_forward(&mut cx, id, request)
-            }
-            Some(header) => features.plan_for_peer(&mut cx, id, header, request).into(),
-        };
-        // `HELLO` is answered in the protocol that it has just chosen.
-        self.sessions.shape_newest(id, request);
-        plan
     }
 
     fn follow(&mut self, now: Now, id: SessionId, sequence: u64, plan: RequestPlan) {
@@ -244,17 +205,10 @@ impl Engine {
         let (features, mut cx) = self.features(now);
         match step {
             ParkedStep::Blocked { ticket, is_leaving } => {
-                features.advance_blocked(&mut cx, ticket, is_leaving);
-            }
-            ParkedStep::MemcachedTurn(sequence, command) => {
-                self.take_memcached(now, id, sequence, command);
+                features.advance_blocked(&mut cx, id, ticket, is_leaving);
             }
             ParkedStep::Turn(sequence, request) => {
-                let plan = if cx.sessions.peer(id).is_some() {
-                    features.plan_for_forward(&mut cx, id, &request)
-                } else {
-                    features.plan_for_client(&mut cx, id, &request)
-                };
+                let plan = features.plan_parked(&mut cx, id, request);
                 self.follow(now, id, sequence, plan);
             }
         }
@@ -266,8 +220,7 @@ impl Engine {
         loop {
             if let Some(now) = self.replication.due_at() {
                 let (replication, mut cx) = self.replication(now);
-                replication.advance(&mut cx);
-                let changed = replication.ordered_mut().take_changed_keys();
+                let changed = replication.advance(&mut cx);
                 self.features.note_changes(&mut self.links, changed);
                 self.settle(now);
             } else if let Some(now) = self.rescale.take_due() {
@@ -360,12 +313,7 @@ impl Engine {
             Conn::Link(id, attempt) if !id.belongs_to_order() => {
                 self.links.note_sent(now, id, attempt, count);
             }
-            _ => {
-                return self
-                    .replication
-                    .ordered_mut()
-                    .note_store_progress(to, count);
-            }
+            _ => return self.replication.replica_io().note_store_progress(to, count),
         }
         self.settle(now);
     }
@@ -382,7 +330,7 @@ impl Engine {
 
     /// Whether a leader's heartbeat will wake the driver about once in each tick.
     pub fn expects_heartbeat(&self) -> bool {
-        self.replication.ordered().expects_heartbeat()
+        self.replication.order().expects_heartbeat()
     }
 
     /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
@@ -398,7 +346,7 @@ impl Engine {
         let (features, mut cx) = self.features(now);
         features.tick(&mut cx);
         self.links
-            .tick_busy_store(now, self.replication.ordered().awaits_store());
+            .tick_busy_store(now, self.replication.order().store().is_awaited());
         self.users.tick(now, &self.settings, &mut self.sessions);
         self.sessions.tick_client_limits(now);
         self.settle(now);

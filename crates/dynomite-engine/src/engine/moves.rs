@@ -3,7 +3,6 @@
 use dynomite_protocol::rescale::RescaleWish;
 
 use super::Engine;
-use crate::feature::guard_libraries;
 use crate::interface::Now;
 use crate::rescale::Rescale;
 use crate::ring::Hold;
@@ -26,7 +25,7 @@ impl Engine {
         let mut cx = rescale::Context {
             replication: &mut self.replication,
             last_errand: &mut self.last_errand,
-            guard_libraries,
+            protections: self.protections,
             lower: replicate::Context {
                 now,
                 timeout: self.timeout,

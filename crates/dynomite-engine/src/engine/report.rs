@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynomite_order::Bottleneck;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
@@ -24,6 +25,9 @@ pub struct Report<'a> {
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
     pub order: OrderFacts,
+    /// Why this replica counts as slow, and how often it has given up the lead for that.
+    pub bottleneck: Option<Bottleneck>,
+    pub slow_handovers: u64,
     pub timeout_factor: u32,
     pub clients: usize,
     pub peer_sessions: usize,
@@ -58,13 +62,16 @@ pub struct Report<'a> {
 impl Engine {
     /// The current state, for `/info` and metrics.
     pub fn report(&self) -> Report<'_> {
+        let order = self.replication.order();
         Report {
             settings: &self.settings,
             state: self.state(),
             read_consistency: self.settings.read_consistency,
             write_consistency: self.settings.write_consistency,
-            quorum_racks: self.replication.ordered().settled_racks(&self.ring),
+            quorum_racks: order.settled_racks(&self.ring),
             order: self.order_facts(),
+            bottleneck: order.bottleneck(),
+            slow_handovers: order.slow_handovers(),
             timeout_factor: self.timeout_factor,
             clients: self.sessions.clients(),
             peer_sessions: self.sessions.peers().count(),
@@ -79,12 +86,11 @@ impl Engine {
                 .map(|(id, link)| link.report(id))
                 .collect(),
             link_statistics: self.links.statistics(),
-            leader_traffic: self.replication.ordered().store_traffic(),
+            leader_traffic: order.store().traffic(),
             datacenters: self.ring.topology().datacenters(),
             missing_writes: self.replication.missing_writes(),
             sources: self.replication.classical().sources(),
-            store_out_of_step: self.links.store_faults()
-                + self.replication.ordered().store_faults(),
+            store_out_of_step: self.links.store_faults() + order.store().faults(),
             counters: &self.counters,
             latency: self.jobs.latency(),
             latency_by_kind: CommandKind::ALL.map(|kind| (kind, self.jobs.latency_of(kind))),
@@ -101,7 +107,7 @@ impl Engine {
     }
 
     pub fn order_facts(&self) -> OrderFacts {
-        let term = self.replication.ordered().leading_term();
+        let term = self.replication.order().leading_term();
         let rescale = self.rescale.facts(term, self.features.separable().clone());
         OrderFacts {
             rescale: Some(Box::new(rescale)),
@@ -136,7 +142,7 @@ impl Engine {
     /// Whether this node's store has written the key since it began to lead. `None` if the store does
     /// not lead, or has written too many keys to tell.
     pub fn has_written(&self, key: &[u8]) -> Option<bool> {
-        self.replication.ordered().has_written(key)
+        self.replication.order().store().has_written(key)
     }
 
     pub fn is_drained(&self) -> bool {

@@ -6,9 +6,9 @@ use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
-use super::Features;
 use super::context::Context;
 use super::description::{config, describe_commands};
+use super::{Features, wait};
 use crate::command::{Catalog, Command, Refusal, StoreAbility, unknown_subcommand};
 use crate::error_text;
 use crate::error_text::wrong_arity;
@@ -46,6 +46,7 @@ impl Features {
             "module" => Bytes::from_static(b"*0\r\n"),
             "acl" => cx.users.answer_acl(cx.catalog, id, request),
             "reset" => self.reset(cx, id),
+            "wait" | "waitaof" => wait::answer_at_once(cx, id, request),
             "hello" => hello(cx, id, request),
             "client" if request.len() > 2 && request.arg_is(1, "tracking") => {
                 let plan = self.tracker.switch(cx, id, request);
@@ -135,8 +136,10 @@ impl Features {
             );
         }
         let client = cx.sessions.client_with_number(number);
-        let has_waited =
-            client.is_some_and(|client| self.blocking.end_wait(cx, client, with_error));
+        let has_waited = client.is_some_and(|client| {
+            self.waits.end_wait(cx, client, with_error)
+                || self.blocking.end_wait(cx, client, with_error)
+        });
         write::integer_reply(has_waited.into())
     }
 }
@@ -166,6 +169,10 @@ fn select(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
 fn connection_consistency(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
     let level = String::from_utf8_lossy(request.arg(1)).parse::<Consistency>();
     match (level, cx.sessions.client_mut(id)) {
+        (Ok(Consistency::DcOne), _) if cx.replication.order().is_durable() => error_reply(
+            "ERR Dynomite: DC_ONE is refused, because spec.consistency.durability is Disk and each \
+             write waits for a majority: for reads at DC_ONE, set spec.consistency.read",
+        ),
         (Ok(level), Some(client)) => {
             client.set_consistency(level);
             write::OK

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::resp::Request;
 
-use crate::command::Catalog;
+use crate::command::{Access, Catalog};
 use crate::interface::{Counters, LinkId, Now, SessionId, Settings};
 use crate::job::{JobPlan, Jobs, RequestPlan};
 use crate::link::{Asker, Links, Notice};
@@ -67,6 +67,13 @@ impl Context<'_> {
     pub(super) fn start(&mut self, id: SessionId, sequence: u64, plan: JobPlan) {
         let (replication, mut cx) = self.replication();
         replication.start(&mut cx, id, sequence, plan);
+    }
+
+    pub(super) fn count_request(&mut self, access: Access) {
+        match access {
+            Access::Read => self.counters.client_read_requests += 1,
+            Access::Write => self.counters.client_write_requests += 1,
+        }
     }
 
     pub(super) fn is_trusted(&self, node: LinkId) -> bool {

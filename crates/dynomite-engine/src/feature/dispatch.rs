@@ -9,6 +9,7 @@ use super::description::is_for_store;
 use super::pubsub::answer_subscriber;
 use super::refusals::refuse_other_protocol;
 use super::script::{is_digest, note_refused_debugger, plan_function};
+use super::wait::is_wait;
 use crate::command;
 use crate::command::{Access, Class, Command, may_send};
 use crate::error_text::not_for_netflix;
@@ -18,7 +19,7 @@ use crate::route::{Reach, store_only};
 use crate::store::{command_of_block, is_block};
 
 impl Features {
-    pub(crate) fn plan_for_client(
+    pub(super) fn plan_for_client(
         &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
@@ -46,9 +47,8 @@ impl Features {
         if has_mode && let Some(plan) = self.plan_in_mode(cx, id, command, request) {
             return plan;
         }
-        // A message often announces the writes before it, so it waits for their answers.
-        if command.class == Class::PubSub
-            && command.name.ends_with("publish")
+        // A message often announces the writes before it, so it waits for their answers. So does `WAIT`.
+        if (command.class == Class::PubSub && command.name.ends_with("publish") || is_wait(command))
             && let Some(plan) = cx.wait_for_turn(id, request)
         {
             return plan;
@@ -77,13 +77,10 @@ impl Features {
         if command.name == "exec" {
             self.count_separable_transaction(cx, id);
         }
-        let Self {
-            transactions,
-            scripts,
-            tracker,
-            ..
-        } = self;
-        let plan = transactions.plan_inside(cx, scripts, tracker, id, command, request);
+        let (scripts, tracker) = (&mut self.scripts, &mut self.tracker);
+        let plan = self
+            .transactions
+            .plan_inside(cx, scripts, tracker, id, command, request);
         if plan.is_none() {
             tracker.track_request(cx, id, command, request);
         }
@@ -100,14 +97,12 @@ impl Features {
     ) -> RequestPlan {
         self.used_keys.note(cx, id, command, request);
         self.count_separable(cx, command, request);
-        match command.access {
-            Access::Read => cx.counters.client_read_requests += 1,
-            Access::Write => cx.counters.client_write_requests += 1,
-        }
+        cx.count_request(command.access);
         match command.class {
             Class::Own if command.name == "client" && request.arg_is(1, "list") => {
                 self.plan_client_list(cx, id, request)
             }
+            Class::Own if is_wait(command) => self.waits.plan(cx, id, request),
             Class::Own => match self.answer_own(cx, id, command, request) {
                 RequestPlan::Answer(own) if is_for_store(cx.catalog, command, request) => {
                     RequestPlan::Ask(cx.router().plan_question(command, request, own))
@@ -163,7 +158,7 @@ impl Features {
             Class::Everywhere => self.scripts.plan_everywhere(cx, command, request),
             _ => Err(command::unknown(request)),
         }?;
-        job.may_be_local = cx.replication.ordered().is_local(command.access)
+        job.may_be_local = cx.replication.order().is_local(command.access)
             && command::may_be_local(command, request);
         if command.access == Access::Write {
             let (replication, cx) = cx.replication();
@@ -173,7 +168,7 @@ impl Features {
     }
 
     /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
-    pub(crate) fn plan_for_forward(
+    pub(super) fn plan_for_forward(
         &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
@@ -196,7 +191,7 @@ impl Features {
     }
 
     /// Plans a coordinator's request for the local store, without checking who owns the keys.
-    pub(crate) fn plan_for_peer(
+    pub(super) fn plan_for_peer(
         &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
@@ -212,10 +207,7 @@ impl Features {
         let number =
             replication.check_arrival(&mut lower, id, header, command.as_deref().ok(), request)?;
         let planned = command.and_then(|command| self.plan_own_store(cx, command, request));
-        match number {
-            Some(number) => cx.replication.with_number(planned, number),
-            None => planned,
-        }
+        cx.replication.with_number(planned, number)
     }
 
     fn plan_own_store(

@@ -58,7 +58,6 @@ fn touches(command: &Command, request: &Request, range: &Range) -> bool {
     match command.class {
         Class::WholeRing(_) | Class::Flush | Class::Function | Class::Scan(Scanned::Ring) => true,
         Class::Transaction => request.args_from(1).any(|key| range.contains(key)),
-        _ => command::all_keys_of(command, request)
-            .is_some_and(|keys| keys.iter().any(|at| range.contains(request.arg(*at)))),
+        _ => command::key_args(command, request).any(|key| range.contains(key)),
     }
 }

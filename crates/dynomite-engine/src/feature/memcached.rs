@@ -20,11 +20,7 @@ const NO_RIGHTS: &str = "CLIENT_ERROR Dynomite: this ring has users, and memcach
 const OTHER_STORE: &str =
     "-ERR Dynomite: a peer's store is memcached: give all nodes the same data_store\r\n";
 
-pub(crate) fn plan_for_client(
-    cx: &mut Context<'_>,
-    id: SessionId,
-    command: Command,
-) -> RequestPlan {
+pub(super) fn plan(cx: &mut Context<'_>, id: SessionId, command: Command) -> RequestPlan {
     let is_in = |mode| cx.sessions.is_in(id, mode);
     let router = cx.router();
     let planned = match command {
@@ -47,16 +43,14 @@ pub(crate) fn plan_for_client(
         Command::Stats(line) => Ok(own_memcached(Access::Read, line)),
         Command::Version => Ok(router.plan_any_replica(VERSION)),
     };
-    match planned.as_ref().map(|plan| plan.access) {
-        Ok(Access::Read) => cx.counters.client_read_requests += 1,
-        Ok(Access::Write) => cx.counters.client_write_requests += 1,
-        Err(_) => {}
+    if let Ok(plan) = &planned {
+        cx.count_request(plan.access);
     }
     planned.into()
 }
 
 /// Plans a coordinator's request for the local store.
-pub(crate) fn plan_for_peer(
+pub(super) fn plan_for_peer(
     cx: &mut Context<'_>,
     id: SessionId,
     header: &Header,
@@ -66,10 +60,7 @@ pub(crate) fn plan_for_peer(
     // Stamps put the writes of a key in order, so only the number is checked.
     let number = replication.check_arrival(&mut lower, id, header, None, request)?;
     let planned = plan_own_store(cx, request);
-    match number {
-        Some(number) => cx.replication.with_number(planned, number),
-        None => planned,
-    }
+    cx.replication.with_number(planned, number)
 }
 
 fn plan_own_store(cx: &Context<'_>, request: &Request) -> JobOrAnswer {

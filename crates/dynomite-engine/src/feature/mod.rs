@@ -3,7 +3,8 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `dispatch` | which feature or route takes a request |
+//! | `protocol` | which protocol plans a request |
+//! | `dispatch` | which feature or route takes a RESP request |
 //! | `memcached` | the same in a ring of memcached, which has none of the other features |
 //! | `context` | the lower parts, as a feature may use them |
 //! | `refusals` | requests that a client's rights or earlier refusals forbid |
@@ -11,7 +12,8 @@
 //! | `connection`, `description` | commands that the engine answers itself |
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
 //! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, or cache |
-//! | `client_list/`, `census`, `used_keys` | the clients of all nodes; reads that count against eviction in all racks |
+//! | `wait` | clients that wait for replicas |
+//! | `client_list/`, `census`, `used_keys` | the clients of all nodes; reads that count against eviction in all racks and at the home |
 
 mod blocking;
 mod census;
@@ -21,7 +23,8 @@ mod context;
 mod description;
 mod dispatch;
 mod hold;
-pub(crate) mod memcached;
+mod memcached;
+mod protocol;
 mod pubsub;
 mod refusals;
 mod script;
@@ -29,6 +32,7 @@ mod separable;
 mod tracking;
 mod transaction;
 mod used_keys;
+mod wait;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
@@ -38,25 +42,27 @@ use self::blocking::Blocking;
 use self::client_list::ClientLists;
 use self::context::Correspondent as _;
 use self::pubsub::Topics;
-use self::script::{Scripts, without_guards};
+use self::script::Scripts;
 use self::tracking::Tracker;
 use self::transaction::{Transactions, exec_answer};
 use self::used_keys::UsedKeys;
+use self::wait::Waits;
 use crate::answer::Merge;
 use crate::command::{Catalog, Class};
+use crate::guard::without_guards;
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::job::RequestPlan;
 use crate::link::{Links, Notice};
 use crate::store::{ChangedKeys, SideEvent};
 
 pub(crate) use self::context::Context;
-pub(crate) use self::script::guard_libraries;
 
 #[derive(Debug)]
 pub(crate) struct Features {
     transactions: Transactions,
     scripts: Scripts,
     blocking: Blocking,
+    waits: Waits,
     topics: Topics,
     tracker: Tracker,
     client_lists: ClientLists,
@@ -70,6 +76,7 @@ impl Features {
             transactions: Transactions::default(),
             scripts: Scripts::default(),
             blocking: Blocking::new(store.clone(), catalog),
+            waits: Waits::default(),
             topics: Topics::new(store.clone()),
             tracker: Tracker::new(store.clone()),
             client_lists: ClientLists::default(),
@@ -104,8 +111,18 @@ impl Features {
         })
     }
 
-    pub(crate) fn advance_blocked(&mut self, cx: &mut Context<'_>, ticket: u64, is_leaving: bool) {
-        self.blocking.advance(cx, ticket, is_leaving);
+    pub(crate) fn advance_blocked(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        ticket: u64,
+        is_leaving: bool,
+    ) {
+        if ticket == wait::TICKET {
+            self.waits.advance(cx, id, is_leaving);
+        } else {
+            self.blocking.advance(cx, ticket, is_leaving);
+        }
     }
 
     pub(crate) fn note_changes(&mut self, links: &mut Links, changed: ChangedKeys) {
@@ -126,6 +143,7 @@ impl Features {
             Notice::Listen(..) | Notice::Sync(_) => self.topics.take_notice(cx, Some(peer), notice),
             Notice::Track(_) => self.tracker.take_notice(cx, Some(peer), notice),
             Notice::Used(keys) => self.used_keys.touch(cx, &keys),
+            Notice::UsedForHome(keys) => self.used_keys.send_home(cx, keys),
             Notice::ListClients(number) => {
                 let lines = self.client_lines(cx);
                 cx.sessions
@@ -133,6 +151,16 @@ impl Features {
             }
             _ => {}
         }
+    }
+
+    /// A notice from a replica in another datacenter.
+    pub(crate) fn take_remote_notice(
+        &mut self,
+        cx: &mut Context<'_>,
+        channel: SessionId,
+        notice: Notice,
+    ) {
+        self.used_keys.take_remote_notice(cx, channel, notice);
     }
 
     /// A notice that a peer has sent back over our link.
@@ -203,6 +231,7 @@ impl Features {
         if let Some(ticket) = cx.sessions.blocked_ticket(id) {
             self.blocking.unblock(cx, ticket, Bytes::new());
         }
+        self.waits.forget(id);
         self.transactions.end(cx, id);
         self.topics.end_subscriptions(cx, id);
         self.tracker.end(cx, id);
@@ -210,6 +239,7 @@ impl Features {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.blocking.tick(cx);
+        self.waits.tick(cx);
         self.topics.tick(cx);
         self.used_keys.tick(cx);
         self.client_lists.tick(cx);

@@ -63,7 +63,7 @@ impl Features {
             return;
         }
         let name = || command.name.to_ascii_uppercase();
-        if let Some(keys) = separable_pair(cx, keys_of(command, request)) {
+        if let Some(keys) = separable_pair(cx, command::key_args(command, request)) {
             self.separable
                 .note(|| (name(), Some(keys.map(Hidden::start_of))));
         } else if command.name.starts_with("sort")
@@ -83,20 +83,12 @@ impl Features {
             let requests = self.transactions.queued_requests(id);
             let keys = requests
                 .iter()
-                .filter_map(|it| Some(keys_of(cx.catalog.command_of(it).ok()?, it)));
+                .filter_map(|it| Some(command::key_args(cx.catalog.command_of(it).ok()?, it)));
             let keys = separable_pair(cx, keys.flatten());
             let example = keys.map_or("MULTI after a WATCH of other keys", |_| "MULTI");
             (example.to_owned(), keys.map(|it| it.map(Hidden::start_of)))
         });
     }
-}
-
-fn keys_of<'a>(
-    command: &Command,
-    request: &'a Request,
-) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let places = command::all_keys_of(command, request).unwrap_or_default();
-    places.into_iter().map(|at| request.arg(at))
 }
 
 /// Two keys with different tokens.

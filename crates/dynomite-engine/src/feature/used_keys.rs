@@ -1,12 +1,15 @@
-//! Makes a key that is read in one rack count as used in all racks.
+//! Makes a key that is read in one rack count as used in all racks, and at the home.
 //!
 //! ```text
 //!   client's node ── used: the keys of one tick ──▶ the other racks' replicas ── TOUCH ──▶ their stores
+//!         └──▶ one replica ── its channel ──▶ the home's leader ──▶ the home's other replicas
 //! ```
 //!
 //! A read at `DC_ONE` stays in its rack, but the leader's store chooses the keys to evict. All replicas
 //! are told, because each may lead next, and in a classical ring each evicts. The keys are only hints:
-//! they are in no log, and are dropped for a node or a store that falls behind.
+//! they are in no log, and are dropped for a node, a channel or a store that falls behind.
+//!
+//! Linked rings have their own settings, so the home's leader asks for the keys while its store evicts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,14 +24,14 @@ use super::context::Context;
 use crate::command;
 use crate::command::{Access, Command};
 use crate::interface::{Attempt, LinkId, SessionId};
-use crate::link::{Link, Notice};
+use crate::link::{EvictionBasis, Link, Notice};
 use crate::store::{SideConnection, SideEvent};
 
 /// Bytes of keys at which a batch leaves before its tick. A longer key is not reported.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// Bytes that count for each key of a batch, in addition to its name.
-const KEY_BYTES: usize = size_of::<Bytes>();
+/// Bytes that count for each key of a batch, in addition to its name. Both ends of a channel count so.
+const KEY_BYTES: usize = 32;
 
 /// Bytes that may wait for a peer or for the store; beyond, it gets no more keys.
 const MAX_WAITING_BYTES: usize = 2 * 1024 * 1024;
@@ -36,27 +39,34 @@ const MAX_WAITING_BYTES: usize = 2 * 1024 * 1024;
 /// How often the store is asked for its policy, which may change while the store runs.
 const POLICY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// For how long the home's leader gets keys after it has asked for them.
+const HOME_KEPT: Duration = Duration::from_secs(5);
+
+/// Bytes of keys on their way to the home at which further keys are dropped. Writes wait behind them.
+const HOME_WINDOW_BYTES: u64 = 256 * 1024;
+
 /// Reads that a store does not count as a use.
 #[rustfmt::skip]
 const INSPECTIONS: &[&str] =
     &["exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "ttl", "type"];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum EvictionBasis {
-    Recency,
-    Frequency,
+/// `None` if the use of keys does not decide what the store evicts.
+fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
+    let (_, basis) = info.text("maxmemory_policy").split_once('-')?;
+    match (info.number("maxmemory"), basis) {
+        (1.., "lru") => Some(EvictionBasis::Recency),
+        (1.., "lfu") => Some(EvictionBasis::Frequency),
+        _ => None,
+    }
 }
 
-impl EvictionBasis {
-    /// `None` if the use of keys does not decide what the store evicts.
-    fn of(info: &Info<'_>) -> Option<Self> {
-        let (_, basis) = info.text("maxmemory_policy").split_once('-')?;
-        match (info.number("maxmemory"), basis) {
-            (1.., "lru") => Some(Self::Recency),
-            (1.., "lfu") => Some(Self::Frequency),
-            _ => None,
-        }
-    }
+/// The own token's leader in another datacenter, whose store evicts.
+#[derive(Debug)]
+struct Home {
+    channel: SessionId,
+    basis: EvictionBasis,
+    asked_at: Duration,
+    unanswered_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -69,6 +79,7 @@ pub(crate) struct UsedKeys {
     next_question: Option<Duration>,
     /// By the own store's last answer. All stores of a ring have the same settings.
     basis: Option<EvictionBasis>,
+    home: Option<Home>,
     batch: Vec<Bytes>,
     batch_bytes: usize,
 }
@@ -81,6 +92,7 @@ impl UsedKeys {
             unanswered_bytes: 0,
             next_question: None,
             basis: None,
+            home: None,
             batch: Vec::new(),
             batch_bytes: 0,
         }
@@ -109,10 +121,14 @@ impl UsedKeys {
         }
     }
 
+    fn deciding_basis(&self) -> Option<EvictionBasis> {
+        self.home.as_ref().map(|it| it.basis).or(self.basis)
+    }
+
     fn take_batch(&mut self) -> Vec<Bytes> {
         self.batch_bytes = 0;
         let mut keys = std::mem::take(&mut self.batch);
-        if self.basis == Some(EvictionBasis::Recency) {
+        if self.deciding_basis() == Some(EvictionBasis::Recency) {
             keys.sort_unstable();
             keys.dedup();
         }
@@ -127,17 +143,13 @@ impl UsedKeys {
         command: &Command,
         request: &Request,
     ) {
-        if self.basis.is_none() || command.access == Access::Write {
+        if self.deciding_basis().is_none()
+            || !is_read_in_rack(cx, id, command, request)
+            || INSPECTIONS.contains(&command.name)
+        {
             return;
         }
-        let is_scan = matches!(command.class, command::Class::Scan(_));
-        let stays_in_rack =
-            is_scan || cx.router().reach_of(id, Access::Read).level == Consistency::DcOne;
-        if !stays_in_rack || command.needs_decider || INSPECTIONS.contains(&command.name) {
-            return;
-        }
-        let places = command::all_keys_of(command, request).unwrap_or_default();
-        let keys = places.into_iter().map(|at| request.arg(at));
+        let keys = command::key_args(command, request);
         for key in keys.filter(|key| key.len() <= BATCH_BYTES) {
             // A slice would keep the whole receive buffer alive.
             self.batch.push(Bytes::copy_from_slice(key));
@@ -149,21 +161,81 @@ impl UsedKeys {
     }
 
     fn report(&mut self, cx: &mut Context<'_>) {
-        let mut by_segment: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
-        for key in self.take_batch() {
-            if let Ok(segment) = cx.router().segment_of(&key) {
-                by_segment.entry(segment).or_default().push(key);
+        for (segment, keys) in by_segment(cx, self.take_batch()) {
+            if self.basis.is_some() {
+                tell_other_racks(cx, segment, &keys);
+            }
+            match self
+                .home
+                .as_ref()
+                .and_then(|_| nearest_replica(cx, segment))
+            {
+                Some(LinkId::STORE) => self.send_home(cx, keys),
+                Some(node) => cx.links.notify(cx.now, node, Notice::UsedForHome(keys)),
+                None => {}
             }
         }
-        let keeps_up = |link: &Link| link.is_trusted() && link.backlog() < MAX_WAITING_BYTES;
-        for (segment, keys) in by_segment {
-            let replicas = cx.ring.topology().segment(segment).local.clone();
-            for (rack, node) in replicas.into_iter().enumerate() {
-                if rack != cx.ring.topology().local_rack()
-                    && cx.links.get(node).is_some_and(keeps_up)
-                {
-                    cx.links.notify(cx.now, node, Notice::Used(keys.clone()));
-                }
+    }
+
+    pub(crate) fn send_home(&mut self, cx: &mut Context<'_>, keys: Vec<Bytes>) {
+        if let Some(channel) = self.reserve_window(bytes_of(&keys)) {
+            cx.replication
+                .replica_io()
+                .notify(channel, Notice::Used(keys));
+        }
+    }
+
+    /// Returns the channel to the home's leader, if its window has room.
+    fn reserve_window(&mut self, bytes: u64) -> Option<SessionId> {
+        let home = self
+            .home
+            .as_mut()
+            .filter(|it| it.unanswered_bytes < HOME_WINDOW_BYTES)?;
+        home.unanswered_bytes += bytes;
+        Some(home.channel)
+    }
+
+    fn release_window(&mut self, channel: SessionId, bytes: u64) {
+        if let Some(home) = self.home.as_mut().filter(|it| it.channel == channel) {
+            home.unanswered_bytes = home.unanswered_bytes.saturating_sub(bytes);
+        }
+    }
+
+    fn note_home(&mut self, now: Duration, channel: SessionId, basis: EvictionBasis) {
+        let known = self.home.take().filter(|it| it.channel == channel);
+        self.home = Some(Home {
+            channel,
+            basis,
+            asked_at: now,
+            unanswered_bytes: known.map_or(0, |it| it.unanswered_bytes),
+        });
+    }
+
+    pub(crate) fn take_remote_notice(
+        &mut self,
+        cx: &mut Context<'_>,
+        channel: SessionId,
+        notice: Notice,
+    ) {
+        match notice {
+            Notice::Evicts(basis) => self.note_home(cx.now.since_start, channel, basis),
+            Notice::Touched(bytes) => self.release_window(channel, bytes),
+            Notice::Used(keys) => {
+                let answer = Notice::Touched(bytes_of(&keys));
+                cx.replication.replica_io().notify(channel, answer);
+                self.touch(cx, &keys);
+                tell_other_racks(cx, cx.ring.own_segment(), &keys);
+            }
+            _ => {}
+        }
+    }
+
+    fn ask_other_datacenters(&self, cx: &mut Context<'_>) {
+        if let Some(basis) = self.basis.filter(|_| leads_home(cx)) {
+            for channel in cx.replication.order().channels() {
+                cx.replication
+                    .replica_io()
+                    .notify(channel, Notice::Evicts(basis));
             }
         }
     }
@@ -176,7 +248,9 @@ impl UsedKeys {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.report(cx);
-        if cx.ring.topology().racks().len() < 2 {
+        self.home
+            .take_if(|it| it.asked_at + HOME_KEPT < cx.now.since_start);
+        if cx.ring.topology().racks().len() < 2 && !leads_home(cx) {
             self.basis = None;
         } else if cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {
             self.ask_for_policy_if_due(cx.now.since_start);
@@ -197,12 +271,68 @@ impl UsedKeys {
         while let Some(answer) = self.store.next_reply() {
             self.unanswered_bytes -= self.unanswered.pop_front().unwrap_or(0);
             if let Some(info) = reply::string(&answer) {
-                self.basis = EvictionBasis::of(&Info::parse(&String::from_utf8_lossy(&info)));
+                self.basis = basis_of(&Info::parse(&String::from_utf8_lossy(&info)));
+                self.ask_other_datacenters(cx);
             }
         }
         cx.links.flush(&mut self.store);
         true
     }
+}
+
+fn leads_home(cx: &Context<'_>) -> bool {
+    let order = cx.replication.order();
+    order.has_home() && order.leading_term().is_some()
+}
+
+fn is_read_in_rack(cx: &Context<'_>, id: SessionId, command: &Command, request: &Request) -> bool {
+    let is_local = || {
+        cx.replication.order().is_local(command.access) && command::may_be_local(command, request)
+    };
+    if command.access == Access::Write {
+        // A local `GETEX` that leaves the expiry time as it is never reaches the home.
+        return command.name == "getex" && is_local();
+    }
+    let asks_one_store = matches!(command.class, command::Class::Scan(_))
+        || cx.router().reach_of(id, Access::Read).level == Consistency::DcOne;
+    asks_one_store && !command.needs_decider || is_local()
+}
+
+fn bytes_of(keys: &[Bytes]) -> u64 {
+    keys.iter().map(|it| (it.len() + KEY_BYTES) as u64).sum()
+}
+
+fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>> {
+    let mut groups: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
+    for key in keys {
+        if let Ok(segment) = cx.router().segment_of(&key) {
+            groups.entry(segment).or_default().push(key);
+        }
+    }
+    groups
+}
+
+fn keeps_up(link: &Link) -> bool {
+    link.is_trusted() && link.backlog() < MAX_WAITING_BYTES
+}
+
+fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Bytes]) {
+    let topology = cx.ring.topology();
+    for (rack, &node) in topology.segment(segment).local.iter().enumerate() {
+        if rack != topology.local_rack() && cx.links.get(node).is_some_and(keeps_up) {
+            cx.links.notify(cx.now, node, Notice::Used(keys.to_vec()));
+        }
+    }
+}
+
+/// Only a replica of the segment has a channel to that segment's leader.
+fn nearest_replica(cx: &Context<'_>, segment: usize) -> Option<LinkId> {
+    let topology = cx.ring.topology();
+    let replicas = &topology.segment(segment).local;
+    std::iter::once(&replicas[topology.local_rack()])
+        .chain(replicas)
+        .copied()
+        .find(|&it| it == LinkId::STORE || cx.links.get(it).is_some_and(keeps_up))
 }
 
 #[cfg(test)]
@@ -219,8 +349,23 @@ mod tests {
             (9, "volatile-ttl", None),
         ] {
             let info = format!("maxmemory:{limit}\r\nmaxmemory_policy:{policy}\r\n");
-            assert_eq!(EvictionBasis::of(&Info::parse(&info)), basis, "{info}");
+            assert_eq!(basis_of(&Info::parse(&info)), basis, "{info}");
         }
+    }
+
+    #[test]
+    fn a_home_gets_keys_only_if_it_asks_and_only_as_fast_as_it_answers() {
+        let (mut used, channel) = (UsedKeys::new(Endpoint::default()), SessionId::default());
+        let batch = HOME_WINDOW_BYTES / 4;
+        let sent =
+            |used: &mut UsedKeys| (0..100).filter_map(|_| used.reserve_window(batch)).count();
+        assert_eq!(sent(&mut used), 0);
+        for expected in [4, 0] {
+            used.note_home(Duration::ZERO, channel, EvictionBasis::Recency);
+            assert_eq!(sent(&mut used), expected);
+        }
+        used.release_window(channel, batch);
+        assert_eq!(sent(&mut used), 1);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub use self::cut::{Committed, Cut, CutRefused, NotCaptured, NotCounted};
 pub(crate) use self::now::millis;
 pub use self::output::{Attempt, Conn, LinkId, Output, SessionId};
 pub use self::protection::Protection;
+pub(crate) use self::protection::Protections;
 pub use self::run_state::RunState;
 pub use self::settings::Settings;
 

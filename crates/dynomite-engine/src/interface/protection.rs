@@ -1,4 +1,4 @@
-//! The protections of numbers, cut and order: tests take one out at a time and see what breaks.
+//! The protections of numbers, cuts, the order and moves: tests take one out at a time and see what breaks.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
@@ -16,18 +16,6 @@ pub enum Protection {
     LostWrites,
     /// The same, when a cut waits for the store's answer.
     LossesInCuts,
-    /// A replica that has voted takes no entry of an earlier leader.
-    Promise,
-    /// An entry commits when a majority has it.
-    Majority,
-    /// A replica votes only for a candidate that has all its entries.
-    Replay,
-    /// The keys of an uncommitted suffix get the leader's values.
-    Repair,
-    /// A restarted replica counts only after enough others have admitted it.
-    Admission,
-    /// The leader executes a request id once.
-    Duplicates,
     /// During a handover, coordinators start no request for the range.
     Hold,
     /// They finish their open requests before they say so.
@@ -44,6 +32,18 @@ pub enum Protection {
     StalePeers,
     /// Only the leader that the operator has named copies a range.
     SourceTerm,
-    /// A rule of local writes.
-    Local(dynomite_order::Protection),
+    /// A rule of the consensus or of local writes.
+    Order(dynomite_order::Protection),
+}
+
+/// The protections that are on: all of them, except in tests.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Protections {
+    pub without: Option<Protection>,
+}
+
+impl Protections {
+    pub(crate) fn has(self, protection: Protection) -> bool {
+        !cfg!(any(test, feature = "mutations")) || self.without != Some(protection)
+    }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{JobPart, Jobs};
-use crate::link::JobId;
+use crate::link::PartId;
 use crate::store::memcached::Decision;
 
 #[derive(Debug)]
@@ -41,19 +41,19 @@ impl JobPart {
 }
 
 impl Jobs {
-    pub(crate) fn deciding_mut(&mut self, job: JobId, index: usize) -> Option<&mut Deciding> {
-        match self.part_mut(job, index)?.stage.as_deref_mut()? {
+    pub(crate) fn deciding_mut(&mut self, id: PartId) -> Option<&mut Deciding> {
+        match self.part_mut(id)?.stage.as_deref_mut()? {
             Stage::Deciding(deciding) => Some(deciding),
             Stage::Replicating(_) => None,
         }
     }
 
     /// Turns a part that is decided into an ordinary write.
-    pub(crate) fn note_decided(&mut self, job: JobId, index: usize, write: Bytes, answer: Bytes) {
-        let Some(job) = self.by_id.get_mut(job) else {
+    pub(crate) fn note_decided(&mut self, id: PartId, write: Bytes, answer: Bytes) {
+        let Some(job) = self.by_id.get_mut(id.job) else {
             return;
         };
-        let part = &mut job.parts[index];
+        let part = &mut job.parts[id.index];
         part.payload = write;
         part.stage = Some(Box::new(Stage::Replicating(answer)));
         // The result of a short `append` or `touch` may be a large value.

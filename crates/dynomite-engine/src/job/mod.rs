@@ -24,7 +24,7 @@ use crate::command::Access;
 use crate::error_text;
 use crate::interface::{CommandKind, Counters, Histogram, Now, SessionId};
 use crate::limits::{MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES};
-use crate::link::{JobId, Leg};
+use crate::link::{JobId, Leg, PartId};
 
 pub(crate) use self::plan::{JobOrAnswer, JobPart, JobPlan, Numbering, RequestPlan};
 pub(crate) use self::quorum::{Question, Rule, Verdict, Vote};
@@ -45,6 +45,10 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    pub(crate) fn session(&self) -> SessionId {
+        self.session
+    }
+
     pub(crate) fn parts(&self) -> &[JobPart] {
         &self.parts
     }
@@ -135,22 +139,15 @@ impl Jobs {
         plan: JobPlan,
         charge: Charge,
     ) -> JobId {
-        let JobPlan {
-            access,
-            kind,
-            parts,
-            merge,
-            ..
-        } = plan;
         let started = now.since_start;
         let id = self.by_id.insert(Job {
             session,
             from_client,
             sequence,
-            access,
-            kind,
-            parts,
-            merge,
+            access: plan.access,
+            kind: plan.kind,
+            parts: plan.parts,
+            merge: plan.merge,
             started,
             charge,
         });
@@ -176,35 +173,35 @@ impl Jobs {
         self.by_id.get(id)
     }
 
-    pub(crate) fn part(&self, job: JobId, index: usize) -> Option<&JobPart> {
-        self.get(job)?.parts.get(index)
+    pub(crate) fn part(&self, id: PartId) -> Option<&JobPart> {
+        self.get(id.job)?.parts.get(id.index)
     }
 
-    fn part_mut(&mut self, job: JobId, index: usize) -> Option<&mut JobPart> {
-        self.by_id.get_mut(job)?.parts.get_mut(index)
+    pub(crate) fn part_ids(&self, job: JobId) -> impl Iterator<Item = PartId> + use<> {
+        let count = self.get(job).map_or(0, |it| it.parts.len());
+        (0..count).map(move |index| PartId { job, index })
+    }
+
+    fn part_mut(&mut self, id: PartId) -> Option<&mut JobPart> {
+        self.by_id.get_mut(id.job)?.parts.get_mut(id.index)
     }
 
     /// Records whether a part goes through its token's leader, and returns the part.
-    pub(crate) fn launch(
-        &mut self,
-        job: JobId,
-        index: usize,
-        is_submitted: bool,
-    ) -> Option<&JobPart> {
-        let part = self.part_mut(job, index)?;
+    pub(crate) fn launch(&mut self, id: PartId, is_submitted: bool) -> Option<&JobPart> {
+        let part = self.part_mut(id)?;
         part.is_submitted = is_submitted;
         Some(part)
     }
 
-    pub(crate) fn ask_for_effects(&mut self, job: JobId, index: usize) {
-        if let Some(part) = self.part_mut(job, index) {
+    pub(crate) fn ask_for_effects(&mut self, id: PartId) {
+        if let Some(part) = self.part_mut(id) {
             part.needs_effects = true;
         }
     }
 
     /// Records the state of one node's reply. A doubt does not replace a known outcome.
     pub(crate) fn set_vote(&mut self, leg: Leg, vote: Vote) {
-        let part = self.part_mut(leg.job, leg.part as usize);
+        let part = self.part_mut(leg.part());
         if let Some(place) = part.and_then(|part| part.votes.get_mut(leg.vote as usize))
             && (place.is_open() || !vote.is_open())
         {
@@ -216,19 +213,18 @@ impl Jobs {
     pub(crate) fn finish_part(
         &mut self,
         now: Now,
-        id: JobId,
-        index: usize,
+        id: PartId,
         answer: Bytes,
         counters: &mut Counters,
     ) {
-        let Some(part) = self.part_mut(id, index) else {
+        let Some(part) = self.part_mut(id) else {
             return;
         };
         part.answer.get_or_insert(answer);
-        let Some(answer) = self.by_id[id].take_answer() else {
+        let Some(answer) = self.by_id[id.job].take_answer() else {
             return;
         };
-        let Some(job) = self.by_id.remove(id) else {
+        let Some(job) = self.by_id.remove(id.job) else {
             return;
         };
         if job.from_client {

@@ -98,8 +98,9 @@ impl Links {
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now, order_awaits_store: bool) {
-        // memcached has no slow requests, and would not understand the question.
-        if self.memcached_pipe().is_some() {
+        // Only a store that speaks RESP runs scripts, and understands the question.
+        let store = self.get_mut(LinkId::STORE);
+        if store.is_some_and(|it| it.codec.resp_pipe().is_none()) {
             return;
         }
         let since = self.store_silent_since();

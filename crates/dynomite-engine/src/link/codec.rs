@@ -1,11 +1,13 @@
-//! How the requests and answers of a link become bytes.
+//! The seam between a link and the ring's protocol: how requests and answers become bytes.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::limits::MAX_REPLY;
+use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::resp::reply::string;
 
 use crate::buffer::Outgoing;
 use crate::interface::{LinkId, Settings};
-use crate::store::memcached::{Envelope, MemcachedPipe};
+use crate::store::memcached::{Envelope, MemcachedPipe, WriteStamp};
 use crate::store::{Fence, StorePipe};
 
 #[derive(Debug, Default)]
@@ -60,6 +62,38 @@ impl Codec {
             (_, Self::MemcachedStore(pipe)) => pipe.push(payload, out),
             (Some(envelope), _) => envelope.write(out),
             (None, _) => out.push(payload),
+        }
+    }
+
+    /// The next reply. A store's pipe has its own parser, and `peer` parses the replies of a peer.
+    #[inline]
+    pub(super) fn read(
+        &mut self,
+        peer: &mut ReplyParser,
+        inbox: &mut BytesMut,
+    ) -> Result<Option<Bytes>, String> {
+        match self {
+            Self::RespStore(pipe) => pipe.read(inbox).map_err(|it| it.to_string()),
+            Self::MemcachedStore(pipe) => pipe.read(inbox).map_err(|it| it.to_string()),
+            Self::RespPeer | Self::MemcachedPeer => {
+                peer.parse(inbox, MAX_REPLY).map_err(|it| it.to_string())
+            }
+        }
+    }
+
+    /// Bytes that are missing of a string in the next reply.
+    pub(super) fn missing(&self, peer: &ReplyParser, inbox: &[u8]) -> usize {
+        match self {
+            Self::RespStore(pipe) => pipe.missing(),
+            Self::MemcachedStore(pipe) => pipe.missing(inbox),
+            Self::RespPeer | Self::MemcachedPeer => peer.missing(),
+        }
+    }
+
+    /// See [`MemcachedPipe::begin_copy`].
+    pub(super) fn begin_copy(&mut self, offset: u64) {
+        if let Self::MemcachedStore(pipe) = self {
+            pipe.begin_copy(WriteStamp(offset));
         }
     }
 

@@ -13,7 +13,6 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::backoff;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::dnode::{Header, HeaderParser, Kind, OrderState, Tag};
-use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
 
@@ -346,11 +345,7 @@ impl Link {
 
     /// Bytes that are missing of a string in the next message.
     pub(crate) fn missing_bytes(&self) -> usize {
-        match &self.codec {
-            Codec::RespStore(pipe) => pipe.missing(),
-            Codec::MemcachedStore(pipe) => pipe.missing(&self.inbox),
-            Codec::RespPeer | Codec::MemcachedPeer => self.replies.missing(),
-        }
+        self.codec.missing(&self.replies, &self.inbox)
     }
 
     pub(crate) fn receive(&mut self, now: Duration, bytes: BytesMut) {
@@ -411,15 +406,7 @@ impl Link {
             }
             id = self.header.as_ref().map(|header| header.id);
         }
-        let reply = match &mut self.codec {
-            Codec::RespStore(pipe) => pipe.read(&mut self.inbox).map_err(|it| it.to_string()),
-            Codec::MemcachedStore(pipe) => pipe.read(&mut self.inbox).map_err(|it| it.to_string()),
-            Codec::RespPeer | Codec::MemcachedPeer => {
-                let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
-                parsed.map_err(|it| it.to_string())
-            }
-        };
-        let Some(reply) = reply? else {
+        let Some(reply) = self.codec.read(&mut self.replies, &mut self.inbox)? else {
             return Ok(None);
         };
         let is_order = self
@@ -428,9 +415,7 @@ impl Link {
             .is_some_and(|header| header.kind == Kind::Order);
         self.counters.responses += 1;
         self.counters.response_bytes += reply.len() as u64;
-        if self.inbox.is_empty() {
-            self.inbox = BytesMut::new();
-        }
+        inbox::release_if_empty(&mut self.inbox);
         if is_order {
             return Ok(Some(Heard::Order(OrderMessage::read(&reply)?)));
         }

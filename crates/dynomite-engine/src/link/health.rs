@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::resp::reply;
 
 use super::connection::Link;
 use super::message::{InFlight, Leg, Message, Purpose};
 use super::{LinkEvent, Links};
 use crate::answer::is_refusal;
-use crate::command::Access;
 use crate::error_text;
 use crate::interface::{Counters, LinkId, Now};
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
@@ -79,13 +77,7 @@ impl Links {
         if let Some(link) = self.get_mut(id) {
             link.last_probe = now.since_start;
         }
-        let probe = Message {
-            purpose: Purpose::Probe,
-            access: Access::Read,
-            kind: Kind::Request,
-            payload: &PROBE,
-            tag: None,
-        };
+        let probe = Message::unnumbered(Purpose::Probe, &PROBE);
         // A link that is full needs no probe: the answers to its requests show its health.
         let _ = self.send(now, id, probe, counters);
     }

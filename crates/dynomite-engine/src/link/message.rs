@@ -12,11 +12,18 @@ slotmap::new_key_type! {
     pub(crate) struct JobId;
 }
 
+/// One part of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PartId {
+    pub job: JobId,
+    pub index: usize,
+}
+
 /// Which vote of which request a message belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leg {
-    pub job: JobId,
-    pub part: u32,
+    job: JobId,
+    part: u32,
     pub vote: u32,
 }
 
@@ -64,6 +71,19 @@ pub(crate) struct InFlight {
     pub tag: Option<WriteNumber>,
 }
 
+impl<'a> Message<'a> {
+    /// It travels as a read: a node that refuses it has missed nothing.
+    pub(crate) fn unnumbered(purpose: Purpose, payload: &'a Bytes) -> Self {
+        Self {
+            purpose,
+            access: Access::Read,
+            kind: Kind::Request,
+            payload,
+            tag: None,
+        }
+    }
+}
+
 impl Purpose {
     pub(crate) fn leg(self) -> Option<Leg> {
         match self {
@@ -77,8 +97,8 @@ impl Leg {
     /// The attempts to find a decider are numbered from here on, apart from all votes.
     const FIRST_ATTEMPT: usize = 1 << 16;
 
-    pub(crate) fn to_decider(job: JobId, part: usize, attempt: usize) -> Self {
-        Self::new(job, part, Self::FIRST_ATTEMPT + attempt)
+    pub(crate) fn to_decider(id: PartId, attempt: usize) -> Self {
+        Self::new(id, Self::FIRST_ATTEMPT + attempt)
     }
 
     /// `None` for a vote.
@@ -86,8 +106,19 @@ impl Leg {
         (self.vote as usize).checked_sub(Self::FIRST_ATTEMPT)
     }
 
-    pub(crate) fn new(job: JobId, part: usize, vote: usize) -> Self {
-        let [part, vote] = [part, vote].map(|index| u32::try_from(index).unwrap_or(u32::MAX));
-        Self { job, part, vote }
+    pub(crate) fn new(id: PartId, vote: usize) -> Self {
+        let [part, vote] = [id.index, vote].map(|index| u32::try_from(index).unwrap_or(u32::MAX));
+        Self {
+            job: id.job,
+            part,
+            vote,
+        }
+    }
+
+    pub(crate) fn part(self) -> PartId {
+        PartId {
+            job: self.job,
+            index: self.part as usize,
+        }
     }
 }

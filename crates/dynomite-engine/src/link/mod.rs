@@ -20,12 +20,12 @@ mod connection;
 mod deferral;
 mod health;
 mod load;
+mod map_status;
 mod message;
 mod notice;
 mod order_message;
 mod renewal;
 mod seeds;
-mod stance;
 mod statistics;
 
 use std::collections::VecDeque;
@@ -36,7 +36,6 @@ use dynomite_protocol::dnode::{Introduction, Tag};
 use dynomite_protocol::token::Token;
 
 use self::busy_store::BusyStore;
-use self::codec::Codec;
 use self::connection::{Heard, LinkState};
 use self::deferral::Deferrals;
 use crate::answer::is_missed_write;
@@ -44,17 +43,20 @@ use crate::command::Access;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 use crate::limits::PEER_RETRY_MIN;
-use crate::store::memcached::{MemcachedPipe, WriteStamp};
 use crate::store::{SideConnection, SideEvent, is_block};
 
 pub(crate) use self::connection::Link;
 pub use self::connection::{LinkCounters, LinkReport};
 pub(crate) use self::health::silence_max;
 pub(crate) use self::load::Load;
-pub(crate) use self::message::{InFlight, JobId, Leg, Message, Purpose, SourceId, WriteNumber};
-pub(crate) use self::notice::{Ability, Asker, Notice, Publication, Topic, TopicKind};
+pub(crate) use self::map_status::{MapStatus, Step};
+pub(crate) use self::message::{
+    InFlight, JobId, Leg, Message, PartId, Purpose, SourceId, WriteNumber,
+};
+pub(crate) use self::notice::{
+    Ability, Asker, EvictionBasis, Notice, Publication, Topic, TopicKind,
+};
 pub(crate) use self::order_message::{CommitProgress, Hello, OrderMessage};
-pub(crate) use self::stance::{Stance, Step};
 pub use self::statistics::{LinkGroup, LinkStatistics};
 
 const RESET: &str = "reset through the admin port";
@@ -325,17 +327,10 @@ impl Links {
         }
     }
 
-    fn memcached_pipe(&mut self) -> Option<&mut MemcachedPipe> {
-        match &mut self.get_mut(LinkId::STORE)?.codec {
-            Codec::MemcachedStore(pipe) => Some(pipe),
-            _ => None,
-        }
-    }
-
-    /// See [`MemcachedPipe::begin_copy`].
-    pub(crate) fn begin_copy(&mut self, cut: WriteStamp) {
-        if let Some(pipe) = self.memcached_pipe() {
-            pipe.begin_copy(cut);
+    /// The store is about to get the items of a donor whose cut had this offset.
+    pub(crate) fn begin_copy(&mut self, offset: u64) {
+        if let Some(link) = self.get_mut(LinkId::STORE) {
+            link.codec.begin_copy(offset);
         }
     }
 

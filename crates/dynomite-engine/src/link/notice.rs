@@ -1,7 +1,8 @@
-//! Messages between the engines of a datacenter that are not requests, and have no place in a log.
+//! Messages between the engines that are not requests, and have no place in a log.
 //!
 //! A notice travels as a message of the order, so earlier engines never get one. It gets lost only
 //! with its connection, and both sides then forget what was said over that connection.
+//! Only the notices about used keys also cross the channels between datacenters.
 
 use bytes::Bytes;
 
@@ -38,8 +39,14 @@ pub(crate) enum Notice {
     Reporting(bool),
     /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
-    /// Keys of the receiver's store that clients have read in the sender's rack.
+    /// Keys of the receiver's store that clients have read in another rack or datacenter.
     Used(Vec<Bytes>),
+    /// Such keys, for the receiver to pass on to the home.
+    UsedForHome(Vec<Bytes>),
+    /// From the home's leader, which wants `Used` because its store evicts.
+    Evicts(EvictionBasis),
+    /// The home's answer to `Used`, with the size of those keys.
+    Touched(u64),
     /// Asks for `Clients` with this number, which has the receiver's lines of `CLIENT LIST`.
     ListClients(u64),
     Clients(u64, Bytes),
@@ -60,8 +67,13 @@ impl Notice {
         Self::Able(abilities.fold(0, |bits, it| bits | it as u64))
     }
 
-    /// A number, and strings of which the first is the name.
     pub(crate) fn into_message(self) -> OrderMessage {
+        let (number, strings) = self.into_fields();
+        OrderMessage::Notice(number, strings)
+    }
+
+    /// A number, and strings of which the first is the name.
+    pub(crate) fn into_fields(self) -> (u64, Vec<Bytes>) {
         let strings_of = |topic: Topic| vec![topic.kind.word(""), topic.name];
         let (name, number, rest) = match self {
             Self::Listen(topic, count) => ("listen", count, strings_of(topic)),
@@ -77,6 +89,10 @@ impl Notice {
             Self::Reporting(reports) => ("reporting", reports.into(), Vec::new()),
             Self::Changed(keys) => ("changed", 0, keys),
             Self::Used(keys) => ("used", 0, keys),
+            Self::UsedForHome(keys) => ("used-for-home", 0, keys),
+            Self::Evicts(EvictionBasis::Recency) => ("evicts-lru", 0, Vec::new()),
+            Self::Evicts(EvictionBasis::Frequency) => ("evicts-lfu", 0, Vec::new()),
+            Self::Touched(bytes) => ("touched", bytes, Vec::new()),
             Self::ListClients(number) => ("list-clients", number, Vec::new()),
             Self::Clients(number, lines) => ("clients", number, vec![lines]),
             Self::Able(bits) => ("able", bits, Vec::new()),
@@ -84,7 +100,7 @@ impl Notice {
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
         };
         let strings = std::iter::once(Bytes::from_static(name.as_bytes())).chain(rest);
-        OrderMessage::Notice(number, strings.collect())
+        (number, strings.collect())
     }
 
     /// `None` for a notice of a later release.
@@ -116,6 +132,10 @@ impl Notice {
             (b"reporting", _) => Self::Reporting(number != 0),
             (b"changed", keys) => Self::Changed(keys.to_vec()),
             (b"used", keys) => Self::Used(keys.to_vec()),
+            (b"used-for-home", keys) => Self::UsedForHome(keys.to_vec()),
+            (b"evicts-lru", _) => Self::Evicts(EvictionBasis::Recency),
+            (b"evicts-lfu", _) => Self::Evicts(EvictionBasis::Frequency),
+            (b"touched", _) => Self::Touched(number),
             (b"list-clients", _) => Self::ListClients(number),
             (b"clients", [lines, ..]) => Self::Clients(number, lines.clone()),
             (b"able", _) => Self::Able(number),
@@ -124,6 +144,13 @@ impl Notice {
             _ => return None,
         })
     }
+}
+
+/// How the use of keys decides what a store evicts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EvictionBasis {
+    Recency,
+    Frequency,
 }
 
 /// What an engine can do. Each value is a bit in [`Notice::Able`].

@@ -3,11 +3,11 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use dynomite_order::wire::{Field, Sink};
-use dynomite_order::{Message, Operation, Reply};
+use dynomite_order::{Holding, Message, Operation, Reply};
 use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::resp::{reply, write};
 
-use super::stance::Stance;
+use super::map_status::MapStatus;
 use crate::buffer::Outgoing;
 
 /// The first message to every engine of the datacenter, repeated when it changes.
@@ -20,7 +20,7 @@ pub(crate) struct Hello {
     /// It distributes no more writes.
     pub agreed: bool,
     /// Only an engine with a ring map has one. Earlier releases ignore it.
-    pub stance: Option<Stance>,
+    pub map_status: Option<MapStatus>,
 }
 
 impl Field for Hello {
@@ -29,8 +29,8 @@ impl Field for Hello {
             .field(&self.token)
             .field(&self.wants)
             .field(&self.agreed);
-        if let Some(stance) = &self.stance {
-            to.field(stance);
+        if let Some(map_status) = &self.map_status {
+            to.field(map_status);
         }
     }
 
@@ -40,7 +40,7 @@ impl Field for Hello {
             token: Field::take(from)?,
             wants: Field::take(from)?,
             agreed: Field::take(from)?,
-            stance: if from.is_empty() {
+            map_status: if from.is_empty() {
                 None
             } else {
                 Some(Field::take(from)?)
@@ -86,8 +86,11 @@ pub(crate) enum OrderMessage {
     Hello(Hello),
     /// Coordinator to replica.
     Submit(Vec<Operation>),
-    /// Replica to coordinator.
-    Reply(Reply),
+    /// Replica to coordinator. Answers come with the replica's holding, except from earlier releases.
+    Reply(Reply, Option<Holding>),
+    /// Coordinator to replica, with the epoch of its ring map: send `Holding` now, and for a while at each change.
+    AskHolding(u64),
+    Holding(u64, Option<Holding>),
     /// Replica to coordinator, before answers that may not be committed, and until they are.
     Progress(CommitProgress),
     /// Any node to coordinators: a store works on a slow request, so wait.
@@ -114,10 +117,14 @@ impl OrderMessage {
         match self {
             Self::Hello(hello) => body.letter(b'h').field(hello),
             Self::Submit(operations) => Operation::write_list(operations, body.letter(b's')),
-            Self::Reply(Reply::Answers(answers)) => body.letter(b'a').field(answers),
-            Self::Reply(Reply::Refused) => body.letter(b'x'),
-            Self::Reply(Reply::Returned(after)) => body.letter(b'r').field(after),
+            Self::Reply(Reply::Answers(answers), holding) => {
+                body.letter(b'a').field(answers).field(holding)
+            }
+            Self::Reply(Reply::Refused, _) => body.letter(b'x'),
+            Self::Reply(Reply::Returned(after), _) => body.letter(b'r').field(after),
             Self::Progress(progress) => body.letter(b'%').field(progress),
+            Self::AskHolding(epoch) => body.letter(b'?').field(epoch),
+            Self::Holding(epoch, holding) => body.letter(b'!').field(epoch).field(holding),
             Self::Working => body.letter(b'k'),
             Self::Replica(message) => message.write(&mut body),
             Self::Notice(number, strings) => body.letter(b'n').field(number).field(strings),
@@ -139,14 +146,17 @@ impl OrderMessage {
         let message = match from.try_get_u8().map_err(|_| invalid)? {
             b'h' => Field::take(from).map(Self::Hello),
             b's' => Operation::read_list(from).map(Self::Submit),
-            b'a' => Field::take(from).map(Reply::Answers).map(Self::Reply),
-            b'x' => Some(Self::Reply(Reply::Refused)),
-            b'r' => Field::take(from).map(Reply::Returned).map(Self::Reply),
+            b'a' => Field::take(from)
+                .map(|answers| Self::Reply(Reply::Answers(answers), Field::take(from).flatten())),
+            b'x' => Some(Self::Reply(Reply::Refused, None)),
+            b'r' => Field::take(from).map(|after| Self::Reply(Reply::Returned(after), None)),
             b'%' => Field::take(from).map(Self::Progress),
+            b'?' => Field::take(from).map(Self::AskHolding),
+            b'!' => Field::take(from).map(|(epoch, holding)| Self::Holding(epoch, holding)),
             b'k' => Some(Self::Working),
             b'n' => Field::take(from).map(|(number, strings)| Self::Notice(number, strings)),
             letter => {
-                let message = Message::read(letter, from).map_err(|_| invalid)?;
+                let message = dynomite_order::read_message(letter, from).map_err(|_| invalid)?;
                 return Ok(message.map(Self::Replica));
             }
         };
@@ -165,7 +175,7 @@ mod tests {
     #[test]
     fn a_message_is_read_as_it_was_written() {
         let hello = Hello {
-            stance: None,
+            map_status: None,
             rack: "a".into(),
             token: 7,
             wants: true,
@@ -178,8 +188,10 @@ mod tests {
                 committed: 2,
                 rewinds: 1,
             }),
-            OrderMessage::Reply(Reply::Refused),
-            OrderMessage::Reply(Reply::Answers(vec![(1, vec![7; 100_000].into())])),
+            OrderMessage::AskHolding(3),
+            OrderMessage::Holding(3, None),
+            OrderMessage::Reply(Reply::Refused, None),
+            OrderMessage::Reply(Reply::Answers(vec![(1, vec![7; 100_000].into())]), None),
         ] {
             let mut out = Outgoing::default();
             message.write(&mut out);
@@ -188,6 +200,13 @@ mod tests {
             assert_eq!(header.kind, Kind::Order);
             assert_eq!(OrderMessage::read(&bytes.freeze()), Ok(Some(message)));
         }
+    }
+
+    #[test]
+    fn answers_of_an_earlier_release_have_no_holding() {
+        let string = write::bulk_reply(b"a\0\0\0\0\0\0\0\0");
+        let answers = OrderMessage::Reply(Reply::Answers(Vec::new()), None);
+        assert_eq!(OrderMessage::read(&string), Ok(Some(answers)));
     }
 
     proptest! {

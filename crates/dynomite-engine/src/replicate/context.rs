@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::command::Catalog;
+use crate::error_text;
 use crate::interface::{Counters, Now, Settings};
 use crate::job::Jobs;
-use crate::link::{JobId, Links};
+use crate::link::{Links, PartId};
 use crate::ring::Ring;
 use crate::session::Sessions;
 
@@ -46,9 +47,12 @@ impl Context<'_> {
         }
     }
 
-    pub(super) fn finish_part(&mut self, job: JobId, index: usize, answer: Bytes) {
-        self.jobs
-            .finish_part(self.now, job, index, answer, self.counters);
+    pub(super) fn finish_part(&mut self, part: PartId, answer: Bytes) {
+        self.jobs.finish_part(self.now, part, answer, self.counters);
+    }
+
+    pub(super) fn fail_part(&mut self, part: PartId, error: &'static [u8]) {
+        self.finish_part(part, error_text::reply(error));
     }
 
     /// Whether the node stops, and its clients have their answers.

@@ -34,8 +34,8 @@ impl Replication {
             cx.jobs.refuse(id, sequence, plan, error_text::MOVING);
         }
         for job in cx.jobs.ids() {
-            for index in 0..cx.jobs.get(job).map_or(0, |it| it.parts().len()) {
-                cx.finish_part(job, index, error_text::reply(error_text::UNKNOWN_OUTCOME));
+            for part in cx.jobs.part_ids(job) {
+                cx.fail_part(part, error_text::UNKNOWN_OUTCOME);
             }
         }
     }

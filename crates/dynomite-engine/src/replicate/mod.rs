@@ -10,6 +10,9 @@
 //!
 //! The ways never change each other. [`Replication`] passes on what one must know of the other.
 //!
+//! No higher part gets [`Ordered`] itself. Features and reports read an [`OrderView`], the driver's
+//! events enter by [`ReplicaIo`], and the rescaling has [`MoveSupport`].
+//!
 //! | files | contents |
 //! |---|---|
 //! | `mod` | the choice, and the events of links |
@@ -30,15 +33,15 @@ mod remote;
 mod timeout;
 mod warm_up;
 
-use dynomite_order::Reply;
+use dynomite_order::{Holding, Reply};
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::OrderFacts;
+use dynomite_protocol::order::{OrderFacts, OrderWish};
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 
 use self::classical::Classical;
 use self::lanes::{Lanes, Waiting, Way};
-use self::ordered::{Handling, OrderEvent, Ordered};
+use self::ordered::{Handling, MoveSupport, OrderEvent, OrderView, Ordered, ReplicaIo};
 use self::remote::{Remote, note_outcome};
 use crate::answer::Merge;
 use crate::command::{Access, Command, StreamClock, rewrite};
@@ -47,12 +50,14 @@ use crate::error_text;
 use crate::interface::Protection;
 use crate::interface::{LinkId, Now, Output, RunState, SessionId, Settings};
 use crate::job::{JobPart, JobPlan, Vote};
-use crate::link::{LinkEvent, Links, OrderMessage};
+use crate::link::{LinkEvent, Links, OrderMessage, PartId};
 use crate::ring::Ring;
 use crate::session::Mode;
+use crate::store::ChangedKeys;
 
 pub(crate) use self::context::{Context, View};
 pub(crate) use self::earlier_jobs::EarlierJobs;
+pub(crate) use self::ordered::{Reached, Uncounted};
 
 #[derive(Debug)]
 pub(crate) struct Replication {
@@ -91,7 +96,7 @@ impl Replication {
     fn way_of(&self, cx: &Context<'_>, id: SessionId, plan: &JobPlan) -> Way {
         let is_local = plan.may_be_local
             && !cx.sessions.is_in(id, Mode::Watch)
-            && !(self.lanes.awaits_leader(id) && self.ordered.has_quorum());
+            && !(self.lanes.awaits_leader(id) && self.ordered.replica().has_quorum());
         if is_local {
             return Way::Local;
         }
@@ -136,26 +141,46 @@ impl Replication {
             is_repeatable: self.lanes.enter(id, way, &plan),
             is_local: way == Way::Local,
         };
-        let (parts, from_client) = (plan.parts.len(), cx.sessions.client(id).is_some());
+        let from_client = cx.sessions.client(id).is_some();
         let job = cx
             .jobs
             .insert(cx.now, id, sequence, from_client, plan, charge);
-        for index in 0..parts {
-            let part = cx.jobs.part(job, index).filter(|_| way != Way::Direct);
-            let token = part.and_then(|part| self.leaders_token(cx, part));
-            match (copies.get(index).filter(|_| has_remotes), token) {
+        for part in cx.jobs.part_ids(job) {
+            let found = cx.jobs.part(part).filter(|_| way != Way::Direct);
+            let token = found.and_then(|it| self.leaders_token(cx, it));
+            match (copies.get(part.index).filter(|_| has_remotes), token) {
                 (Some(_), Some(token)) => {
-                    self.remote
-                        .hold(cx, token, self.ordered.next_id(), job, index);
+                    self.remote.hold(cx, token, self.ordered.next_id(), part);
                 }
-                (Some(&segment), None) => self.remote.send(cx, job, index, segment),
+                (Some(&segment), None) => self.remote.send(cx, part, segment),
                 (None, _) => {}
             }
             match token {
-                Some(token) => self.ordered.submit(cx, token, job, index, handling),
-                None => self.classical.distribute(cx, &self.ordered, job, index),
+                Some(token) => self.ordered.submit(cx, token, part, handling),
+                None => self.distribute(cx, part),
             }
         }
+    }
+
+    fn distribute(&mut self, cx: &mut Context<'_>, part: PartId) {
+        self.ordered.holders().note_distributed(cx, part);
+        self.classical.distribute(cx, self.ordered.replica(), part);
+    }
+
+    /// The replicas that are known to have a client's acknowledged writes. Call it at each tick while the client
+    /// waits. News also wakes a client that `listens`.
+    pub(crate) fn count_holders(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: SessionId,
+        listens: bool,
+    ) -> Result<Reached, Uncounted> {
+        self.ordered.count_holders(cx, client, listens)
+    }
+
+    /// A client has been told that its writes cannot be counted, so its next write begins a new count.
+    pub(crate) fn note_uncounted(&mut self, client: SessionId) {
+        self.ordered.holders().note_told(client);
     }
 
     /// A job has its answer. Returns whether later jobs of its connection may start now.
@@ -176,10 +201,14 @@ impl Replication {
 
     pub(crate) fn open_lane(&mut self, id: SessionId, is_client: bool) {
         self.lanes.open(id, is_client);
+        if is_client {
+            self.ordered.holders().open(id);
+        }
     }
 
     /// Starts the waiting jobs of a connection that has ended: a client may close it after a write.
     pub(crate) fn close_lane(&mut self, cx: &mut Context<'_>, id: SessionId) {
+        self.ordered.holders().close(id);
         for Waiting { sequence, plan, .. } in self.lanes.close(id) {
             // A client that has left must not take an element.
             if !matches!(plan.merge, Merge::Attempt(_)) {
@@ -198,21 +227,25 @@ impl Replication {
         self.ordered.due_at()
     }
 
-    /// Lets the order do all that the last events have made possible.
-    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+    /// Lets the order do all that the last events have made possible. Returns the keys that the store has changed.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> ChangedKeys {
         self.ordered.advance(cx);
         while let Some(event) = self.ordered.next_event(cx) {
             self.take_own_progress();
             match event {
-                OrderEvent::Reply(reply) => self.take_reply(cx, LinkId::STORE, reply),
+                OrderEvent::Reply(reply) => {
+                    let holding = self.ordered.replica().holding(1);
+                    self.take_reply(cx, LinkId::STORE, reply, holding.as_ref());
+                }
                 OrderEvent::Cut(id, cut) => self.classical.finish_ordered_cut(cx.now, id, cut),
                 OrderEvent::Ended(position) => self.classical.note_end_of_order(cx.now, &position),
             }
         }
         self.take_own_progress();
         self.remote.release(cx);
-        self.classical.release_held(cx, &self.ordered);
+        self.classical.release_held(cx, self.ordered.replica());
         self.close_when_handed_over(cx);
+        self.ordered.take_changed_keys()
     }
 
     fn take_own_progress(&mut self) {
@@ -227,21 +260,46 @@ impl Replication {
     }
 
     /// Takes what a replica says about the requests that it was sent.
-    fn take_reply(&mut self, cx: &mut Context<'_>, from: LinkId, mut reply: Reply) {
+    fn take_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        mut reply: Reply,
+        holding: Option<&Holding>,
+    ) {
         if let Reply::Answers(answers) = &mut reply {
             self.remote.take_answers(cx, from, answers);
         }
-        if let Some(returned) = self.ordered.take_reply(cx, from, reply) {
+        if let Some(returned) = self.ordered.take_reply(cx, from, reply, holding) {
             self.remote.note_returned(&returned);
-            for (job, index) in returned {
-                self.classical.distribute(cx, &self.ordered, job, index);
+            for part in returned {
+                self.distribute(cx, part);
             }
             self.review_order(cx);
         }
     }
 
+    pub(crate) fn set_order(
+        &mut self,
+        cx: &mut Context<'_>,
+        wish: Option<OrderWish>,
+        feed: Option<(String, u16)>,
+    ) {
+        self.ordered.set_wish(wish, feed);
+        self.review_order(cx);
+    }
+
+    pub(crate) fn note_new_ring(&mut self, cx: &mut Context<'_>) {
+        self.ordered.note_new_ring(cx.settings, cx.ring);
+        self.review_order(cx);
+    }
+
+    pub(crate) fn note_new_racks(&mut self, settings: &Settings, ring: &Ring, former: Vec<String>) {
+        self.ordered.note_new_racks(settings, ring, former);
+    }
+
     /// Takes the next step towards the order, or away from it, after anything that it depends on.
-    pub(crate) fn review_order(&mut self, cx: &mut Context<'_>) {
+    fn review_order(&mut self, cx: &mut Context<'_>) {
         if self.ordered.review(cx, self.classical.store_use()) {
             self.classical.note_beginning_of_order();
         }
@@ -252,9 +310,9 @@ impl Replication {
         if !cx.is_leaving() {
             return;
         }
-        if !self.ordered.leaves() {
+        if !self.ordered.replica().config().leaves {
             self.review_order(cx);
-        } else if self.ordered.is_at_rest() {
+        } else if self.ordered.replica().is_at_rest() {
             for id in cx.sessions.ids() {
                 cx.sessions.close_after_answers(id);
             }
@@ -281,23 +339,26 @@ impl Replication {
         match event {
             LinkEvent::Answered(id, message, answer) => {
                 note_outcome(cx, id, &message, Some(&answer));
-                classical.take_answer(cx, ordered, id, &message, answer);
+                classical.take_answer(cx, ordered.replica(), id, &message, answer);
             }
             LinkEvent::Lost(id, message) => {
                 note_outcome(cx, id, &message, None);
-                classical.take_loss(cx, ordered, id, &message);
+                classical.take_loss(cx, ordered.replica(), id, &message);
             }
-            LinkEvent::Overdue(leg) => classical.vote(cx, ordered, leg, Vote::Doubtful),
+            LinkEvent::Overdue(leg) => classical.vote(cx, ordered.replica(), leg, Vote::Doubtful),
             LinkEvent::Overtaken(leg, answer) => {
-                classical.vote(cx, ordered, leg, Vote::from_reply(answer));
+                classical.vote(cx, ordered.replica(), leg, Vote::from_reply(answer));
             }
-            LinkEvent::Order(id, OrderMessage::Reply(reply)) => {
+            LinkEvent::Order(id, OrderMessage::Reply(reply, holding)) => {
                 ordered.touch(cx.now);
-                self.take_reply(cx, id, reply);
+                self.take_reply(cx, id, reply, holding.as_ref());
             }
             LinkEvent::Order(id, OrderMessage::Progress(progress)) => {
                 ordered.touch(cx.now);
                 remote.take_progress(id, progress);
+            }
+            LinkEvent::Order(id, OrderMessage::Holding(epoch, holding)) => {
+                ordered.holders().take_report(cx, id, epoch, holding);
             }
             LinkEvent::Order(id, OrderMessage::Working) => cx.links.note_work(cx.now, id),
             LinkEvent::OrderState => ordered.review_routes(cx.now),
@@ -319,14 +380,14 @@ impl Replication {
     }
 
     pub(crate) fn note_store_up(&mut self, cx: &mut Context<'_>) {
-        self.classical.release_held(cx, &self.ordered);
+        self.classical.release_held(cx, self.ordered.replica());
         self.review_order(cx);
     }
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.classical.tick(cx, &self.ordered);
+        self.classical.tick(cx, self.ordered.replica());
         self.expire(cx);
-        self.classical.release_held(cx, &self.ordered);
+        self.classical.release_held(cx, self.ordered.replica());
         self.ordered.tick(cx);
         self.review_order(cx);
     }
@@ -337,16 +398,19 @@ impl Replication {
             .or_else(|| self.classical.poll_output())
     }
 
-    /// For the questions that concern the order alone.
-    pub(crate) fn ordered(&self) -> &Ordered {
-        &self.ordered
+    pub(crate) fn order(&self) -> OrderView<'_> {
+        self.ordered.view()
     }
 
-    /// For the events that concern the order alone, such as those of its connections to the store.
-    pub(crate) fn ordered_mut(&mut self) -> &mut Ordered {
-        &mut self.ordered
+    pub(crate) fn replica_io(&mut self) -> ReplicaIo<'_> {
+        self.ordered.replica_io()
     }
 
+    pub(crate) fn moves(&mut self) -> MoveSupport<'_> {
+        self.ordered.moves()
+    }
+
+    /// For the questions that concern classical replication alone.
     pub(crate) fn classical(&self) -> &Classical {
         &self.classical
     }
@@ -374,12 +438,12 @@ impl Replication {
     ) -> Vec<&'a str> {
         let topology = ring.topology();
         let owners = &topology.segment(ring.own_segment()).local;
-        let has_home = self.ordered.has_home();
+        let has_home = self.order().has_home();
         let serves = |id: &LinkId| match *id {
-            LinkId::STORE if has_home => self.ordered.state() == OrderState::Serving,
+            LinkId::STORE if has_home => self.ordered.replica().state() == OrderState::Serving,
             LinkId::STORE => {
                 self.state() == RunState::Normal
-                    && !self.ordered.holds_store()
+                    && !self.ordered.replica().holds_store()
                     && !self.is_ordered(ring, links, token)
             }
             _ => links.get(*id).is_some_and(|it| {
@@ -397,11 +461,12 @@ impl Replication {
 
     /// Whether a node can be expected to answer a read soon.
     pub(crate) fn is_trusted(&self, links: &Links, node: LinkId) -> bool {
-        self.classical.is_trusted(links, &self.ordered, node)
+        self.classical
+            .is_trusted(links, self.ordered.replica(), node)
     }
 
     pub(crate) fn missing_writes(&self) -> u64 {
-        self.classical.missing_writes(&self.ordered)
+        self.classical.missing_writes(self.ordered.replica())
     }
 
     /// The request in the form that all racks get; `None` if it goes as it is.

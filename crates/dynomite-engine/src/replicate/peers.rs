@@ -50,7 +50,8 @@ impl Replication {
         };
         if header.tag == Tag::Offer {
             peer.note_speaks(PeerSpeaks::Numbers);
-            cx.sessions.tell(id, Tag::Order(self.ordered.state()));
+            cx.sessions
+                .tell(id, Tag::Order(self.ordered.replica().state()));
             cx.sessions.tell(id, Tag::Offer);
             cx.sessions.tell(id, Tag::Clock(millis(cx.now.since_start)));
         } else {
@@ -100,12 +101,18 @@ impl Replication {
             OrderMessage::Hello(hello) => {
                 self.ordered.take_hello(cx, id, hello);
                 self.review_order(cx);
-                cx.sessions.tell(id, Tag::Order(self.ordered.state()));
+                cx.sessions
+                    .tell(id, Tag::Order(self.ordered.replica().state()));
                 cx.sessions.notify(id, Notice::abilities(cx.settings));
             }
             OrderMessage::Submit(operations) => self.ordered.take_operations(cx, id, operations),
             OrderMessage::Replica(message) => self.ordered.receive(cx.now, id, message),
-            OrderMessage::Reply(_)
+            OrderMessage::AskHolding(epoch) => {
+                self.ordered.touch(cx.now);
+                self.ordered.holders().take_question(cx.now, id, epoch);
+            }
+            OrderMessage::Reply(..)
+            | OrderMessage::Holding(..)
             | OrderMessage::Progress(_)
             | OrderMessage::Working
             | OrderMessage::Notice(..) => {}
@@ -139,7 +146,12 @@ impl Replication {
     }
 
     /// Gives the plan of a peer's write its number. A write without a plan counts as missing.
-    pub(crate) fn with_number(&mut self, planned: JobOrAnswer, number: WriteNumber) -> JobOrAnswer {
+    pub(crate) fn with_number(
+        &mut self,
+        planned: JobOrAnswer,
+        number: Option<WriteNumber>,
+    ) -> JobOrAnswer {
+        let Some(number) = number else { return planned };
         let mut job = planned.inspect_err(|_| self.classical.note_given(number))?;
         // A numbered request is a write, even if this version classifies it as a read.
         job.access = Access::Write;

@@ -7,21 +7,22 @@ use super::context::Context;
 use crate::error_text;
 use crate::interface::LinkId;
 use crate::job::{JobPart, Vote};
-use crate::link::{JobId, Leg};
+use crate::link::{JobId, Leg, PartId};
 
 impl Replication {
     pub(super) fn expire(&mut self, cx: &mut Context<'_>) {
         let Some(limit) = cx.now.since_start.checked_sub(cx.timeout) else {
             return;
         };
-        self.classical.expire_held(cx, &self.ordered, limit);
+        self.classical
+            .expire_held(cx, self.ordered.replica(), limit);
         while let Some(job) = cx.jobs.next_overdue(limit) {
             if self.waits_for_slow_request(cx, job) {
                 cx.jobs.extend(cx.now, job);
                 continue;
             }
-            for index in 0..cx.jobs.get(job).map_or(0, |job| job.parts().len()) {
-                self.expire_part(cx, job, index);
+            for id in cx.jobs.part_ids(job) {
+                self.expire_part(cx, id);
             }
         }
     }
@@ -49,13 +50,13 @@ impl Replication {
         })
     }
 
-    fn expire_part(&mut self, cx: &mut Context<'_>, job: JobId, index: usize) {
-        let Some(part) = cx.jobs.part(job, index).filter(|part| part.is_open()) else {
+    fn expire_part(&mut self, cx: &mut Context<'_>, id: PartId) {
+        let Some(part) = cx.jobs.part(id).filter(|part| part.is_open()) else {
             return;
         };
         if part.is_submitted() || part.deciding().is_some() {
             cx.counters.peer_timedout_requests += 1;
-            return cx.finish_part(job, index, error_text::reply(error_text::UNKNOWN_OUTCOME));
+            return cx.fail_part(id, error_text::UNKNOWN_OUTCOME);
         }
         let asked: Vec<(Vote, LinkId)> = part
             .votes()
@@ -79,9 +80,8 @@ impl Replication {
             if vote != Vote::Unsent {
                 cx.links.count_timeout(target);
             }
-            cx.jobs
-                .set_vote(Leg::new(job, index, place), Vote::gone(text));
+            cx.jobs.set_vote(Leg::new(id, place), Vote::gone(text));
         }
-        self.classical.settle_part(cx, &self.ordered, job, index);
+        self.classical.settle_part(cx, self.ordered.replica(), id);
     }
 }

@@ -14,7 +14,7 @@ impl Replication {
     /// Writes that were held back leave as soon as the new state and the store let them; in STANDBY
     /// they are refused.
     pub(crate) fn set_state(&mut self, cx: &mut Context<'_>, state: RunState) {
-        self.classical.set_state(cx, &self.ordered, state);
+        self.classical.set_state(cx, self.ordered.replica(), state);
         self.review_order(cx);
     }
 
@@ -27,7 +27,7 @@ impl Replication {
         }
         check_counted(cx.view()).map_err(CutRefused::NotCounted)?;
         let id = self.classical.next_cut();
-        if self.ordered.holds_store() {
+        if self.ordered.replica().holds_store() {
             self.ordered.cut(cx.now, id)?;
         } else {
             self.classical.cut(cx, id)?;
@@ -38,7 +38,7 @@ impl Replication {
     pub(crate) fn received(&self, now: Now, view: View<'_>) -> Result<Received, NotCounted> {
         check_counted(view)?;
         let mut received = self.classical.received(now);
-        received.position = self.ordered.position();
+        received.position = self.ordered.replica().position();
         self.classical
             .mark_silent_sources(now, view.sessions, &mut received);
         Ok(received)
@@ -54,7 +54,8 @@ impl Replication {
             Capture::Off => Err(NotCaptured::State(self.state())),
             // The leader's log has the writes after the copy.
             _ if donor.position.is_some() => self
-                .ordered
+                .order()
+                .store()
                 .can_follow()
                 .then_some(())
                 .ok_or(NotCaptured::NoFeed),
@@ -73,7 +74,7 @@ impl Replication {
         donor: &Received,
     ) -> Result<Committed, NotCaptured> {
         self.check_capture(cx.view(), donor)?;
-        let committed = self.classical.adopt(cx, &self.ordered, donor);
+        let committed = self.classical.adopt(cx, self.ordered.replica(), donor);
         self.ordered.adopt(cx.now, donor.position.as_ref());
         tracing::info!(?committed, "warm-up copy committed");
         self.set_state(cx, RunState::Resuming);

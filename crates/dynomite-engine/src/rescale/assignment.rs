@@ -6,7 +6,7 @@ use dynomite_protocol::rescale::Move;
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use dynomite_protocol::token::Token;
 
-use super::courier::Address;
+use super::internal_client::Address;
 use crate::interface::Range;
 use crate::store::Stamp;
 

@@ -59,7 +59,7 @@ impl Duty {
         self.activity = Activity::None;
         self.store.close();
         cx.lower.links.flush(&mut self.store);
-        cx.replication.ordered_mut().tap_effects(false);
+        cx.replication.moves().tap_effects(false);
     }
 
     pub(super) fn sweep(&mut self, cx: &mut Context<'_>, map: &RingMap) {
@@ -94,7 +94,7 @@ impl Duty {
     /// Begins the copy, if this engine is the one that the order names.
     pub(super) fn begin_move(&mut self, cx: &mut Context<'_>, of: &Assignment) {
         let is_named =
-            |term: &Term| *term == of.source_term || !cx.protects_by(Protection::SourceTerm);
+            |term: &Term| *term == of.source_term || !cx.protections.has(Protection::SourceTerm);
         if let Some(term) = cx.term().filter(is_named)
             && cx.lower.settings.token == of.source
             && self.copied.replace(of.epoch) != Some(of.epoch)
@@ -102,7 +102,7 @@ impl Duty {
             tracing::info!(epoch = of.epoch, target = %of.target, "copying a range");
             self.stop(cx);
             self.store.open();
-            cx.replication.ordered_mut().tap_effects(true);
+            cx.replication.moves().tap_effects(true);
             self.activity = Activity::Move(Box::new(Source::new(cx, of, term)));
         }
     }
@@ -125,17 +125,12 @@ impl Duty {
     }
 
     pub(super) fn fail(&mut self, cx: &mut Context<'_>, epoch: u64, failure: Failure) {
-        let Failure {
-            cause,
-            message,
-            quote,
-        } = failure;
-        self.obstacle = quote;
-        tracing::warn!(epoch, why = message, "a move has failed");
+        self.obstacle = failure.quote;
+        tracing::warn!(epoch, why = failure.message, "a move has failed");
         self.failure = Some(MoveFailure {
             epoch,
-            cause,
-            message,
+            cause: failure.cause,
+            message: failure.message,
         });
         self.stop(cx);
     }

@@ -65,14 +65,14 @@ impl Handover {
         is_called: bool,
     ) -> Option<Outcome> {
         let is_level = cx.lower.settings.token != of.source
-            || cx.replication.ordered().is_level_in(of.source_term)
-            || !cx.protects_by(Protection::SourceTerm);
+            || cx.replication.moves().is_level_in(of.source_term)
+            || !cx.protections.has(Protection::SourceTerm);
         loop {
             let is_drained = self
                 .earlier
                 .as_mut()
                 .is_some_and(|it| cx.replication.has_finished(cx.lower.jobs, it))
-                || !cx.protects_by(Protection::Drain);
+                || !cx.protections.has(Protection::Drain);
             let Some(next) = next_step(
                 self.step,
                 Sight {
@@ -90,7 +90,7 @@ impl Handover {
         }
         if cx.time() < self.gives_up_at {
             None
-        } else if cx.protects_by(Protection::Ticket) {
+        } else if cx.protections.has(Protection::Ticket) {
             self.inquiry.advance(cx, of)
         } else {
             Some(Outcome::Abandoned)

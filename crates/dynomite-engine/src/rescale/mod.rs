@@ -7,13 +7,13 @@
 //! | `handover`, `rules`, `ticket` | every engine: holding the range, and learning the outcome |
 //! | `duty`, `source` | a leader: when it sweeps, copies and completes a move |
 //! | `transfer/`, `sweep` | copying keys, and deleting foreign keys |
-//! | `work`, `worker`, `courier`, `context` | how their requests reach the stores |
+//! | `work`, `worker`, `internal_client`, `context` | how their requests reach the stores |
 
 mod assignment;
 mod context;
-mod courier;
 mod duty;
 mod handover;
+mod internal_client;
 #[cfg(test)]
 mod model;
 mod rules;
@@ -35,15 +35,15 @@ use dynomite_protocol::ring_map::RingMap;
 
 use self::assignment::Assignment;
 pub(crate) use self::context::Context;
-use self::courier::{Address, Courier};
 use self::duty::Duty;
 use self::handover::Handover;
+use self::internal_client::{Address, InternalClient};
 use self::rules::Standing;
 use self::source::Stage;
 use self::ticket::Outcome;
 use self::work::interrupted;
 use crate::interface::{Attempt, Now, Protection, Range, SessionId, millis};
-use crate::link::{Stance, Step};
+use crate::link::{MapStatus, Step};
 use crate::store::SideEvent;
 
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub(crate) struct Rescale {
     held: Option<(Range, Duration)>,
     /// After a completed move, the range stays held until the nearest replica of the target has answered.
     /// That replica then has all keys, so a client at `DC_ONE` still reads its own writes.
-    arrival: Courier<()>,
+    arrival: InternalClient<()>,
     last_hold: Duration,
     /// The time of the last event while there was a task.
     now: Now,
@@ -83,7 +83,7 @@ impl Rescale {
             has_heard_sidecar: false,
             duty: Duty::new(store),
             held: None,
-            arrival: Courier::default(),
+            arrival: InternalClient::default(),
             last_hold: Duration::ZERO,
             now: Now::default(),
             is_due: false,
@@ -102,7 +102,7 @@ impl Rescale {
         let task = match (wish.task, &self.task) {
             (_, Task::HandOver(..)) => None,
             (Some(RescaleTask::HandOver(order)), _) => assign(order).map(|of| {
-                let handover = if is_first && cx.protects_by(Protection::HoldAtStart) {
+                let handover = if is_first && cx.protections.has(Protection::HoldAtStart) {
                     Handover::inherited(cx.time(), of.source == cx.lower.settings.token)
                 } else {
                     Handover::prepared(cx.time())
@@ -124,12 +124,12 @@ impl Rescale {
     }
 
     /// Takes what a peer says before its requests. Hangs up if those may be for the wrong group.
-    pub(crate) fn take_stance(&mut self, cx: &mut Context<'_>, peer: SessionId) {
-        let stance = cx.replication.ordered().stance_of(peer).cloned();
-        if let Some(stance) = &stance {
-            self.learn(cx, &stance.map);
+    pub(crate) fn handle_map_status(&mut self, cx: &mut Context<'_>, peer: SessionId) {
+        let status = cx.replication.moves().status_of(peer).cloned();
+        if let Some(status) = &status {
+            self.learn(cx, &status.map);
         }
-        if !self.standing().admits(standing_of(stance.as_ref())) {
+        if !self.standing().admits(standing_of(status.as_ref())) {
             hang_up(cx, peer);
         }
     }
@@ -148,7 +148,9 @@ impl Rescale {
             changed_at = map.changed_at,
             "new ring map"
         );
-        if !self.standing().is_ready_for(map.changed_at) && cx.protects_by(Protection::StalePeers) {
+        if !self.standing().is_ready_for(map.changed_at)
+            && cx.protections.has(Protection::StalePeers)
+        {
             cx.replication.fail_all_jobs(&mut cx.lower);
         }
         self.map = Some(map.clone());
@@ -207,8 +209,8 @@ impl Rescale {
     /// Does what the present map and step promise, and tells the peers if they are new.
     fn announce(&mut self, cx: &mut Context<'_>) {
         cx.replication
-            .ordered_mut()
-            .set_task(!matches!(self.task, Task::None));
+            .moves()
+            .pin_leader(!matches!(self.task, Task::None));
         let own = self.standing();
         if let Task::HandOver(of, _) = &self.task
             && own.step >= Step::Holding
@@ -217,36 +219,32 @@ impl Rescale {
                 .held
                 .as_ref()
                 .is_none_or(|(range, _)| *range != of.range);
-            if is_new && cx.protects_by(Protection::Hold) {
+            if is_new && cx.protections.has(Protection::Hold) {
                 self.held = Some((of.range.clone(), cx.time()));
             }
         } else if let Some((_, since)) = self.held.take_if(|_| self.arrival.is_idle()) {
             self.last_hold = cx.time().saturating_sub(since);
         }
-        let (order, calls) = (
-            cx.replication.ordered(),
-            self.duty.stage() >= Some(Stage::Calling),
-        );
+        let order = cx.replication.moves();
+        let calls = self.duty.stage() >= Some(Stage::Calling);
         let is_said = order
-            .stance()
+            .status()
             .is_some_and(|it| (standing_of(Some(it)), it.calls) == (own, calls));
         let Some(map) = self.map.as_ref().filter(|_| !is_said) else {
             return;
         };
         let stale = order
-            .heard_stances()
+            .heard_statuses()
             .filter(|(_, it)| !own.admits(standing_of(*it)));
         for peer in stale.map(|(peer, _)| peer).collect::<Vec<_>>() {
             hang_up(cx, peer);
         }
-        let stance = Stance {
+        let status = MapStatus {
             map: map.clone(),
             step: own.step,
             calls,
         };
-        cx.replication
-            .ordered_mut()
-            .set_stance(&mut cx.lower, stance);
+        cx.replication.moves().set_status(&mut cx.lower, status);
         // A new step may allow the next one.
         self.touch(cx.lower.now);
     }
@@ -317,10 +315,10 @@ fn hand_over(
     rate: Option<u64>,
 ) -> Option<Outcome> {
     let (mut others, mut is_called) = (Step::Closed, false);
-    for stance in cx.replication.ordered().listed_stances(cx.lower.links) {
-        let stance = stance.filter(|it| it.map.epoch == of.epoch);
-        others = others.min(stance.map_or(Step::Idle, |it| it.step));
-        is_called |= stance.is_some_and(|it| it.calls);
+    for status in cx.replication.moves().listed_statuses(cx.lower.links) {
+        let status = status.filter(|it| it.map.epoch == of.epoch);
+        others = others.min(status.map_or(Step::Idle, |it| it.step));
+        is_called |= status.is_some_and(|it| it.calls);
     }
     let has_led = duty.stage().is_some();
     duty.advance_move(cx, of, rate, others.min(handover.step()));
@@ -336,8 +334,8 @@ fn hand_over(
 }
 
 /// A peer without a map is at the first epoch.
-fn standing_of(stance: Option<&Stance>) -> Standing {
-    stance.map_or_else(Standing::default, |it| Standing {
+fn standing_of(status: Option<&MapStatus>) -> Standing {
+    status.map_or_else(Standing::default, |it| Standing {
         epoch: it.map.epoch,
         changed_at: it.map.changed_at,
         step: it.step,
@@ -345,7 +343,7 @@ fn standing_of(stance: Option<&Stance>) -> Standing {
 }
 
 fn hang_up(cx: &mut Context<'_>, peer: SessionId) {
-    if cx.lower.sessions.takes_input(peer) && cx.protects_by(Protection::StalePeers) {
+    if cx.lower.sessions.takes_input(peer) && cx.protections.has(Protection::StalePeers) {
         tracing::warn!("closing the connection of a peer: it has missed a change of the ring map");
         cx.lower.sessions.reject_peer(peer, cx.lower.counters);
     }

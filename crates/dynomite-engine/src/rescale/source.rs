@@ -7,11 +7,12 @@ use dynomite_protocol::rescale::{FailureCause, Progress};
 use dynomite_protocol::resp::reply;
 
 use super::assignment::Assignment;
-use super::courier::Courier;
+use super::internal_client::InternalClient;
 use super::transfer::{Transfer, cause_of};
 use super::work::{Failure, Work as _};
 use super::worker::Worker;
 use super::{Context, ticket};
+use crate::guard::{KeyScope, guarded_dump};
 use crate::interface::{Now, Protection};
 use crate::link::Step;
 use crate::store::{SideConnection, carrier};
@@ -35,7 +36,7 @@ pub(super) struct Source {
     worker: Worker<Transfer>,
     stage: Stage,
     /// The request whose success leads to the next stage.
-    courier: Courier<Stage>,
+    client: InternalClient<Stage>,
 }
 
 impl Source {
@@ -44,7 +45,7 @@ impl Source {
         Self {
             worker: Worker::new(cx, transfer, of.epoch, term, Some(of.target_in_its_term())),
             stage: Stage::Copying,
-            courier: Courier::default(),
+            client: InternalClient::default(),
         }
     }
 
@@ -62,7 +63,7 @@ impl Source {
 
     pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
         self.worker.take_answer(number, answer);
-        self.courier.take_answer(number, answer);
+        self.client.take_answer(number, answer);
     }
 
     /// All engines of the ring, this one included, have reached the step `reached`.
@@ -73,14 +74,14 @@ impl Source {
         of: &Assignment,
         reached: Step,
     ) -> Result<(), Failure> {
-        for effects in cx.replication.ordered_mut().take_tapped_effects() {
-            if self.stage < Stage::Calling || cx.protects_by(Protection::LastChanges) {
+        for effects in cx.replication.moves().take_tapped_effects() {
+            if self.stage < Stage::Calling || cx.protections.has(Protection::LastChanges) {
                 self.worker
                     .work_mut()
                     .take_effects(cx.lower.now, &effects)?;
             }
         }
-        if let Some((next, answer)) = self.courier.next_answer() {
+        if let Some((next, answer)) = self.client.next_answer() {
             if next == Stage::Guarding {
                 self.guard_libraries(cx, &answer)?;
             } else {
@@ -92,12 +93,12 @@ impl Source {
             }
         }
         // Clients may write at the target as soon as the ticket is renamed, so no value may follow it.
-        let is_last = self.stage == Stage::Finishing && !self.courier.is_idle();
+        let is_last = self.stage == Stage::Finishing && !self.client.is_idle();
         if is_last || self.stage == Stage::Completed {
             return Ok(());
         }
         self.worker.advance(cx, store)?;
-        if self.courier.is_idle() {
+        if self.client.is_idle() {
             self.begin_next_stage(cx, of, reached);
         }
         Ok(())
@@ -110,13 +111,14 @@ impl Source {
         }
         check(answer)?;
         let dump = reply::string(answer).unwrap_or_default();
-        let guarded = (cx.guard_libraries)(&dump, cx.lower.settings.placement.hash_tag);
+        let scope = KeyScope::Declared(cx.lower.settings.placement.hash_tag);
+        let guarded = guarded_dump(&dump, scope);
         let advice =
             "the function libraries exceed 8 MiB: delete some, and load them again afterwards";
         let guarded = guarded.ok_or_else(|| Failure::new(FailureCause::UnmovableKey, advice))?;
         if guarded != dump {
             let write = carrier::restore_libraries(&guarded);
-            self.courier
+            self.client
                 .send(cx, self.worker.own_address(), &write, Stage::Finishing);
         }
         Ok(())
@@ -127,14 +129,14 @@ impl Source {
         match self.stage {
             Stage::Copying if transfer.is_caught_up() => {
                 let [ticket, _] = ticket::names(of.epoch);
-                self.courier
+                self.client
                     .ask(cx, target, &[b"SET", &ticket, b"1"], Stage::Copied);
             }
             Stage::Copied if reached >= Step::Prepared && transfer.is_caught_up() => {
                 self.stage = Stage::Calling;
             }
             Stage::Calling if reached == Step::Closed && of.is_source_alone => {
-                self.courier.ask(
+                self.client.ask(
                     cx,
                     self.worker.own_address(),
                     &[b"FUNCTION", b"DUMP"],
@@ -143,12 +145,12 @@ impl Source {
             }
             // Its answer shows that this replica still leads, and follows the effects of all requests.
             Stage::Calling | Stage::Guarding if reached == Step::Closed => {
-                self.courier
+                self.client
                     .ask(cx, self.worker.own_address(), &[b"PING"], Stage::Finishing);
             }
             Stage::Finishing if transfer.is_done() => {
                 let [ticket, given] = ticket::names(of.epoch);
-                self.courier
+                self.client
                     .ask(cx, target, &[b"RENAME", &ticket, &given], Stage::Completed);
             }
             _ => {}

@@ -12,7 +12,7 @@ use dynomite_protocol::resp::reply;
 
 use super::Context;
 use super::assignment::Assignment;
-use super::courier::Courier;
+use super::internal_client::InternalClient;
 
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -36,29 +36,28 @@ enum Asked {
 /// Abandons a move unless it is completed, and finds out which it is.
 #[derive(Debug, Default)]
 pub(super) struct Inquiry {
-    courier: Courier<Asked>,
+    client: InternalClient<Asked>,
     retry_at: Duration,
 }
 
 impl Inquiry {
     pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
-        self.courier.take_answer(number, answer);
+        self.client.take_answer(number, answer);
     }
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, of: &Assignment) -> Option<Outcome> {
         let ([ticket, given], to) = (names(of.epoch), of.target_in_any_term());
-        let answer = self.courier.next_answer();
+        let answer = self.client.next_answer();
         match answer.and_then(|(asked, answer)| Some((asked, reply::integer(&answer)?))) {
             Some((Asked::Deletion, _)) => {
-                self.courier
+                self.client
                     .ask(cx, to, &[b"EXISTS", &given], Asked::Outcome);
             }
             Some((Asked::Outcome, 0)) => return Some(Outcome::Abandoned),
             Some((Asked::Outcome, _)) => return Some(Outcome::Completed),
-            None if self.courier.is_idle() && cx.time() >= self.retry_at => {
+            None if self.client.is_idle() && cx.time() >= self.retry_at => {
                 self.retry_at = cx.time() + RETRY;
-                self.courier
-                    .ask(cx, to, &[b"DEL", &ticket], Asked::Deletion);
+                self.client.ask(cx, to, &[b"DEL", &ticket], Asked::Deletion);
             }
             None => {}
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::Term;
 
 use super::Context;
-use super::courier::{Address, Courier};
+use super::internal_client::{Address, InternalClient};
 use super::work::{Errand, Failure, Work, interrupted};
 use crate::store::{SideConnection, Stamp};
 
@@ -20,7 +20,7 @@ pub(super) struct Worker<W> {
     term: Term,
     own: Address,
     target: Address,
-    courier: Courier<Written>,
+    client: InternalClient<Written>,
 }
 
 impl<W: Work> Worker<W> {
@@ -45,7 +45,7 @@ impl<W: Work> Worker<W> {
             term,
             own,
             target: target.unwrap_or(own),
-            courier: Courier::default(),
+            client: InternalClient::default(),
         }
     }
 
@@ -62,7 +62,7 @@ impl<W: Work> Worker<W> {
     }
 
     pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
-        self.courier.take_answer(number, answer);
+        self.client.take_answer(number, answer);
     }
 
     pub(super) fn advance(
@@ -81,7 +81,7 @@ impl<W: Work> Worker<W> {
             return Err(interrupted("the store has closed its connection"));
         }
         store.shrink();
-        while let Some((written, answer)) = self.courier.next_answer() {
+        while let Some((written, answer)) = self.client.next_answer() {
             match written {
                 Written::Own => self.work.take_own_answer(now, answer)?,
                 Written::Target => self.work.take_target_answer(now, answer)?,
@@ -90,9 +90,9 @@ impl<W: Work> Worker<W> {
         while let Some(errand) = self.work.poll(now) {
             match errand {
                 Errand::Read(request) => store.send(&request),
-                Errand::WriteOwn(write) => self.courier.send(cx, self.own, &write, Written::Own),
+                Errand::WriteOwn(write) => self.client.send(cx, self.own, &write, Written::Own),
                 Errand::WriteTarget(write) => {
-                    self.courier.send(cx, self.target, &write, Written::Target);
+                    self.client.send(cx, self.target, &write, Written::Target);
                 }
             }
         }

@@ -76,11 +76,8 @@ impl Router<'_> {
     }
 
     pub(crate) fn plan_change(&self, id: SessionId, decision: Decision) -> JobOrAnswer {
-        Ok(JobPlan::new(
-            &WRITE,
-            vec![self.changing_part(id, decision)?],
-            Merge::Only,
-        ))
+        let part = self.changing_part(id, decision)?;
+        Ok(JobPlan::new(&WRITE, vec![part], Merge::Only))
     }
 
     pub(crate) fn plan_touches(&self, id: SessionId, changes: Vec<Change>) -> JobOrAnswer {
@@ -138,13 +135,9 @@ impl Router<'_> {
         decision: Decision,
         segment: usize,
     ) -> JobPart {
-        self.cache_part(
-            command,
-            Bytes::new(),
-            segment,
-            self.reach_of(id, command.access),
-        )
-        .decided_first(decision)
+        let reach = self.reach_of(id, command.access);
+        self.cache_part(command, Bytes::new(), segment, reach)
+            .decided_first(decision)
     }
 
     /// A part that has no leader, and whose payload is not RESP.

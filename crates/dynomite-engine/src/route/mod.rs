@@ -117,20 +117,17 @@ impl Router<'_> {
         segment: usize,
         reach: Reach,
     ) -> JobPart {
+        let voters = self.ring.voters();
         let question = Question {
             rule: Rule::Level(reach.level),
             access: command.access,
-            own: self.ring.voters().own,
+            own: voters.own,
             compare: command.compare,
-            voters: self.ring.voters().count,
-            needed: self.ring.voters().needed,
+            voters: voters.count,
+            needed: voters.needed,
         };
         let segment = self.ring.topology().segment(segment);
-        let mut part = JobPart::new(
-            payload,
-            question,
-            self.ring.voters().arrange(&segment.local),
-        );
+        let mut part = JobPart::new(payload, question, voters.arrange(&segment.local));
         (part.home, part.reads_keys) = (Some(segment.home), true);
         if command.access == Access::Write {
             part.numbering = Numbering::Home(segment.home);

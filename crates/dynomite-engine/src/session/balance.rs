@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::Sessions;
 use super::client::{Client, Mode};
 use super::connection::Session;
+use super::protocol::Protocol;
 use crate::interface::{Now, RunState, SessionId, Settings};
 use crate::limits::{SHARE_IDLE, SHARE_INTERVAL, SHARE_MIN};
 use crate::link::{Link, Links};
@@ -65,9 +66,7 @@ impl Sessions {
         };
         let links = links.local_peers().filter(in_rack);
         let fewest = links.filter_map(Link::clients).min();
-        // memcached's clients do not check a connection before they use it, and would lose a `noreply`.
-        let serves =
-            state == RunState::Normal && settings.share_clients && !settings.speaks_memcached();
+        let serves = state == RunState::Normal && Protocol::may_move_clients(settings);
         let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
         let leaving = self.choose_leaving(now.since_start, count);

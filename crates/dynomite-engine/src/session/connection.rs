@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::dnode::{Header, Kind, Tag};
+use dynomite_protocol::dnode::Header;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::client::{Client, Mode, ReplyMode};
-use super::memcached::{MemcachedSession, for_client};
 use super::parking::Parked;
 use super::peer::Peer;
+use super::protocol::Protocol;
 use crate::answer::{Shape, resp3};
 use crate::budget::{Budget, Charge};
 use crate::buffer::Outgoing;
@@ -18,7 +18,6 @@ use crate::interface::Settings;
 use crate::limits::{
     FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
 };
-use crate::store::memcached::Envelope;
 
 #[derive(Debug)]
 pub(crate) enum Role {
@@ -45,8 +44,7 @@ pub(crate) struct Session {
     pub(super) role: Role,
     pub(super) inbox: BytesMut,
     pub(super) parser: RequestParser,
-    /// Present in a ring of memcached.
-    pub(super) memcached: Option<Box<MemcachedSession>>,
+    pub(super) protocol: Protocol,
     pub(super) out: Outgoing,
     slots: VecDeque<Slot>,
     /// Messages for a subscriber, each with the sequence number of the answer that follows it.
@@ -80,7 +78,7 @@ impl Session {
             role,
             inbox: BytesMut::new(),
             parser: RequestParser::default(),
-            memcached: settings.speaks_memcached().then(Box::default),
+            protocol: Protocol::of(settings),
             out: Outgoing::default(),
             slots: VecDeque::new(),
             messages: VecDeque::new(),
@@ -182,9 +180,7 @@ impl Session {
 
     /// Carries out the newest request, a `CLIENT REPLY`. It is answered only if it turns replies on.
     pub(crate) fn set_replies(&mut self, replies: ReplyMode) {
-        if let Some(slot) = self.slots.back_mut() {
-            slot.is_muted = replies != ReplyMode::On;
-        }
+        self.set_newest_muted(replies != ReplyMode::On);
         if let Some(client) = self.client_mut()
             && (client.replies, replies) != (ReplyMode::Off, ReplyMode::SkipNext)
         {
@@ -192,16 +188,9 @@ impl Session {
         }
     }
 
-    pub(super) fn mute_newest(&mut self) {
+    pub(super) fn set_newest_muted(&mut self, is_muted: bool) {
         if let Some(slot) = self.slots.back_mut() {
-            slot.is_muted = true;
-        }
-    }
-
-    /// Sends the answer to the newest request in spite of `CLIENT REPLY`.
-    pub(crate) fn unmute_newest(&mut self) {
-        if let Some(slot) = self.slots.back_mut() {
-            slot.is_muted = false;
+            slot.is_muted = is_muted;
         }
     }
 
@@ -240,12 +229,13 @@ impl Session {
             self.waiting -= answer.len();
             let answer = match slot.shape {
                 Some(shape) => resp3::convert(&answer, shape),
-                None if self.memcached.is_some() && self.is_client() => for_client(answer),
+                None if self.is_client() => self.protocol.answer_for_client(answer),
                 None => answer,
             };
             self.learn(answer.len());
             if let Some((id, same_dc)) = slot.message {
-                self.push_for_peer(id, same_dc, &answer);
+                self.protocol
+                    .push_for_peer(&mut self.out, id, same_dc, &answer);
             } else if !slot.is_muted {
                 self.out.push(&answer);
             }
@@ -256,20 +246,6 @@ impl Session {
             sends = true;
         }
         sends
-    }
-
-    fn push_for_peer(&mut self, id: u64, same_dc: bool, answer: &Bytes) {
-        let envelope = self
-            .memcached
-            .as_ref()
-            .and_then(|_| Envelope::of_answer(answer));
-        let bytes = envelope.map_or(answer.len(), Envelope::bytes);
-        self.out
-            .header(id, Kind::Response, same_dc, Tag::None, bytes);
-        match envelope {
-            Some(envelope) => envelope.write(&mut self.out),
-            None => self.out.push(answer),
-        }
     }
 
     pub(super) fn push_behind(&mut self, earlier: u64, message: &Bytes) {

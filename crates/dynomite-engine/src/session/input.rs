@@ -7,13 +7,12 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use dynomite_protocol::dnode::{Header, Tag};
-use dynomite_protocol::memcached;
-use dynomite_protocol::resp::{ProtocolError, Request, write};
+use dynomite_protocol::resp::{ProtocolError, write};
 
 use super::Sessions;
 use super::connection::Session;
-use super::parking::Parked;
 use super::parser::{Next, next_request};
+use super::protocol::AnyRequest;
 use crate::buffer::inbox;
 use crate::interface::{Now, Output, SessionId, Settings};
 use crate::limits::{LARGE_ANSWER, PARTIAL_BYTES_OF_ALL, STUCK_AFTER};
@@ -21,9 +20,7 @@ use crate::link::{Load, Notice, OrderMessage};
 
 pub(crate) enum Input {
     /// A request, with the sequence number of its answer. Only a peer's request has a header.
-    Request(u64, Request, Option<Header>),
-    /// The request of a client of memcached, with the sequence number of its answer.
-    Memcached(u64, memcached::Command),
+    Request(u64, AnyRequest, Option<Header>),
     Control(Tag),
     Order(OrderMessage),
     Notice(Notice),
@@ -116,7 +113,6 @@ impl Sessions {
                     self.has_arrived(id);
                     Input::Request(sequence, request, header)
                 }
-                Next::Memcached(request) => return self.admit_memcached(id, request),
                 Next::Nothing => {
                     self.await_input(id);
                     return None;
@@ -137,35 +133,6 @@ impl Sessions {
                 Next::Unusable(why) => Input::Unusable(why),
             });
         }
-    }
-
-    /// Parks the client if its request must wait for earlier requests.
-    fn admit_memcached(&mut self, id: SessionId, request: memcached::Request) -> Option<Input> {
-        self.has_arrived(id);
-        let memcached::Request { command, noreply } = request;
-        let session = &mut self.by_id[id];
-        let (oldest, sequence) = (session.answered(), session.open_slot(None));
-        if noreply {
-            session.mute_newest();
-        }
-        if session
-            .memcached
-            .as_mut()?
-            .admit(oldest, sequence, &command)
-        {
-            return Some(Input::Memcached(sequence, command));
-        }
-        let charge = self.kept.charge(command.bytes());
-        self.park(
-            id,
-            Parked::MemcachedTurn {
-                command,
-                _charge: charge,
-            },
-        );
-        // The session may have to pause, now that its input counts as a backlog.
-        self.wake(id);
-        None
     }
 
     /// The session has no complete message.

@@ -7,8 +7,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use dynomite_protocol::memcached::{Command, RequestParser};
+use dynomite_protocol::memcached::{Command, Request, RequestParser};
 
+use super::Sessions;
+use super::protocol::{AnyRequest, Protocol};
+use crate::interface::SessionId;
 use crate::limits::MAX_OPEN_MEMCACHED_WRITES;
 
 /// The digest for a request with several keys, which is treated as if it had all keys.
@@ -22,9 +25,27 @@ pub(super) struct MemcachedSession {
     writes: VecDeque<(u64, u32)>,
 }
 
+impl Sessions {
+    /// Returns the command of the newest request if it may start now. Otherwise parks the client.
+    pub(crate) fn admit_memcached(&mut self, id: SessionId, request: Request) -> Option<Command> {
+        let session = &mut self.by_id[id];
+        if request.noreply {
+            session.set_newest_muted(true);
+        }
+        let (oldest, sequence) = (session.answered(), session.newest());
+        if let Protocol::Memcached(open) = &mut session.protocol
+            && !open.admit(oldest, sequence, &request.command)
+        {
+            self.park_request(id, AnyRequest::Memcached(request), false);
+            return None;
+        }
+        Some(request.command)
+    }
+}
+
 impl MemcachedSession {
     /// Records a request, and returns whether it may start beside the requests from `oldest` on.
-    pub(super) fn admit(&mut self, oldest: u64, sequence: u64, command: &Command) -> bool {
+    fn admit(&mut self, oldest: u64, sequence: u64, command: &Command) -> bool {
         for open in [&mut self.reads, &mut self.writes] {
             while open.pop_front_if(|it| it.0 < oldest).is_some() {}
         }

@@ -8,7 +8,7 @@
 //! | `mod` | all sessions: accepting, answering, closing |
 //! | `connection`, `client`, `peer` | one session, and what belongs to its role |
 //! | `input`, `parser` | the next request, and when a session must wait with it |
-//! | `memcached` | the order of requests and the form of errors, for memcached's clients |
+//! | `protocol`, `memcached` | what differs between the clients' protocols |
 //! | `parking` | clients that wait for their last request |
 //! | `limits`, `balance` | clients that are disconnected, or sent to another node |
 //! | `client_line` | a client in `CLIENT LIST` |
@@ -23,6 +23,7 @@ mod memcached;
 mod parking;
 mod parser;
 mod peer;
+mod protocol;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) use self::connection::Session;
 pub(crate) use self::input::Input;
 pub(crate) use self::parking::{Parked, ParkedStep};
 pub(crate) use self::peer::{Peer, PeerSpeaks};
+pub(crate) use self::protocol::AnyRequest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too many connections")]
@@ -174,10 +176,6 @@ impl Sessions {
             .filter_map(|(id, session)| Some((id, session.peer()?)))
     }
 
-    pub(crate) fn speaks_memcached(&self, id: SessionId) -> bool {
-        self.get(id).is_some_and(|it| it.memcached.is_some())
-    }
-
     pub(crate) fn is_store(&self, id: SessionId) -> bool {
         self.get(id).is_some_and(Session::is_store)
     }
@@ -244,9 +242,10 @@ impl Sessions {
         }
     }
 
+    /// Sends the answer to the newest request in spite of `CLIENT REPLY`.
     pub(crate) fn unmute_newest(&mut self, id: SessionId) {
         if let Some(session) = self.by_id.get_mut(id) {
-            session.unmute_newest();
+            session.set_newest_muted(false);
         }
     }
 

@@ -3,10 +3,10 @@
 //! The engine still reads from a parked client, to notice when that client leaves.
 
 use bytes::Bytes;
-use dynomite_protocol::memcached;
 use dynomite_protocol::resp::Request;
 
 use super::Sessions;
+use super::protocol::AnyRequest;
 use crate::budget::Charge;
 use crate::error_text;
 use crate::interface::SessionId;
@@ -21,14 +21,9 @@ pub(crate) enum Parked {
     Blocked(u64),
     /// The answers to the requests before this request, which begins only then.
     Turn {
-        request: Request,
+        request: AnyRequest,
         /// It waits for the end of a handover too.
         is_held: bool,
-        _charge: Charge,
-    },
-    /// The same for a command of memcached.
-    MemcachedTurn {
-        command: memcached::Command,
         _charge: Charge,
     },
 }
@@ -36,13 +31,9 @@ pub(crate) enum Parked {
 /// The next step for a parked client.
 pub(crate) enum ParkedStep {
     /// Its blocking command may go on. `is_leaving` says that it must not wait any more.
-    Blocked {
-        ticket: u64,
-        is_leaving: bool,
-    },
+    Blocked { ticket: u64, is_leaving: bool },
     /// The request with this sequence number has its turn.
-    Turn(u64, Request),
-    MemcachedTurn(u64, memcached::Command),
+    Turn(u64, AnyRequest),
 }
 
 impl Sessions {
@@ -77,20 +68,20 @@ impl Sessions {
         if bytes > BOOKKEEPING_BYTES && !self.kept.has_room(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
-        self.park_request(id, request, false);
+        self.park_request(id, AnyRequest::Resp(request.clone()), false);
         Ok(true)
     }
 
     /// Makes the newest request wait for [`release_held`](Self::release_held).
     pub(crate) fn hold(&mut self, id: SessionId, request: &Request) {
-        self.park_request(id, request, true);
+        self.park_request(id, AnyRequest::Resp(request.clone()), true);
     }
 
-    fn park_request(&mut self, id: SessionId, request: &Request, is_held: bool) {
+    pub(super) fn park_request(&mut self, id: SessionId, request: AnyRequest, is_held: bool) {
         let turn = Parked::Turn {
-            request: request.clone(),
+            _charge: self.kept.charge(request.bytes()),
+            request,
             is_held,
-            _charge: self.kept.charge(request.raw().len()),
         };
         self.park(id, turn);
     }
@@ -111,7 +102,6 @@ impl Sessions {
         let is_over = match *session.parked.as_deref()? {
             Parked::Answers => session.in_flight() == 0,
             Parked::Turn { is_held, .. } => !is_held && session.in_flight() == 1,
-            Parked::MemcachedTurn { .. } => session.in_flight() == 1,
             Parked::Blocked(ticket) => {
                 let is_leaving = session.closing || session.has_ended;
                 return Some(ParkedStep::Blocked { ticket, is_leaving });
@@ -122,9 +112,6 @@ impl Sessions {
         }
         match self.unpark(id)? {
             Parked::Turn { request, .. } => Some(ParkedStep::Turn(self.newest(id), request)),
-            Parked::MemcachedTurn { command, .. } => {
-                Some(ParkedStep::MemcachedTurn(self.newest(id), command))
-            }
             Parked::Answers | Parked::Blocked(_) => None,
         }
     }
@@ -136,7 +123,7 @@ impl Sessions {
             return false;
         };
         let has_requests = match session.parked.as_deref() {
-            Some(Parked::Turn { .. } | Parked::MemcachedTurn { .. }) => true,
+            Some(Parked::Turn { .. }) => true,
             Some(Parked::Answers) => !session.inbox.is_empty(),
             Some(Parked::Blocked(_)) | None => session.is_gone,
         };

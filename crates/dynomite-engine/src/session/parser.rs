@@ -2,17 +2,16 @@
 
 use dynomite_protocol::dnode::{Header, Kind, Tag};
 use dynomite_protocol::limits::Limits;
-use dynomite_protocol::memcached;
-use dynomite_protocol::resp::{ProtocolError, Request};
+use dynomite_protocol::resp::ProtocolError;
 
 use super::connection::{Role, Session};
-use crate::limits::{BEFORE_LOGIN, MAX_ORDER_MESSAGE};
+use super::protocol::AnyRequest;
+use crate::limits::MAX_ORDER_MESSAGE;
 use crate::link::OrderMessage;
 
 pub(super) enum Next {
     Nothing,
-    Request(Request, Option<Header>),
-    Memcached(memcached::Request),
+    Request(AnyRequest, Option<Header>),
     Control(Tag),
     /// A message of the order; `None` for one of a later release.
     Order(Option<OrderMessage>),
@@ -25,18 +24,8 @@ pub(super) enum Next {
 pub(super) fn next_request(session: &mut Session, limits: &Limits) -> Next {
     let Role::Peer(peer) = &mut session.role else {
         let lacks_login = session.lacks_login();
-        if let Some(memcached) = &mut session.memcached {
-            let limits = if lacks_login { &BEFORE_LOGIN } else { limits };
-            let parsed = memcached.parser.parse(&mut session.inbox, limits.max_bytes);
-            return parsed.map_or(Next::Nothing, Next::Memcached);
-        }
-        let parsed = if lacks_login {
-            let parsed = session.parser.parse(&mut session.inbox, &BEFORE_LOGIN);
-            within_login_limits(parsed, session.inbox.len())
-        } else {
-            session.parser.parse(&mut session.inbox, limits)
-        };
-        return match parsed {
+        let (resp, inbox) = (&mut session.parser, &mut session.inbox);
+        return match session.protocol.parse(resp, inbox, limits, lacks_login) {
             Ok(Some(request)) => Next::Request(request, None),
             Ok(None) => Next::Nothing,
             Err(error) => Next::Malformed(error),
@@ -76,30 +65,8 @@ pub(super) fn next_request(session: &mut Session, limits: &Limits) -> Next {
         };
     }
     match session.parser.parse(&mut session.inbox, limits) {
-        Ok(Some(request)) => Next::Request(request, peer.header.take()),
+        Ok(Some(request)) => Next::Request(AnyRequest::Resp(request), peer.header.take()),
         Ok(None) => Next::Nothing,
         Err(error) => Next::Unusable(error.to_string()),
-    }
-}
-
-/// The result of parsing with [`BEFORE_LOGIN`], with errors that name the cause. `unparsed` is the
-/// length of the input that is left. The parser has other limits for an inline command.
-fn within_login_limits(
-    parsed: Result<Option<Request>, ProtocolError>,
-    unparsed: usize,
-) -> Result<Option<Request>, ProtocolError> {
-    let (arguments, bytes) = match &parsed {
-        Ok(Some(request)) => (request.len(), request.raw().len()),
-        Ok(None) => (0, unparsed),
-        Err(ProtocolError::ArrayLength) => (usize::MAX, 0),
-        Err(ProtocolError::TooLarge(_)) => (0, usize::MAX),
-        Err(_) => (0, 0),
-    };
-    if arguments > BEFORE_LOGIN.max_args {
-        Err(ProtocolError::ArrayLengthBeforeLogin)
-    } else if bytes > BEFORE_LOGIN.max_bytes {
-        Err(ProtocolError::BulkLengthBeforeLogin)
-    } else {
-        parsed
     }
 }

@@ -12,8 +12,8 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
 use super::fence::needs_fence;
-use super::request_keys::first_words;
 use crate::command;
+use crate::command::first_words;
 use crate::command::{Access, Class, Command};
 
 const NAME: &str = "dyno_block";

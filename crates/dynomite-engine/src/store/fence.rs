@@ -22,19 +22,20 @@ use memchr::{memchr, memmem, memrchr};
 use sha1::{Digest as _, Sha1};
 
 use super::out_of_step::OutOfStep;
+use crate::command::is_named;
 
 pub(crate) const FENCE_PREFIX: &str = "dynomite_fence_";
 pub(crate) const ECHO_PREFIX: &str = "dynomite_echo_";
 
-const FENCED_COMMANDS: [&[u8]; 8] = [
-    b"eval",
-    b"evalsha",
-    b"eval_ro",
-    b"evalsha_ro",
-    b"fcall",
-    b"fcall_ro",
-    b"function",
-    b"script",
+const FENCED_COMMANDS: &[&str] = &[
+    "eval",
+    "evalsha",
+    "eval_ro",
+    "evalsha_ro",
+    "fcall",
+    "fcall_ro",
+    "function",
+    "script",
 ];
 
 /// Begins the replacement of an array, such as the answer to `EXEC`.
@@ -43,18 +44,7 @@ const EXECUTED: &[u8] =
 
 /// Whether the store's answer to a request in RESP may have stray line ends.
 pub(super) fn needs_fence(request: &[u8]) -> bool {
-    // `GET` and `SET` are shorter than all these names.
-    if matches!(request, [_, _, b'\r', b'\n', b'$', b'3', b'\r', ..]) {
-        return false;
-    }
-    // The name follows the lines with the number of arguments and with the name's length.
-    let rest = request.splitn(3, |byte| *byte == b'\n').nth(2);
-    let Some(rest @ [b'e' | b'E' | b'f' | b'F' | b's' | b'S', ..]) = rest else {
-        return false;
-    };
-    FENCED_COMMANDS.iter().any(|name| {
-        rest.get(name.len()) == Some(&b'\r') && rest[..name.len()].eq_ignore_ascii_case(name)
-    })
+    is_named(request, FENCED_COMMANDS)
 }
 
 #[derive(Debug, Clone, Default)]

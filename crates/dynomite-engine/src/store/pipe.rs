@@ -15,6 +15,7 @@
 //! becomes part of its answer. An echo after every batch would slow plain requests down, so they get
 //! an echo only at a tick.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
@@ -52,9 +53,9 @@ pub(super) struct Adapter {
 
 impl Adapter {
     /// The request for the store, and whether it needs a fence.
-    fn adapt(self, payload: &Bytes) -> (Bytes, bool) {
-        let payload =
-            (self.rewrite)(payload).map_or_else(|| payload.clone(), |it| it.raw().clone());
+    fn adapt(self, payload: &Bytes) -> (Cow<'_, Bytes>, bool) {
+        let payload = (self.rewrite)(payload)
+            .map_or(Cow::Borrowed(payload), |it| Cow::Owned(it.raw().clone()));
         let is_fenced = needs_fence(&payload) || (self.needs_fence)(&payload);
         (payload, is_fenced)
     }

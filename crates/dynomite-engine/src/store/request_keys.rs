@@ -5,30 +5,8 @@ use bytes::Bytes;
 use super::block::requests_in;
 use super::effect_request::write_in;
 use super::stamp::Stamp;
-use crate::command::{self, Class, Keys};
+use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
-
-/// The arguments at the start of a request in RESP. A large request is not copied for them.
-pub(super) fn first_words(request: &[u8]) -> impl Iterator<Item = &[u8]> {
-    fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-        let end = bytes.iter().position(|byte| *byte == b'\r')?;
-        Some((&bytes[..end], bytes.get(end + 2..)?))
-    }
-    let mut rest = line(request).unwrap_or_default().1;
-    std::iter::from_fn(move || {
-        let (head, tail) = line(rest)?;
-        let length = head
-            .strip_prefix(b"$")?
-            .iter()
-            .try_fold(0_usize, |sum, digit| {
-                sum.checked_mul(10)?
-                    .checked_add(digit.checked_sub(b'0')?.into())
-            })?;
-        let (word, tail) = tail.split_at_checked(length)?;
-        rest = tail.get(2..)?;
-        Some(word)
-    })
-}
 
 pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
     if let Some(write) = write_in(payload) {

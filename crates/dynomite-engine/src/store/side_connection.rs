@@ -13,7 +13,7 @@ use dynomite_protocol::resp::ReplyParser;
 
 use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
-use crate::buffer::Outgoing;
+use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Attempt, Conn, LinkId, Output};
 
 /// As much of a RESP3 value as the engine needs.
@@ -205,9 +205,7 @@ impl SideConnection {
 
     /// Frees the buffer of an idle connection.
     pub(crate) fn shrink(&mut self) {
-        if self.inbox.is_empty() {
-            self.inbox = BytesMut::new();
-        }
+        inbox::release_if_empty(&mut self.inbox);
     }
 
     /// The next reply in RESP2, once its echo has arrived. A fault closes the connection.

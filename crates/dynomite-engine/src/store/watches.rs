@@ -16,6 +16,7 @@ use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
 use super::pipe::{EXEC, MULTI};
 use super::side_connection::{SideEvent, SideLink};
+use crate::buffer::inbox;
 use crate::error_text;
 use crate::interface::{Attempt, LinkId, Output};
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
@@ -236,11 +237,7 @@ impl WatchConnections {
             let connection = &mut self.connections[place];
             let answer = match connection.pairing.read(&mut connection.inbox) {
                 Ok(Some(answer)) => answer,
-                Ok(None) if connection.inbox.is_empty() => {
-                    connection.inbox = BytesMut::new();
-                    return;
-                }
-                Ok(None) => return,
+                Ok(None) => return inbox::release_if_empty(&mut connection.inbox),
                 Err(fault) => return self.fail(place, Some(fault)),
             };
             let is_last = !connection.pairing.owes_answers();

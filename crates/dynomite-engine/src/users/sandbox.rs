@@ -24,6 +24,7 @@ use super::key_use::reads_all_keys;
 use super::permission::{NO_LOGIN, possible_categories};
 use crate::command::{Access, Catalog, Command, glob};
 use crate::interface::{SessionId, Settings};
+use crate::lua::include_lua;
 
 /// Globals that a script does not see.
 const HIDDEN: &str = "_G,getfenv,setfenv,load,loadstring,newproxy,\
@@ -37,71 +38,7 @@ const HARMLESS: &str = "ARGV,KEYS,_VERSION,assert,bit,cjson,cmsgpack,collectgarb
     gcinfo,ipairs,math,next,os,pairs,pcall,rawequal,rawget,rawset,select,setmetatable,string,struct,\
     table,tonumber,tostring,type,unpack,xpcall";
 
-/// Sets `R`, `call` and `protected`, and stops at a store that is unfit. `redis` may be the table
-/// of `key_guard`.
-const START: &str = "local R,call,protected,meta=_G.redis,redis.call,redis.pcall,getmetatable \
-    local find,lower,match=string.find,string.lower,string.match \
-    local function has(list,name) return not find(name,',',1,true) and find(list,','..name..',',1,true) end \
-    for name in pairs(_G) do if not has(globals,name) then error('Dynomite: The store has the unknown \
-    global '..name..', so only a user with all rights can run scripts',0) end end ";
-
-/// The keys of a call, each as `{name, reads, writes}`, and whether it reads keys by a pattern. A
-/// flag is an element of a list, or after `redis.setresp(3)` a key of a set. Stores report only the
-/// first `STORE` of a call, but execute the last. They take a group or consumer `streams` for the
-/// keyword. Redis 7.0 reports an empty list for `SORT_RO`.
-const KEYS_OF: &str = "local function keys_of(c,...) local keys,by_pattern={},false \
-    if select('#',...)<2 then return keys end local found=R.pcall('COMMAND','GETKEYSANDFLAGS',...) \
-    if #found==0 and not find(found.err or '','no key arguments',1,true) then \
-    return nil,found.err or 'the store does not name the keys of this command' end \
-    for i,key in ipairs(found) do local f={} \
-    for k,v in pairs(key[2].set or key[2]) do f[(v==true and k or v).ok]=true end \
-    keys[i]={key[1],f.access,f.insert or f.update or f.delete} end \
-    if find(c,'^xread') then local n=0 for _,v in ipairs({...}) do if word(v)=='streams' then n=n+1 end end \
-    if n>1 then return nil,'only the keyword may be named STREAMS' end end \
-    if has(',sort,sort_ro,georadius,georadiusbymember,',c) then local a={...} \
-    for i=3,#a-1 do local w=word(a[i]) \
-    if w=='store' or w=='storedist' then keys[#keys+1]={text(a[i+1]),false,true} end \
-    by_pattern=by_pattern or (w=='by' or w=='get') and find(text(a[i+1]),'*',1,true) end end \
-    return keys,by_pattern end ";
-
-/// The error for a call that no selector allows, or that the ring would refuse outside a script.
-const OBJECTION: &str = "local function allows(rules,key) \
-    for _,r in ipairs(rules) do if (r[2] or not key[2]) and (r[3] or not key[3]) and find(key[1],r[1]) \
-    then return true end end end \
-    local function objection(...) local name,first=... local c=word(name) local why,keys,by_pattern \
-    if has(',flushall,flushdb,swapdb,migrate,',c) then \
-    return 'ACL failure in script: '..c..' is only for the scripts of a user with all rights' end \
-    local function other(v) return v~=0 and v~='0' end local leaves=c=='move' or c=='select' and other(first) \
-    if c=='copy' then local a={...} for i=4,#a-1 do leaves=leaves or word(a[i])=='db' and other(a[i+1]) end end \
-    if leaves then return 'ACL failure in script: a ring has one database, number 0; remove '..c..' from the script' end \
-    for _,s in ipairs(selectors) do \
-    if not s.commands or has(s.commands,c) or #text(first)<256 and has(s.commands,c..'|'..lower(text(first))) then \
-    why=nil if s.keys then \
-    if not keys then keys,by_pattern=keys_of(c,...) if not keys then return 'ACL failure in script: '..by_pattern end end \
-    if by_pattern and not s.reads_all then why='key' end \
-    for _,key in ipairs(keys) do if not allows(s.keys,key) then why='key' end end end \
-    if s.channels and find(c,'^s?publish') and not (type(first)=='string' and allows(s.channels,{first})) \
-    then why='channel' end \
-    if not why then return end end end \
-    return 'ACL failure in script: '..(why and 'No permissions to access a '..why \
-    or 'User '..user..' has no permissions to run the \\''..match(c,'^[%w._]*')..'\\' command') end ";
-
-/// The replacements. The new `redis` has no way to the functions that it replaces.
-/// `set_repl` does nothing, as in `replication_guard`.
-const END: &str = "local function checked(run,fail) return function(...) \
-    local why=objection(...) if why then return fail(why) end return run(...) end end \
-    local api=setmetatable({call=checked(call,function(m) error(m,0) end),\
-    pcall=checked(protected,function(m) return {err='ERR '..m} end),\
-    set_repl=function() end,acl_check_cmd=function(...) return not objection(...) end},\
-    {__metatable=false,__index=function(_,k) local v=R[k] if type(v)=='number' or type(v)=='string' \
-    or has(',log,error_reply,status_reply,sha1hex,setresp,replicate_commands,',text(k)) \
-    then return v end end}) \
-    return api,api,function(t) if type(t)=='table' then return meta(t) end end ";
-
-/// An argument that is no string gets no right from its text: Lua and the store print numbers
-/// differently. A store compares a word only up to its first NUL.
-const TEXT: &str = "local function text(v) return type(v)=='string' and v or '' end \
-    local function word(v) return match(lower(text(v)),'^[^%z]*') end ";
+const CHECKS: &str = include_lua!("sandbox.lua");
 
 const OLD_STORE: &str = "NOPERM Dynomite: scripts cannot be held to the rules of a user before Redis \
     7: use a newer store, or a user with `~* &* +@all` and no `db=`";
@@ -208,7 +145,7 @@ fn sandbox_of(user: &User, catalog: &Catalog) -> String {
     let (name, selectors) = (quoted(user.name.as_bytes()), selectors.join(","));
     format!(
         "local {REPLACED},{HIDDEN}=(function() local user,selectors={name},{{{selectors}}} \
-         local globals=',{HARMLESS},{REPLACED},{HIDDEN},' {START}{TEXT}{KEYS_OF}{OBJECTION}{END}end)(...); "
+         local globals=',{HARMLESS},{REPLACED},{HIDDEN},' {CHECKS} end)(...); "
     )
 }
 

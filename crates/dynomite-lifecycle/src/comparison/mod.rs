@@ -1,4 +1,4 @@
-//! The comparison of a token's replicas, key by key.
+//! Anti-entropy: the comparison of a token's replicas, key by key.
 
 mod differences;
 mod leader;

@@ -1,4 +1,4 @@
-//! Which value of a key wins when replicas differ.
+//! A majority vote decides which value of a key wins when replicas differ.
 
 use dynomite_api::contract::{Coverage, FieldExpiry, KeyVote, Merge};
 

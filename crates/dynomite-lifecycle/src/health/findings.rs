@@ -4,29 +4,30 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynomite_api::contract::{Finding, Peer, Persistence, Remedy};
+use dynomite_api::contract::{Finding, Peer, Persistence};
 use jiff::Timestamp;
 
+use super::View;
 use super::hung_process::{RESTARTS, Restart, restart_is_due};
 use super::store_errors::complaint;
-use crate::lifecycle::Lifecycle;
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
 use crate::process::Process;
 use crate::reason;
-use crate::state::State;
 use crate::time::elapsed;
+use crate::warm_up::WarmUp;
 
 /// How long peers may be disconnected before that is a finding. Peers restart too.
 const PEERS_AWAY: Duration = Duration::from_secs(30);
 /// How long a resolved finding keeps its count of remedies, in case it comes back.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
-const REMEDIES_REPORTED: usize = 4;
 
 const WARN_PERCENT: u64 = 80;
 /// The warning ends at a lower level, so that a volume near the limit causes no series of Events.
 const CLEAR_PERCENT: u64 = 75;
 
 /// A problem that is observed right now.
-pub(super) struct Symptom {
+pub(crate) struct Symptom {
     pub(super) reason: &'static str,
     pub(super) message: String,
     /// How long it must last before it is a finding.
@@ -42,6 +43,11 @@ impl Symptom {
             after: Duration::ZERO,
             restart: None,
         }
+    }
+
+    /// Makes the symptom a finding only once it has lasted this long.
+    pub(super) fn after(self, after: Duration) -> Self {
+        Self { after, ..self }
     }
 }
 
@@ -59,16 +65,15 @@ struct TrackedFinding {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     by_reason: BTreeMap<&'static str, TrackedFinding>,
-    /// The newest remedy comes last.
-    pub(super) remedies: Vec<Remedy>,
+    is_volume_high: bool,
     /// When the symptoms were last checked.
     looked_at: Timestamp,
 }
 
-impl Lifecycle {
-    pub(crate) fn findings(&self, now: Timestamp) -> Vec<Finding> {
+impl Findings {
+    pub(super) fn list(&self, now: Timestamp) -> Vec<Finding> {
         let mut findings = Vec::new();
-        for (reason, tracked) in &self.findings.by_reason {
+        for (reason, tracked) in &self.by_reason {
             if tracked.gone || elapsed(now, tracked.since) < tracked.after {
                 continue;
             }
@@ -86,121 +91,110 @@ impl Lifecycle {
         findings
     }
 
+    pub(crate) fn is_store_stuck(&self, now: Timestamp) -> bool {
+        let stuck = [reason::STORE_HANGS, reason::STORE_CRASHING];
+        self.list(now).iter().any(|it| stuck.contains(&&*it.reason))
+    }
+
     /// Updates the findings, and tries the remedies that are due.
-    pub(crate) fn note_findings(&mut self, now: Timestamp) {
-        let symptoms = if matches!(self.state, State::Draining(_) | State::Stopped { .. }) {
-            Vec::new()
-        } else {
-            self.symptoms()
-        };
-        for tracked in self.findings.by_reason.values_mut() {
+    pub(crate) fn update(
+        &mut self,
+        cx: &mut Context,
+        search: &mut DonorSearch,
+        symptoms: Vec<Symptom>,
+    ) {
+        for tracked in self.by_reason.values_mut() {
             tracked.gone = true;
         }
         for symptom in symptoms {
-            let tracked = self
-                .findings
-                .by_reason
-                .entry(symptom.reason)
-                .or_insert_with(|| TrackedFinding {
-                    message: String::new(),
-                    since: now,
-                    after: symptom.after,
-                    remedies: 0,
-                    seen: now,
-                    gone: false,
-                });
+            let entry = self.by_reason.entry(symptom.reason);
+            let tracked = entry.or_insert_with(|| TrackedFinding {
+                message: String::new(),
+                since: cx.now,
+                after: symptom.after,
+                remedies: 0,
+                seen: cx.now,
+                gone: false,
+            });
             // The last check did not see this symptom, so it has come back.
-            if tracked.seen < self.findings.looked_at {
-                tracked.since = now;
+            if tracked.seen < self.looked_at {
+                tracked.since = cx.now;
             }
             tracked.message = symptom.message;
-            tracked.seen = now;
+            tracked.seen = cx.now;
             tracked.gone = false;
-            let due = restart_is_due(now, tracked.since, tracked.remedies);
+            let due = restart_is_due(cx.now, tracked.since, tracked.remedies);
             if let Some(restart) = symptom.restart.filter(|_| due)
-                && self.try_restart(now, restart, symptom.reason)
-                && let Some(tracked) = self.findings.by_reason.get_mut(symptom.reason)
+                && restart.attempt(cx, search, symptom.reason)
             {
                 tracked.remedies += 1;
             }
         }
-        self.findings
-            .by_reason
-            .retain(|_, tracked| !tracked.gone || elapsed(now, tracked.seen) < REMEMBERED_FOR);
-        self.findings.looked_at = now;
+        self.by_reason
+            .retain(|_, tracked| !tracked.gone || elapsed(cx.now, tracked.seen) < REMEMBERED_FOR);
+        self.looked_at = cx.now;
     }
 
-    /// Records a remedy. The operator reports it to people.
-    pub(crate) fn remedied(&mut self, now: Timestamp, reason: &'static str, message: String) {
-        if self.findings.remedies.len() >= REMEDIES_REPORTED {
-            self.findings.remedies.remove(0);
+    pub(crate) fn handle_volume_use(&mut self, percent: u64) {
+        let stays_high = self.is_volume_high && percent >= CLEAR_PERCENT;
+        self.is_volume_high = stays_high || percent >= WARN_PERCENT;
+    }
+}
+
+impl View<'_> {
+    pub(crate) fn symptoms(&self) -> Vec<Symptom> {
+        let cx = self.cx;
+        if self.state.is_draining() {
+            return Vec::new();
         }
-        self.findings.remedies.push(Remedy {
-            reason: reason.to_owned(),
-            message: message.clone(),
-            at: now,
-        });
-        self.note(true, reason, message);
-    }
-
-    fn symptoms(&self) -> Vec<Symptom> {
         let plain = |(reason, message)| Symptom::new(reason, message);
         let mut symptoms = Vec::new();
-        if let Some((reason, message)) = self.spoilt_why() {
+        if let Some((reason, message)) = self.files.unloadable_why(cx) {
             symptoms.push(Symptom::new(reason, message));
-        } else if let Some(message) = crashing(&self.store_process) {
+        } else if let Some(message) = crashing(&cx.store_process) {
             symptoms.push(Symptom::new(reason::STORE_CRASHING, message));
         }
-        if let Some(message) = crashing(&self.engine_process) {
+        if let Some(message) = crashing(&cx.engine_process) {
             symptoms.push(Symptom::new(reason::ENGINE_CRASHING, message));
         }
-        symptoms.extend(self.refused_why().map(plain));
+        symptoms.extend(self.settings.refused_why(cx).map(plain));
         symptoms.extend(self.hung());
+        symptoms.extend(self.shortage_symptoms());
         symptoms.extend(self.slow_request_symptom());
-        let facts = self.store.last().map(|sight| &sight.facts);
-        if let Some(facts) = facts.filter(|_| self.store_process.is_up()) {
+        let facts = cx.store.last().map(|info| &info.facts);
+        if let Some(facts) = facts.filter(|_| cx.store_process.is_up()) {
             symptoms.extend(complaint(facts));
         }
         symptoms.extend(self.volume_nearly_full());
-        symptoms.extend(self.peers_lost());
-        symptoms.extend(self.renewal_why().map(plain));
-        if let Some(failure) = &self.failure
-            && self.warm_ups.failed > 0
-        {
-            let attempts = self.warm_ups.failed;
-            let message = format!("{} ({attempts} attempts failed)", failure.message);
+        if self.state.is_open() {
+            symptoms.extend(self.peers_lost());
+            symptoms.extend(self.renewal.why(self.search).map(plain));
+        }
+        let attempts = self.warm_ups.failed();
+        if let Some((_, cause)) = self.prover.failure().filter(|_| attempts > 0) {
+            let message = format!("{cause} ({attempts} attempts failed)");
             symptoms.push(Symptom::new(reason::WARM_UP_FAILS, message));
         }
-        if let State::WarmUp(copy) = &self.state
-            && let Some((reason, why)) = &copy.trouble
-        {
-            symptoms.push(Symptom::new(reason, why.clone()));
-        }
+        symptoms.extend(self.state.warm_up().and_then(WarmUp::trouble).map(plain));
         symptoms
     }
 
     fn peers_lost(&self) -> Option<Symptom> {
-        let State::Open { .. } = &self.state else {
-            return None;
-        };
-        let connected = self.engine.last()?.facts.peers_connected? as usize;
-        let desired = self.desired.as_ref()?;
+        let connected = self.cx.engine.last()?.facts.peers_connected? as usize;
+        let desired = self.cx.desired.get()?;
         let near = |peer: &&Peer| peer.datacenter == desired.node.datacenter;
         let peers = desired.peers.iter().filter(near).count();
-        (connected < peers).then(|| Symptom {
-            message: format!(
+        (connected < peers).then(|| { let message = format!(
                 "the engine is connected to {connected} peers of the {peers} of its datacenter: writes for the others \
                  are refused or missed there; check those peers and the network"
-            ),
-            after: PEERS_AWAY,
-            ..Symptom::new(reason::PEERS_LOST, String::new())
+            ); Symptom::new(reason::PEERS_LOST, message).after(PEERS_AWAY)
         })
     }
 
     fn volume_nearly_full(&self) -> Option<Symptom> {
         // A memory-only node measures the disk of its machine, and its store writes nothing there.
-        let saves = self.desired()?.store.persistence != Persistence::None;
-        (saves && self.volume.is_high).then(|| {
+        let saves = self.cx.desired.get()?.store.persistence != Persistence::None;
+        (saves && self.findings.is_volume_high).then(|| {
             let message = format!("the data volume has reached {WARN_PERCENT} % of its space or inodes, and a store with a full volume refuses writes: raise spec.storage.size");
             Symptom::new(reason::VOLUME_NEARLY_FULL, message)
         })
@@ -212,20 +206,4 @@ fn crashing(process: &Process) -> Option<String> {
         let (_, message) = process.why_down();
         format!("{message}; it is started again every 10 s: check its settings")
     })
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct VolumeUse {
-    is_high: bool,
-}
-
-impl VolumeUse {
-    pub(crate) fn measured(&mut self, percent: u64) {
-        let limit = if self.is_high {
-            CLEAR_PERCENT
-        } else {
-            WARN_PERCENT
-        };
-        self.is_high = percent >= limit;
-    }
 }

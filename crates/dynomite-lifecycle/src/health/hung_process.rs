@@ -1,4 +1,4 @@
-//! When a store or engine that runs but does not answer is restarted.
+//! A watchdog with exponential backoff, for a store or engine that runs but does not answer.
 //!
 //! A hung process is restarted only when that loses nothing: a replica has agreed to a copy, or
 //! there is no data. Stalled shared storage hangs all replicas at once, and then each of
@@ -10,12 +10,12 @@ use std::time::Duration;
 use dynomite_protocol::backoff::doubled;
 use jiff::Timestamp;
 
+use super::View;
 use super::findings::Symptom;
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
 use crate::event::ProcessName;
-use crate::lifecycle::Lifecycle;
 use crate::reason;
-use crate::record::LoadStage;
-use crate::state::State;
 use crate::time::after;
 
 /// How long a process may be silent before it counts as hung.
@@ -36,46 +36,47 @@ pub(super) fn restart_is_due(now: Timestamp, hung_since: Timestamp, restarts: u3
     restarts < RESTARTS && after(hung_since, doubled(RESTART_FIRST, restarts, Duration::MAX)) <= now
 }
 
-impl Lifecycle {
+impl Restart {
     /// Returns false while the restart waits for a donor.
-    pub(super) fn try_restart(
-        &mut self,
-        now: Timestamp,
-        restart: Restart,
+    pub(super) fn attempt(
+        self,
+        cx: &mut Context,
+        search: &mut DonorSearch,
         reason: &'static str,
     ) -> bool {
-        if restart.needs_donor && self.find_donor(now).is_none() {
+        if self.needs_donor && search.poll(cx).is_none() {
             return false;
         }
-        let name = restart.process;
+        let name = self.process;
         let message = format!("{} is restarted: it answers nothing", name.name());
-        self.remedied(now, reason, message);
-        self.stop(now, name, RESTART_GRACE);
+        cx.outbox.remedied(cx.now, reason, message);
+        cx.stop(name, RESTART_GRACE);
         true
     }
+}
 
+impl View<'_> {
     pub(super) fn hung(&self) -> Vec<Symptom> {
-        let patience = self.health_settings();
+        let cx = self.cx;
+        let limits = cx.desired.health();
         let (store, engine) = (ProcessName::Store, ProcessName::Engine);
         let mut symptoms = Vec::new();
-        if self.store_process.is_up() && self.store.is_slow(&patience) {
+        if cx.store_process.is_up() && cx.store.is_slow(&limits) {
             // A store that loads a copy may just be busy. The copy has its own timeout.
-            symptoms.push(if self.loads_copy() {
+            symptoms.push(if self.state.loads_copy() {
                 let remedy = "it is loading a copy, and is given time for that";
                 hangs(store, reason::STORE_HANGS, remedy, None)
             } else {
-                self.hung_process(store, reason::STORE_HANGS, !self.store_has_nothing())
+                let needs_donor = !self.state.store_has_nothing(cx);
+                self.hung_process(store, reason::STORE_HANGS, needs_donor)
             });
         }
-        if self.engine_process.is_up() && self.engine.is_slow(&patience) {
-            let needs_donor = self.has_replicas() && !self.is_unproven();
+        if cx.engine_process.is_up() && cx.engine.is_slow(&limits) && !self.busy_engine.needs_time()
+        {
+            let needs_donor = cx.desired.has_replicas() && !self.state.has_no_proof_to_lose(cx);
             symptoms.push(self.hung_process(engine, reason::ENGINE_HANGS, needs_donor));
         }
         symptoms
-    }
-
-    pub(super) fn loads_copy(&self) -> bool {
-        matches!(self.state, State::WarmUp(_) | State::Loading(_))
     }
 
     /// The symptom of a hung process, with the restart that is safe.
@@ -93,12 +94,12 @@ impl Lifecycle {
             let remedy = "it is restarted when that lasts";
             return hangs(process, reason, remedy, restart);
         }
-        if self.donors().is_empty() {
-            let remedy = "restarting it could lose the only copy: look at its machine, or delete \
-                          the pod";
+        if self.cx.desired.donors().is_empty() {
+            let remedy = "restarting it could lose the only copy: look at its machine, and see \
+                          docs/runbooks/node-fails.md";
             return hangs(process, reason, remedy, None);
         }
-        let remedy = match self.search_refusal() {
+        let remedy = match self.search.refusal() {
             None => "it is restarted when that lasts and a replica can be copied".to_owned(),
             Some(refusal) => format!(
                 "restarting it could lose the only copy, so it waits until a replica can be \
@@ -106,23 +107,6 @@ impl Lifecycle {
             ),
         };
         hangs(process, reason, &remedy, restart)
-    }
-
-    /// Whether no proof can be lost, including a proof on disk that a new sidecar has not checked
-    /// yet.
-    fn is_unproven(&self) -> bool {
-        self.proof().is_none() && self.remembered_since().is_none()
-    }
-
-    /// Whether the store holds nothing of value beyond its files. That is so if it has never
-    /// served, or holds half of a restore. Without replicas, an unproven store has taken no write
-    /// since its start.
-    pub(super) fn store_has_nothing(&self) -> bool {
-        let load = self.record.load.as_ref();
-        let half = load.is_some_and(|load| !matches!(load.stage, LoadStage::Done { .. }));
-        let never_served = self.record.served_until.is_none();
-        let replaceable = never_served || !self.has_replicas() || (half && !self.record.before);
-        self.is_unproven() && replaceable
     }
 }
 

@@ -1,10 +1,50 @@
-//! The node's health: observations, readiness, findings, and the report made from them.
+//! The node's health: checks, readiness, findings, and the report made from them.
 
-pub(crate) mod checks;
-pub(crate) mod findings;
+mod busy_engine;
+mod checks;
+mod donor;
+mod findings;
 mod hung_process;
-pub(crate) mod readiness;
-pub(crate) mod report;
-pub(crate) mod slow_request;
-pub(crate) mod store_errors;
-pub(crate) mod wait_log;
+mod readiness;
+mod report;
+mod shortages;
+mod slow_request;
+mod store_errors;
+mod wait_log;
+
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
+use crate::proof::Prover;
+use crate::restore::Restore;
+use crate::settings::Settings;
+use crate::state::State;
+use crate::store_files::StoreFiles;
+use crate::warm_up::{Renewal, WarmUps};
+
+pub(crate) use busy_engine::BusyEngine;
+pub(crate) use checks::{check_interval, observe_engine, observe_store};
+pub use donor::CopyRefusal;
+pub(crate) use findings::Findings;
+pub(crate) use readiness::Readiness;
+pub use report::Outline;
+pub(crate) use shortages::{Shortages, report_killed_sidecar};
+pub(crate) use slow_request::SlowRequest;
+pub(crate) use wait_log::WaitLog;
+
+/// A read-only view of the parts. Judging the node's health changes nothing.
+pub(crate) struct View<'a> {
+    pub cx: &'a Context,
+    pub state: &'a State,
+    pub settings: &'a Settings,
+    pub prover: &'a Prover,
+    pub search: &'a DonorSearch,
+    pub files: &'a StoreFiles,
+    pub warm_ups: &'a WarmUps,
+    pub renewal: &'a Renewal,
+    pub restore: &'a Restore,
+    pub slow_request: &'a SlowRequest,
+    pub busy_engine: &'a BusyEngine,
+    pub shortages: &'a Shortages,
+    pub findings: &'a Findings,
+    pub readiness: &'a Readiness,
+}

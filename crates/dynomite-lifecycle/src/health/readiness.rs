@@ -1,12 +1,44 @@
-//! Readiness: all checks must pass at once, and a probe must have seen each "not ready".
+//! The readiness probe: whether the node may get clients.
+//!
+//! [`View::check_ready`] decides at the end of every event, ticks included. The node is ready
+//! exactly when all of these conditions hold:
+//!
+//! 1. Its state is `Open`. So its proof is on disk, it is neither held nor shutting down, and a
+//!    `PING` has passed through its engine. See `proof/opening.rs`.
+//! 2. It is not leaving to warm up again. A node that the operator distrusts stays ready until a donor
+//!    agrees to a copy. See `warm_up/renewal.rs`. But with replicas, an engine that ends or changes
+//!    its state by itself ends the proof at once.
+//! 3. Store and engine run, and pass `Observed::health`: reachable at the last check, fewer than
+//!    `failure_threshold` timeouts in a row, and seen recently. A store that works on a slow request
+//!    passes, unless that request has proved endless and cannot be killed. An engine that cannot do
+//!    the access control or the ring map that the ring needs counts as unreachable. A busy engine
+//!    passes for a while: see `busy_engine.rs`.
+//! 4. The engine was last seen NORMAL.
+//! 5. The store is not loading, and reports no error other than `OOM`, `MISCONF` or an earlier `LOADING`.
+//! 6. The desired document says `serve`.
+//! 7. The engine has started with the ring's hash tag. While the desired settings cannot be
+//!    rendered, this is not checked.
+//! 8. The record on disk marks this pod's bootstrap grant as used, even if the pod never got one.
+//!    Otherwise a late grant could let it serve a store that has lost its data.
+//! 9. It has not been *left out* for [`LEFT_OUT_LIMIT`]. That is when the other replicas send it
+//!    nothing, or when it fails its clients' quorum requests while those replicas have a majority.
+//! 10. If the node was ready before, a probe has seen it not ready since, or [`UNSEEN_LIMIT`] has
+//!     passed. For example, a store restarts and warms up between two probes. Within that limit,
+//!     the node still fails the second probe.
+//!
+//! A leader or a majority is no condition. Otherwise a partition could empty the Service, although
+//! every node can still answer reads at `DC_ONE`.
 
 use std::time::Duration;
 
 use dynomite_api::contract::{ConsistencyLevel, EngineState};
 use jiff::Timestamp;
 
-use crate::health::store_errors::{complains, only_reads};
-use crate::lifecycle::Lifecycle;
+use super::View;
+use crate::context::Context;
+use crate::effect::Why;
+use crate::process::{complains, only_reads};
+use crate::proof::spent_bootstrap;
 use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
@@ -22,7 +54,7 @@ const LEFT_OUT_LIMIT: Duration = Duration::from_secs(2);
 /// Kubernetes probes at intervals. A node that was not ready only between two probes would keep its
 /// connections and its place in the endpoints, unnoticed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Withdrawal {
+pub(crate) struct Readiness {
     ready: bool,
     /// Since when a "not ready" waits to be seen.
     unseen_since: Option<Timestamp>,
@@ -30,8 +62,13 @@ pub(crate) struct Withdrawal {
     left_out_since: Option<Timestamp>,
 }
 
-impl Withdrawal {
-    pub(crate) fn seen(&mut self) {
+impl Readiness {
+    /// Whether the node may get client traffic, as `/readyz` says.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready
+    }
+
+    pub(crate) fn handle_failed_probe(&mut self) {
         if !self.ready {
             self.unseen_since = None;
         }
@@ -41,127 +78,120 @@ impl Withdrawal {
         self.unseen_since
             .is_some_and(|since| elapsed(now, since) < UNSEEN_LIMIT)
     }
+
+    pub(crate) fn track_left_out(&mut self, cx: &Context) {
+        self.left_out_since = why_left_out(cx).map(|_| self.left_out_since.unwrap_or(cx.now));
+    }
+
+    /// Adopts the result of [`View::check_ready`], and logs a change.
+    pub(crate) fn update(&mut self, cx: &mut Context, result: Result<(), Why>) {
+        let ready = result.is_ok();
+        if ready == self.ready {
+            return;
+        }
+        self.ready = ready;
+        self.unseen_since = (!ready).then_some(cx.now);
+        match result {
+            Ok(()) => cx.inform(reason::READY, "the node is ready".to_owned()),
+            Err((reason, message)) => cx.warn(reason, format!("not ready any more: {message}")),
+        }
+    }
 }
 
-/// A reason of one word, and a message for people.
-pub(crate) type Why = (&'static str, String);
-
-impl Lifecycle {
-    /// Whether the node may get client traffic, as `/readyz` says.
-    pub fn is_ready(&self) -> bool {
-        self.withdrawal.ready
-    }
-
-    /// Whether the node is healthy enough for clients.
-    pub(crate) fn is_healthy(&self, now: Timestamp) -> Result<(), Why> {
-        if !self.donates() {
-            return Err((reason::OPENING, "the node is not open".to_owned()));
-        }
-        for process in [&self.store_process, &self.engine_process] {
-            if !process.is_up() {
-                return Err(process.why_down());
-            }
-        }
-        let patience = self.health_settings();
-        if let Err(why) = self.store.health(now, &patience) {
-            return Err((reason::STORE_UNRESPONSIVE, format!("the store {why}")));
-        }
-        if let Err(why) = self.engine.health(now, &patience) {
-            return Err((reason::ENGINE_UNRESPONSIVE, format!("the engine {why}")));
-        }
-        let normal = self
-            .engine
-            .last()
-            .is_some_and(|sight| sight.facts.state == EngineState::Normal);
-        if !normal && !self.is_held_whole() {
-            let message = "the engine is not NORMAL".to_owned();
-            return Err((reason::ENGINE_LEFT_NORMAL, message));
-        }
-        let store = self.store.last();
-        if store.is_some_and(|sight| sight.facts.loading) {
-            return Err((reason::STORE_LOADING, "the store is loading".to_owned()));
-        }
-        // A store that cannot save can still be read and copied. If another replica takes writes,
-        // `renew` hands the clients over to it.
-        if let Some(store) = store.filter(|store| complains(store) && !only_reads(store)) {
-            let complaint = store.facts.complaint.clone().unwrap_or_default();
-            return Err((reason::STORE_COMPLAINS, complaint));
-        }
-        Ok(())
-    }
-
-    pub(crate) fn readiness(&self, now: Timestamp) -> Result<(), Why> {
-        if let State::Held { .. } = &self.state {
+impl View<'_> {
+    /// Checks the conditions at the top of this file. `Err` names a condition that fails.
+    pub(crate) fn check_ready(&self, now: Timestamp) -> Result<(), Why> {
+        let cx = self.cx;
+        if let State::Held(_) = self.state {
             let release_hold = || (reason::OPENING, "the hold is being released".to_owned());
-            return Err(self.hold_why().unwrap_or_else(release_hold));
+            return Err(cx.hold_why().unwrap_or_else(release_hold));
         }
         // The engine of such a node answers no reads on purpose, so skip its health check.
-        if self.is_leaving_to_renew()
-            && let Some(why) = self.renewal_why()
+        if self.state.is_open()
+            && self.renewal.is_leaving()
+            && let Some(why) = self.renewal.why(self.search)
         {
             return Err(why);
         }
-        self.is_healthy(now)?;
-        if !self.desired.as_ref().is_some_and(|desired| desired.serve) {
+        self.check_healthy(now)?;
+        if !cx.desired.get().is_some_and(|desired| desired.serve) {
             let message = "the data is proven; waiting for the order to serve".to_owned();
             return Err((reason::AWAITING_SERVE, message));
         }
-        if self.has_other_hash_tag() {
+        if self.settings.has_other_hash_tag(cx) {
             let message =
                 "the engine would look for keys on other nodes, until its pod is replaced";
             return Err((reason::OTHER_HASH_TAG, message.to_owned()));
         }
-        if self.spent_bootstrap().is_some() {
+        if spent_bootstrap(cx).is_some() {
             let message = "the end of the bootstrap is being written to disk".to_owned();
             return Err((reason::RECORDING, message));
         }
-        if let Some((why, since)) = self.why_left_out().zip(self.withdrawal.left_out_since)
+        if let Some((why, since)) = why_left_out(cx).zip(self.readiness.left_out_since)
             && elapsed(now, since) >= LEFT_OUT_LIMIT
         {
             return Err((reason::LEFT_OUT, why.to_owned()));
         }
-        if self.withdrawal.is_awaited(now) {
+        if self.readiness.is_awaited(now) {
             let message = "no probe has seen yet that the node was not ready".to_owned();
             return Err((reason::WITHDRAWAL_UNSEEN, message));
         }
         Ok(())
     }
 
-    /// Why other nodes would serve this node's clients better. Both causes need evidence that other
-    /// replicas serve, so a trouble that all nodes share takes no node out.
-    fn why_left_out(&self) -> Option<&'static str> {
-        let facts = self.engine.last()?.facts.order.as_ref()?;
-        let desired = self.desired.as_ref()?;
-        let levels = [desired.consistency.read, desired.consistency.write];
-        let fails_clients = facts.refuses_quorum && levels != [ConsistencyLevel::DcOne; 2];
-        if facts.dropped {
-            Some(
-                "the other replicas serve, but send this node nothing: check that its rack is in the ring, and that they can reach its peer port",
-            )
-        } else if fails_clients && desired.majority_elsewhere {
-            Some(
-                "the other replicas have a majority that this node does not reach: check the network between their peer ports",
-            )
-        } else {
-            None
+    /// Conditions 1 and 3 to 5. A node that is held in sync passes too, because it may be copied.
+    pub(super) fn check_healthy(&self, now: Timestamp) -> Result<(), Why> {
+        let cx = self.cx;
+        if !self.state.is_open() && !self.state.is_held_in_sync() {
+            return Err((reason::OPENING, "the node is not open".to_owned()));
         }
-    }
-
-    pub(crate) fn note_readiness(&mut self, now: Timestamp) {
-        let since = self.withdrawal.left_out_since.unwrap_or(now);
-        self.withdrawal.left_out_since = self.why_left_out().map(|_| since);
-        let readiness = self.readiness(now);
-        let ready = readiness.is_ok();
-        if ready == self.withdrawal.ready {
-            return;
-        }
-        self.withdrawal.ready = ready;
-        self.withdrawal.unseen_since = (!ready).then_some(now);
-        match readiness {
-            Ok(()) => self.note(false, reason::READY, "the node is ready".to_owned()),
-            Err((reason, message)) => {
-                self.note(true, reason, format!("not ready any more: {message}"));
+        for process in [&cx.store_process, &cx.engine_process] {
+            if !process.is_up() {
+                return Err(process.why_down());
             }
         }
+        let limits = cx.desired.health();
+        if let Err(why) = cx.store.health(now, &limits) {
+            return Err((reason::STORE_UNRESPONSIVE, format!("the store {why}")));
+        }
+        if let Err(why) = cx.engine.health(now, &limits) {
+            return Err((reason::ENGINE_UNRESPONSIVE, format!("the engine {why}")));
+        }
+        let engine_state = cx.engine.last().map(|it| it.facts.state);
+        if engine_state != Some(EngineState::Normal) && !self.state.is_held_in_sync() {
+            let message = "the engine is not NORMAL".to_owned();
+            return Err((reason::ENGINE_LEFT_NORMAL, message));
+        }
+        let store = cx.store.last();
+        if store.is_some_and(|info| info.facts.loading) {
+            return Err((reason::STORE_LOADING, "the store is loading".to_owned()));
+        }
+        // A store that cannot save can still be read and copied. If another replica takes writes,
+        // `Renewal` hands the clients over to it.
+        if let Some(store) = store.filter(|store| complains(store) && !only_reads(store)) {
+            let complaint = store.facts.complaint.clone().unwrap_or_default();
+            return Err((reason::STORE_COMPLAINS, complaint));
+        }
+        Ok(())
+    }
+}
+
+/// Why other nodes would serve this node's clients better. Both causes need evidence that other
+/// replicas serve, so a trouble that all nodes share takes no node out.
+fn why_left_out(cx: &Context) -> Option<&'static str> {
+    let facts = cx.engine.last()?.facts.order.as_ref()?;
+    let desired = cx.desired.get()?;
+    let levels = [desired.consistency.read, desired.consistency.write];
+    let fails_clients = facts.refuses_quorum && levels != [ConsistencyLevel::DcOne; 2];
+    if facts.dropped {
+        Some(
+            "the other replicas serve, but send this node nothing: check that its rack is in the ring, and that they can reach its peer port",
+        )
+    } else if fails_clients && desired.majority_elsewhere {
+        Some(
+            "the other replicas have a majority that this node does not reach: check the network between their peer ports",
+        )
+    } else {
+        None
     }
 }

@@ -2,18 +2,18 @@
 
 use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
-    StoreFacts, Unproven, WarmUpProgress, WarmUpStage,
+    StoreFacts, Unproven, WarmUpProgress,
 };
 use dynomite_protocol::rescale::RescaleWish;
 use jiff::Timestamp;
 
-use crate::health::readiness::Why;
-use crate::health::store_errors::complains;
-use crate::lifecycle::Lifecycle;
-use crate::process::Process;
+use super::View;
+use crate::effect::Why;
+use crate::process::{Process, complains};
+use crate::proof::unused_grant;
 use crate::reason;
+use crate::rescale::Rescale;
 use crate::state::State;
-use crate::warm_up::attempt::{WarmUp, WarmUpStep};
 
 /// The parts of a [`NodeReport`](dynomite_api::contract::NodeReport) that the
 /// machine knows.
@@ -44,79 +44,68 @@ pub struct Outline {
     pub saved_copy: Option<u64>,
 }
 
-impl Lifecycle {
+impl View<'_> {
     /// The node's state at `now`, for the report.
-    pub fn outline(&self, now: Timestamp) -> Outline {
-        let (phase, (reason, message), awaiting) = self.position(now);
-        let patience = self.health_settings();
+    pub(crate) fn outline(&self, now: Timestamp, rescale: &Rescale) -> Outline {
+        let cx = self.cx;
+        let (phase, (reason, message), awaiting) = self.phase(now);
+        let proof = self.state.proof();
+        let is_store_healthy = cx.store.health(now, &cx.desired.health()).is_ok();
+        let store = cx.store.last().filter(|_| is_store_healthy);
+        let engine = cx.engine.last().filter(|_| !cx.engine.is_gone());
         Outline {
             phase,
             reason,
             message,
             awaiting,
             proof: self.proof_facts(),
-            unproven: self.unproven(now),
-            warm_up: self.progress(now),
-            store: self
-                .store
-                .last()
-                .filter(|_| self.store.health(now, &patience).is_ok())
-                .map(|sight| sight.facts.clone()),
-            engine: self
-                .engine
-                .last()
-                .filter(|_| !self.engine.is_gone())
-                .map(|sight| sight.facts.clone()),
-            store_process: self.store_process.facts(),
-            engine_process: self.engine_process.facts(),
-            restore: self.load_report(),
-            findings: self.findings(now),
-            remedies: self.findings.remedies.clone(),
+            unproven: proof.is_none().then(|| self.prover.report(cx, now)),
+            warm_up: self.state.warm_up().and_then(|it| it.progress(cx, now)),
+            store: store.map(|it| it.facts.clone()),
+            engine: engine.map(|it| it.facts.clone()),
+            store_process: cx.store_process.facts(),
+            engine_process: cx.engine_process.facts(),
+            restore: match self.state {
+                State::Loading(load) => Some(load.report()),
+                state => self
+                    .restore
+                    .report(cx, proof, matches!(state, State::Recording(_))),
+            },
+            findings: self.findings.list(now),
+            remedies: cx.outbox.remedies().to_vec(),
             last_warm_up: self.warm_ups.last().cloned(),
-            rescale: self.rescale().cloned(),
-            saved_copy: self.saved_copy(),
+            rescale: rescale.saved().cloned(),
+            saved_copy: proof.and_then(|proof| rescale.saved_copy(proof)),
         }
     }
 
-    fn position(&self, now: Timestamp) -> (NodePhase, Why, Option<Awaiting>) {
-        match &self.state {
-            State::Unproven => self.unproven_position(),
-            State::WarmUp(_) if self.why_copy().is_none() => {
-                (NodePhase::CatchingUp, self.resuming_why(), None)
+    fn phase(&self, now: Timestamp) -> (NodePhase, Why, Option<Awaiting>) {
+        match self.state {
+            State::Unproven => self.unproven_phase(),
+            State::WarmUp(attempt) => {
+                let (phase, why) = attempt.phase(self.cx);
+                (phase, why, None)
             }
-            State::WarmUp(copy) => {
-                let phase = match copy.step.stage() {
-                    WarmUpStage::Connecting | WarmUpStage::Copying => NodePhase::WarmingUp,
-                    _ => NodePhase::CatchingUp,
-                };
-                (phase, copying(copy), None)
-            }
-            State::Recording { .. } => {
+            State::Recording(_) => {
                 let message = "the proof is being written to disk".to_owned();
                 (self.opening_phase(), (reason::RECORDING, message), None)
             }
-            State::Opening { .. } => {
-                let why = self.opening_why(now);
-                (self.opening_phase(), why, None)
-            }
-            State::Open { .. } => self.open_position(now),
-            State::Held { .. } => {
-                let why = self.readiness(now).err().unwrap_or_default();
+            State::Opening(_) => (self.opening_phase(), self.opening_why(now), None),
+            State::Open(_) => self.open_phase(now),
+            State::Held(_) => {
+                let why = self.check_ready(now).err().unwrap_or_default();
                 (NodePhase::Held, why, None)
             }
-            State::Loading(_) => {
-                let why = self.load_why().unwrap_or_default();
-                (NodePhase::Restoring, why, None)
-            }
-            State::Draining(_) | State::Stopped { .. } => {
+            State::Loading(load) => (NodePhase::Restoring, load.why(), None),
+            State::Draining(_) => {
                 let message = "the node leaves".to_owned();
                 (NodePhase::Draining, (reason::TERMINATING, message), None)
             }
         }
     }
 
-    fn open_position(&self, now: Timestamp) -> (NodePhase, Why, Option<Awaiting>) {
-        match self.readiness(now) {
+    fn open_phase(&self, now: Timestamp) -> (NodePhase, Why, Option<Awaiting>) {
+        match self.check_ready(now) {
             Ok(()) => (NodePhase::Serving, self.serving_why(), None),
             Err(why) if why.0 == reason::AWAITING_SERVE => {
                 (NodePhase::Held, why, Some(Awaiting::Serve))
@@ -132,13 +121,11 @@ impl Lifecycle {
 
     /// A warning about a node that serves, if there is one.
     fn serving_why(&self) -> Why {
-        if let Some(why) = &self.settings.invalid {
-            return (reason::SETTINGS_INVALID, why.clone());
-        }
-        if let Some(why) = self.renewal_why() {
+        let invalid = self.settings.invalid_why();
+        if let Some(why) = invalid.or_else(|| self.renewal.why(self.search)) {
             return why;
         }
-        if self.proof().is_some_and(|proof| proof.exact == Some(false)) {
+        if self.state.proof().and_then(|proof| proof.exact) == Some(false) {
             let message = "the copy did not take over exactly, because not every engine of the datacenter numbers its writes: some may be here twice";
             return (reason::CUT_NOT_EXACT, message.to_owned());
         }
@@ -146,51 +133,53 @@ impl Lifecycle {
     }
 
     fn opening_phase(&self) -> NodePhase {
-        match &self.record.proof {
+        match &self.cx.record.proof {
             Some(proof) if proof.kind == ProofKind::WarmUp => NodePhase::CatchingUp,
             _ => NodePhase::Starting,
         }
     }
 
     fn opening_why(&self, now: Timestamp) -> Why {
-        for process in [&self.store_process, &self.engine_process] {
+        let cx = self.cx;
+        for process in [&cx.store_process, &cx.engine_process] {
             if !process.is_up() {
                 return process.why_down();
             }
         }
-        if let Err(why) = self.engine.health(now, &self.health_settings()) {
+        if let Err(why) = cx.engine.health(now, &cx.desired.health()) {
             return (reason::ENGINE_UNRESPONSIVE, format!("the engine {why}"));
         }
         let message = "the engine is being brought to NORMAL".to_owned();
         (reason::OPENING, message)
     }
 
-    pub(super) fn unproven_position(&self) -> (NodePhase, Why, Option<Awaiting>) {
+    pub(super) fn unproven_phase(&self) -> (NodePhase, Why, Option<Awaiting>) {
+        let cx = self.cx;
         let starting = |why| (NodePhase::Starting, why, None);
-        let Some(desired) = &self.desired else {
+        let Some(desired) = cx.desired.get() else {
             let message = "it waits for its configuration from the operator".to_owned();
             let why = (reason::AWAITING_DESIRED, message);
             return (NodePhase::Starting, why, Some(Awaiting::Desired));
         };
-        if let (None, Some(why)) = (&self.settings.rendered, &self.settings.invalid) {
-            let why = (reason::SETTINGS_INVALID, why.clone());
+        if let (false, Some(why)) = (self.settings.is_rendered(), self.settings.invalid_why()) {
             return (NodePhase::Failed, why, None);
         }
-        let waits = !self.may_be_proven() || self.stopped() != (false, false);
-        if let Some(why) = self.hold_why().filter(|_| waits) {
+        let waits = cx.is_held_alone() || self.state.halted(cx) != (false, false);
+        if let Some(why) = cx.hold_why().filter(|_| waits) {
             return (NodePhase::Held, why, None);
         }
-        if !self.store_process.is_up() {
-            if let Some(why) = self.spoilt_why().or_else(|| self.failed_move_why()) {
+        if !cx.store_process.is_up() {
+            let unloadable = self.files.unloadable_why(cx);
+            if let Some(why) = unloadable.or_else(|| self.files.failed_move_why()) {
                 return (NodePhase::Failed, why, None);
             }
-            return process_position(&self.store_process);
+            return process_phase(&cx.store_process);
         }
-        let Some(store) = self.store.last() else {
+        let Some(store) = cx.store.last() else {
             let message = "the store does not answer yet".to_owned();
             return starting((reason::STORE_UNRESPONSIVE, message));
         };
-        if self.store.is_slow(&self.health_settings()) {
+        if cx.store.is_slow(&cx.desired.health()) {
             let message = "the store answers nothing".to_owned();
             return starting((reason::STORE_UNRESPONSIVE, message));
         }
@@ -203,17 +192,20 @@ impl Lifecycle {
             let why = (reason::STORE_COMPLAINS, complaint);
             return (NodePhase::Failed, why, None);
         }
-        if let Some(position) = self.load_position() {
-            return position;
+        if let Some(phase) = self.restore.phase(cx) {
+            return phase;
         }
-        if self.awaits_home_facts() {
-            if !self.engine_process.is_up() {
-                return process_position(&self.engine_process);
+        if cx.awaits_home_facts() {
+            if !cx.engine_process.is_up() {
+                return process_phase(&cx.engine_process);
             }
             let message = "the engine has not said yet which datacenter is the home".to_owned();
             return starting((reason::ENGINE_UNRESPONSIVE, message));
         }
-        match self.unused_grant() {
+        if cx.desired.is_durable() && !cx.engine_process.is_up() {
+            return process_phase(&cx.engine_process);
+        }
+        match unused_grant(cx) {
             Some(Grant::Bootstrap { .. }) if !store.empty => {
                 let message = format!(
                     "the node was to begin empty, but its store holds {} keys; \
@@ -224,20 +216,20 @@ impl Lifecycle {
                 let why = (reason::BOOTSTRAP_NOT_EMPTY, message);
                 return (NodePhase::Failed, why, awaiting);
             }
-            Some(_) => return process_position(&self.engine_process),
+            Some(_) => return process_phase(&cx.engine_process),
             None => {}
         }
-        if let Some(failure) = &self.failure
-            && self.warm_ups.failed > 0
+        if let Some((failure, cause)) = self.prover.failure()
+            && self.warm_ups.failed() > 0
         {
-            let all = self.warm_ups.failed as usize >= desired.donors.len();
-            let (cause, aside) = (&failure.message, self.set_aside_hint());
-            let remedy = if failure.reason == reason::COPY_NOT_TAKEN && !desired.donors.is_empty() {
+            let all = self.warm_ups.failed() as usize >= desired.donors.len();
+            let aside = self.set_aside_hint();
+            let remedy = if *failure == reason::COPY_NOT_TAKEN && !desired.donors.is_empty() {
                 "; it is tried again"
             } else {
                 remedy(desired.donors.is_empty())
             };
-            let why = (failure.reason, format!("{cause}{aside}{remedy}"));
+            let why = (*failure, format!("{cause}{aside}{remedy}"));
             let awaiting = all.then_some(Awaiting::DonorOrGrant);
             return (NodePhase::Failed, why, awaiting);
         }
@@ -245,21 +237,17 @@ impl Lifecycle {
             let message = "about to copy a donor".to_owned();
             return starting((reason::COPYING, message));
         }
-        let cause = self.failure.as_ref().map_or_else(
-            || "the data is not proven".to_owned(),
-            |failure| failure.message.clone(),
-        );
+        let failure = self.prover.failure();
+        let cause = failure.map_or("the data is not proven", |(_, cause)| cause);
         let aside = self.set_aside_hint();
-        let why = (
-            reason::AWAITING_DONOR,
-            format!("{cause}{aside}{}", remedy(true)),
-        );
+        let message = format!("{cause}{aside}{}", remedy(true));
+        let why = (reason::AWAITING_DONOR, message);
         (NodePhase::Starting, why, Some(Awaiting::DonorOrGrant))
     }
 
     /// A hint where the node's data may still be, for the case that no donor is available.
     fn set_aside_hint(&self) -> &'static str {
-        if self.record.set_aside {
+        if self.cx.record.set_aside {
             "; the files that the store could not load are kept in set-aside on the data volume, \
              to be repaired and put back"
         } else {
@@ -268,48 +256,31 @@ impl Lifecycle {
     }
 
     fn proof_facts(&self) -> Proof {
-        let proof = self.proof();
+        let cx = self.cx;
+        let proof = self.state.proof();
         Proof {
             kind: proof.map_or(ProofKind::Unproven, |proof| proof.kind),
             since: proof.map(|proof| proof.since),
             exact: proof.and_then(|proof| proof.exact),
-            before: self.record.before,
-            remembered: self.remembered_since(),
-            served_until: self.record.served_until.filter(|_| proof.is_none()),
-            accepted: self.record.accepted.filter(|_| proof.is_some()),
+            before: cx.record.before,
+            remembered: self.state.remembered_since(cx),
+            served_until: cx.record.served_until.filter(|_| proof.is_none()),
+            accepted: cx.record.accepted.filter(|_| proof.is_some()),
         }
     }
 }
 
-fn copying(copy: &WarmUp) -> Why {
-    let donor = &copy.donor.name;
-    if let WarmUpStep::Introduce { .. } = copy.step {
-        let message = format!(
-            "copied {donor}; waits until other nodes know its new address: {}",
-            copy.unaware.join(", ")
-        );
-        return (reason::INTRODUCING, message);
-    }
-    match &copy.trouble {
-        Some((reason, why)) => {
-            let message = format!("copying {donor}; the cut is tried again: {why}");
-            (reason, message)
-        }
-        None => (reason::COPYING, format!("copying {donor}")),
-    }
-}
-
-/// Advice for a person when the node finds no donor.
+/// Advice for a person when the node finds no donor. It offers no loss, because only the operator
+/// sees all replicas, and knows whether waiting helps.
 fn remedy(no_donors: bool) -> &'static str {
     if no_donors {
-        "; no node of the same token can be copied: bring one back, \
-         or accept the loss of what only they had"
+        "; no node of the same token can be copied: bring one back"
     } else {
-        "; it is tried again: check the donors, or accept the loss of what only they had"
+        "; it is tried again: check the donors if this lasts"
     }
 }
 
-fn process_position(process: &Process) -> (NodePhase, Why, Option<Awaiting>) {
+fn process_phase(process: &Process) -> (NodePhase, Why, Option<Awaiting>) {
     let phase = if process.is_crashing() {
         NodePhase::Failed
     } else {

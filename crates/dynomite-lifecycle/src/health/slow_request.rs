@@ -14,10 +14,12 @@ use dynomite_protocol::limits::ENDLESS_SCRIPT;
 use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
+use super::View;
 use super::findings::Symptom;
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
 use crate::effect::Command;
 use crate::event::{ProcessName, StoreObservation};
-use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
@@ -42,7 +44,7 @@ impl SlowRequest {
         self.is_running
     }
 
-    pub(super) fn note(&mut self, now: Timestamp, observation: &StoreObservation) {
+    pub(crate) fn observe(&mut self, now: Timestamp, observation: &StoreObservation) {
         match observation {
             StoreObservation::Facts(_) | StoreObservation::Unreachable { .. } => {
                 *self = Self::default();
@@ -60,93 +62,91 @@ impl SlowRequest {
     pub(crate) fn kill_failed(&mut self, why: &str) {
         self.is_unkillable = self.busy_since.is_some() && why.starts_with("UNKILLABLE");
     }
-}
 
-impl Lifecycle {
-    pub(super) fn saw_store_work(&mut self, now: Timestamp) {
-        if self.slow_request.is_unkillable {
-            let why = if self.store_has(Ability::ScriptKill) {
+    pub(crate) fn handle_work(&mut self, cx: &mut Context, state: &State) {
+        if self.is_unkillable {
+            let why = if cx.desired.store_has(Ability::ScriptKill) {
                 "runs an endless script that has written"
             } else {
                 "runs an endless request"
             };
-            return self.store.saw_unreachable(why.to_owned());
+            return cx.store.saw_unreachable(why.to_owned());
         }
-        if self.loads_copy() {
+        if state.loads_copy() {
             // A copy has its own limits for a silent store.
-            self.store.was_slow();
+            cx.store.was_slow();
         } else {
-            self.store.saw_working(now);
+            cx.store.saw_working(cx.now);
         }
-        if !self.store_has(Ability::ScriptKill) && !self.loads_copy() {
-            self.slow_request.busy_since.get_or_insert(now);
+        if !cx.desired.store_has(Ability::ScriptKill) && !state.loads_copy() {
+            self.busy_since.get_or_insert(cx.now);
         }
-        let busy_since = self.slow_request.busy_since;
-        if busy_since.is_some_and(|since| elapsed(now, since) >= ENDLESS_SCRIPT) {
-            self.command(now, Command::KillScript);
+        let busy_since = self.busy_since;
+        if busy_since.is_some_and(|since| elapsed(cx.now, since) >= ENDLESS_SCRIPT) {
+            cx.command(Command::KillScript);
         }
     }
 
-    pub(crate) fn script_killed(&mut self, now: Timestamp) {
-        self.slow_request.busy_since = None;
+    pub(crate) fn handle_killed(&mut self, cx: &mut Context) {
+        self.busy_since = None;
         let message = format!(
             "a script was killed after it had kept the store busy for {LIMIT_SECONDS} s; it had \
              written nothing, and its client got an error: correct the script"
         );
-        self.remedied(now, reason::ENDLESS_SCRIPT, message);
+        cx.outbox.remedied(cx.now, reason::ENDLESS_SCRIPT, message);
     }
 
     /// Restarts a store with a script that cannot be killed, as soon as that loses no data.
-    pub(crate) fn end_unkillable_script(&mut self, now: Timestamp) {
-        let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
-        if !self.slow_request.is_unkillable || !self.store_process.is_up() || leaves {
+    pub(crate) fn end_unkillable(&self, cx: &mut Context, state: &State, search: &mut DonorSearch) {
+        if !self.is_unkillable || !cx.store_process.is_up() || state.is_draining() {
             return;
         }
-        if self.store_has_nothing() || self.is_alone_with_log() || self.find_donor(now).is_some() {
+        if state.store_has_nothing(cx) || is_alone_with_log(cx) || search.poll(cx).is_some() {
+            let usual = " because it has written; the script's writes are discarded";
             let message = format!(
                 "the store is restarted: a script kept it busy for {LIMIT_SECONDS} s, and cannot be \
                  killed{}: correct the script",
-                self.why_unkillable(" because it has written; the script's writes are discarded")
+                why_unkillable(cx, usual)
             );
-            self.remedied(now, reason::ENDLESS_SCRIPT, message);
+            cx.outbox.remedied(cx.now, reason::ENDLESS_SCRIPT, message);
             // A store ignores SIGTERM while a script runs.
-            self.stop(now, ProcessName::Store, Duration::ZERO);
+            cx.stop(ProcessName::Store, Duration::ZERO);
         }
     }
+}
 
-    fn why_unkillable(&self, usual: &'static str) -> &'static str {
-        if self.store_has(Ability::ScriptKill) {
-            usual
-        } else {
-            " because this store cannot interrupt scripts or other slow requests"
-        }
-    }
-
-    /// Whether the node has no replicas, and its append-only file has all writes before the script.
-    fn is_alone_with_log(&self) -> bool {
-        let started = self.record.store.as_ref();
-        let logs = started.is_some_and(|it| it.settings.persistence == Persistence::Aof);
-        let is_saved = self.store.last().is_some_and(|sight| sight.durable);
-        !self.has_replicas() && logs && is_saved
-    }
-
+impl View<'_> {
     pub(super) fn slow_request_symptom(&self) -> Option<Symptom> {
         if self.slow_request.is_unkillable {
-            let refusal = self.search_refusal().map(|why| format!(" ({why})"));
+            let refusal = self.search.refusal().map(|why| format!(" ({why})"));
             let message = format!(
                 "a script has kept the store busy for over {LIMIT_SECONDS} s, and cannot be \
                  killed{}; the store is restarted when a replica can be copied{}; \
-                 deleting the pod ends the script at once, but loses what the store has not saved",
-                self.why_unkillable(" because it has written"),
+                 if none can, see docs/runbooks/unavailable.md",
+                why_unkillable(self.cx, " because it has written"),
                 refusal.unwrap_or_default()
             );
             return Some(Symptom::new(reason::ENDLESS_SCRIPT, message));
         }
         let message = "the store works on a slow request, and other requests wait; SLOWLOG GET names \
-                       the request afterwards; delete the pod if the request never ends";
-        (self.slow_request.is_running && !self.loads_copy()).then(|| Symptom {
-            after: WORKS_LONG,
-            ..Symptom::new(reason::SLOW_REQUEST, message.to_owned())
-        })
+                       the request afterwards; if it never ends, see docs/runbooks/unavailable.md";
+        (self.slow_request.is_running && !self.state.loads_copy())
+            .then(|| Symptom::new(reason::SLOW_REQUEST, message.to_owned()).after(WORKS_LONG))
     }
+}
+
+fn why_unkillable(cx: &Context, usual: &'static str) -> &'static str {
+    if cx.desired.store_has(Ability::ScriptKill) {
+        usual
+    } else {
+        " because this store cannot interrupt scripts or other slow requests"
+    }
+}
+
+/// Whether the node has no replicas, and its append-only file has all writes before the script.
+fn is_alone_with_log(cx: &Context) -> bool {
+    let started = cx.record.store.as_ref();
+    let logs = started.is_some_and(|it| it.settings.persistence == Persistence::Aof);
+    let is_saved = cx.store.last().is_some_and(|info| info.durable);
+    !cx.desired.has_replicas() && logs && is_saved
 }

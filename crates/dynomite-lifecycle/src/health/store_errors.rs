@@ -5,35 +5,18 @@ use std::time::Duration;
 use dynomite_api::contract::StoreFacts;
 
 use super::findings::Symptom;
-use crate::event::StoreSight;
 use crate::reason;
 
 /// How long a store may load its files before that is a finding.
 const LOADING_LONG: Duration = Duration::from_mins(10);
 
-/// Whether the store reports that it cannot work. Full memory does not count: the replicas are just
-/// as full, so only a person can help.
-pub(crate) fn complains(store: &StoreSight) -> bool {
-    let text = store.facts.complaint.as_deref().unwrap_or_default();
-    !text.is_empty() && !text.starts_with("OOM") && !text.starts_with("LOADING")
-}
-
-/// Whether the store refuses writes because it cannot save, but answers reads.
-pub(crate) fn only_reads(store: &StoreSight) -> bool {
-    let text = store.facts.complaint.as_deref().unwrap_or_default();
-    text.starts_with("MISCONF")
-}
-
 /// The problem that the store itself reports.
 pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
     if facts.loading {
         let message = "the store is still reading its files; a large volume or a slow disk needs \
-                       its time, and a copy of a replica may be faster: delete the pod's volume"
+                       its time: wait, and check the disk"
             .to_owned();
-        return Some(Symptom {
-            after: LOADING_LONG,
-            ..Symptom::new(reason::STORE_LOADING_LONG, message)
-        });
+        return Some(Symptom::new(reason::STORE_LOADING_LONG, message).after(LOADING_LONG));
     }
     let text = facts.complaint.as_deref().filter(|text| !text.is_empty())?;
     let (reason, remedy) = if text.starts_with("OOM No space left") {
@@ -42,7 +25,7 @@ pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
             "raise spec.storage.size, or delete keys",
         )
     } else if text.starts_with("OOM") {
-        let remedy = "give it more memory, let keys expire, or set maxmemory-policy";
+        let remedy = "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
         (reason::STORE_FULL, remedy)
     } else if text.starts_with("MISCONF") {
         let remedy = "it cannot save: check that the data volume has space (spec.storage.size) and can be written";

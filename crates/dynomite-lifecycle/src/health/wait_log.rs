@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::lifecycle::Lifecycle;
+use super::View;
+use crate::context::Context;
+use crate::effect::Why;
 use crate::state::State;
 use crate::time::after;
 
@@ -17,21 +19,25 @@ pub(crate) struct WaitLog {
     due: Option<Timestamp>,
 }
 
-impl Lifecycle {
-    pub(crate) fn log_wait(&mut self, now: Timestamp) {
-        let position = matches!(self.state, State::Unproven).then(|| self.unproven_position());
-        let Some((_, (reason, message), Some(_))) = position else {
-            self.wait_log.due = None;
+impl View<'_> {
+    /// Why an unproven node waits for the operator, if it does.
+    pub(crate) fn wait_why(&self) -> Option<Why> {
+        let phase = matches!(self.state, State::Unproven).then(|| self.unproven_phase());
+        phase.and_then(|(_, why, awaiting)| awaiting.and(Some(why)))
+    }
+}
+
+impl WaitLog {
+    pub(crate) fn update(&mut self, cx: &mut Context, wait: Option<Why>) {
+        let Some((reason, message)) = wait else {
+            self.due = None;
             return;
         };
-        if now >= *self.wait_log.due.get_or_insert(after(now, FIRST_AFTER)) {
-            self.wait_log.due = Some(after(now, REPEAT_AFTER));
+        if cx.now >= *self.due.get_or_insert(after(cx.now, FIRST_AFTER)) {
+            self.due = Some(after(cx.now, REPEAT_AFTER));
             let advice = "If this lasts, check that the operator runs and reaches this pod";
-            self.note(
-                true,
-                reason,
-                format!("the node does not serve: {message}. {advice}"),
-            );
+            let message = format!("the node does not serve: {message}. {advice}");
+            cx.warn(reason, message);
         }
     }
 }
@@ -39,7 +45,7 @@ impl Lifecycle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Beginning, Event, Record};
+    use crate::{Beginning, Event, Lifecycle, Record};
 
     #[test]
     fn a_pod_without_a_configuration_says_each_minute_what_it_waits_for() {

@@ -1,27 +1,24 @@
-//! The account: a record of which writes the store's files hold, saved while the node serves.
+//! The account: a periodic checkpoint of which writes the store's files hold.
 //!
 //! ```text
 //! serving        every second while writes come -> record on disk
-//! leaving        once more, when engine and store have ended -> complete
+//! leaving        once more, when the store has exited cleanly -> complete
 //! without proof  the record's account goes into the report
 //! ```
 //!
 //! When no replica of a token has a proof, the operator uses the accounts to find the freshest
-//! data.
+//! data. For example, a replica whose account ends at entry 120 beats a replica at entry 100.
 
 use std::time::Duration;
 
-use dynomite_api::contract::{
-    Account, EngineState, Grant, Permission, Persistence, Received, Unproven,
-};
+use dynomite_api::contract::{Account, EngineState, Persistence, Received};
 use dynomite_protocol::home::Tally;
 use jiff::Timestamp;
 
-use crate::drain::{Drain, DrainStep};
-use crate::event::StoreSight;
-use crate::lifecycle::Lifecycle;
+use super::Prover;
+use crate::context::Context;
+use crate::event::StoreInfo;
 use crate::record::ProofRecord;
-use crate::state::State;
 use crate::time::elapsed;
 
 /// How often the account is saved: as often as a store syncs its log.
@@ -29,104 +26,72 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The state that is needed between two saved accounts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Accounting {
+pub(super) struct Accounting {
     /// When the account was last compared with the observations of store and engine.
     looked_at: Timestamp,
-    /// [`StoreSight::changes`] at that time. It shows writes when the engine does not number them.
+    /// [`StoreInfo::changes`] at that time. It shows writes when the engine does not number them.
     changes: u64,
     /// The accounts at the last two checks of a store that saves snapshots, the older first.
     looks: [Option<Account>; 2],
     /// The account of the snapshot that the store is saving now.
     saving: Option<Account>,
-    /// [`StoreSight::saved_at`] at the last check.
+    /// [`StoreInfo::saved_at`] at the last check.
     saved_at: Option<u64>,
-    /// The last account of a draining node, kept until its store has ended.
-    pub(crate) leaving: Option<Account>,
-    /// Since when the data has been unproven; `None` while it is proven.
-    pub(crate) unproven_since: Option<Timestamp>,
 }
 
-impl Lifecycle {
-    /// The proof under which the store takes writes, or rests.
-    fn accounted_proof(&self) -> Option<&ProofRecord> {
-        match &self.state {
-            State::Open { proof }
-            | State::Held { proof, .. }
-            | State::Draining(Drain {
-                step: DrainStep::Quiet { proof, .. },
-                ..
-            }) => Some(proof),
-            _ => None,
+impl Prover {
+    /// Starts the account for a new proof. The account of the earlier data no longer counts.
+    pub(super) fn begin_account(&mut self, cx: &mut Context, since: Timestamp) {
+        self.accounting = Accounting::default();
+        if cx.record.before {
+            cx.record.replace_account(observed_account(cx, since));
+        } else if cx.record.outlived {
+            cx.record.replace_account(None);
         }
-    }
-
-    /// The time of the proof, while the node has one and the store's files hold the proven data.
-    fn accounted_since(&self) -> Option<Timestamp> {
-        // Copied data is in the files only after the store has rewritten them.
-        self.record.before.then_some(self.accounted_proof()?.since)
-    }
-
-    /// Whether the store has copied data, and has yet to write it to its append-only file.
-    pub(crate) fn awaits_rewrite(&self) -> bool {
-        !self.record.before && self.persistence() == Persistence::Aof
-    }
-
-    /// The account according to the last observations of store and engine.
-    fn account(&self, since: Timestamp) -> Option<Account> {
-        let engine = self.engine.last()?;
-        let known = self.record.account.as_ref().map_or(0, |old| old.keys);
-        let mut received = engine.facts.received.clone();
-        if let Some(position) = received.as_mut().and_then(|it| it.position.as_mut()) {
-            // No recovery needs it, so it stays out of the record's format.
-            position.tally = Tally::default();
-        }
-        Some(Account {
-            since: Some(since),
-            at: self.engine.seen_at(),
-            complete: false,
-            written: None,
-            keys: self.store.last().map_or(known, |store| store.facts.keys),
-            received,
-        })
     }
 
     /// Saves the account while writes arrive, at most once a second.
-    pub(crate) fn note_account(&mut self, now: Timestamp) {
-        let Some(since) = self.accounted_since() else {
-            return;
-        };
+    pub(crate) fn track_writes(&mut self, cx: &mut Context, proof: &ProofRecord) {
         // With RDB persistence, the file holds only the data from the start of the last snapshot.
-        if elapsed(now, self.accounting.looked_at) < PAUSE || self.persistence() != Persistence::Aof
-        {
+        let is_logged = cx.record.before && cx.record.persistence() == Persistence::Aof;
+        if !is_logged || elapsed(cx.now, self.accounting.looked_at) < PAUSE {
             return;
         }
-        self.accounting.looked_at = now;
-        let Some(account) = self.account(since) else {
+        self.accounting.looked_at = cx.now;
+        let Some(account) = observed_account(cx, proof.since) else {
             return;
         };
-        let changes = self.store.last().map_or(0, |store| store.changes);
-        let old = self.record.account.as_ref();
+        let changes = cx.store.last().map_or(0, |store| store.changes);
+        let old = cx.record.account.as_ref();
         let is_known =
             changes == self.accounting.changes && old.is_some_and(|old| same(old, &account));
         self.accounting.changes = changes;
         if !is_known {
-            self.record.account = Some(account);
-            self.save();
+            cx.record.replace_account(Some(account));
+            cx.record.save(&mut cx.outbox);
+        }
+    }
+
+    /// Follows the store's files after each observation. Copied data is in the files only after the
+    /// store has rewritten them.
+    pub(crate) fn track_files(&mut self, cx: &mut Context, proof: &ProofRecord) {
+        let is_written = |it: &StoreInfo| it.durable && it.facts.run_id == proof.run_id;
+        // A command in flight may be writing the old record.
+        if !cx.record.before && !cx.outbox.is_busy() && cx.store.fresh().is_some_and(is_written) {
+            cx.record.files_written();
+            cx.record.save(&mut cx.outbox);
+        }
+        if cx.record.before && cx.record.persistence() == Persistence::Rdb {
+            self.track_snapshots(cx, proof.since);
         }
     }
 
     /// Updates the account when a store with RDB persistence finishes a snapshot.
-    pub(crate) fn note_snapshots(&mut self) {
-        let (Some(since), Some(store)) = (self.accounted_since(), self.store.last()) else {
+    fn track_snapshots(&mut self, cx: &mut Context, since: Timestamp) {
+        let Some((saving, saved_at)) = cx.store.last().map(|it| (it.saving, it.saved_at)) else {
             return;
         };
-        if self.persistence() != Persistence::Rdb {
-            return;
-        }
-        let StoreSight {
-            saving, saved_at, ..
-        } = *store;
-        let account = self.account(since);
+        let account = observed_account(cx, since);
         let accounting = &mut self.accounting;
         let ended = accounting.saved_at.is_some() && accounting.saved_at != saved_at;
         accounting.saved_at = saved_at;
@@ -140,144 +105,73 @@ impl Lifecycle {
             accounting.looks = [last, account];
         }
         if let Some(saved) = saved.filter(|_| ended) {
-            self.record.account = Some(saved);
-            self.save();
+            cx.record.replace_account(Some(saved));
+            cx.record.save(&mut cx.outbox);
         }
     }
+}
 
-    /// Starts the account for a new proof. The account of the earlier data no longer counts.
-    pub(crate) fn begin_account(&mut self, since: Timestamp) {
-        self.accounting = Accounting {
-            unproven_since: self.accounting.unproven_since,
-            ..Accounting::default()
-        };
-        if self.record.before {
-            self.record.account = self.account(since);
-        } else if self.record.outlived {
-            self.record.account = None;
-        }
+/// The account according to the last observations of store and engine.
+fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
+    let engine = cx.engine.last()?;
+    let known = cx.record.account.as_ref().map_or(0, |old| old.keys);
+    let mut received = engine.facts.received.clone();
+    if let Some(position) = received.as_mut().and_then(|it| it.position.as_mut()) {
+        // No recovery needs it, so it stays out of the record's format.
+        position.tally = Tally::default();
     }
+    Some(Account {
+        since: Some(since),
+        at: cx.engine.seen_at(),
+        complete: false,
+        written: None,
+        keys: cx.store.last().map_or(known, |store| store.facts.keys),
+        received,
+    })
+}
 
-    /// Adds the latest writes to the account, because the data loses its proof.
-    pub(crate) fn end_account(&mut self) {
-        let Some(since) = self.accounted_since() else {
-            return;
-        };
-        if self.persistence() == Persistence::Aof {
-            self.record.account = self.account(since).or(self.record.account.take());
-            // The store may keep running and log expired keys. So a later file time does not mean a
-            // client's write.
-            if let Some(account) = &mut self.record.account {
-                account.written = Some(account.at);
-            }
-        }
+/// Adds the latest writes to the account, because the data loses its proof.
+pub(crate) fn end_account(cx: &mut Context, proof: &ProofRecord) {
+    if cx.record.before
+        && cx.record.persistence() == Persistence::Aof
+        && let Some(mut account) = observed_account(cx, proof.since).or(cx.record.account.clone())
+    {
+        // The store may keep running and log expired keys. So a later file time does not mean a
+        // client's write.
+        account.written = Some(account.at);
+        cx.record.replace_account(Some(account));
     }
+}
 
-    /// Takes the last account of a draining node, once its engine accepts no more writes.
-    pub(crate) fn note_last_write(&mut self, since: Timestamp) {
-        let standby =
-            self.engine.last().map(|sight| sight.facts.state) == Some(EngineState::Standby);
-        let kept = self.record.before && self.persistence() != Persistence::None;
-        self.accounting.leaving = self.account(since).filter(|_| kept).map(|account| Account {
-            complete: standby,
-            ..account
-        });
+/// The last account of a draining node. It is complete if the engine accepts no more writes.
+pub(crate) fn last_account(cx: &Context, since: Timestamp) -> Option<Account> {
+    let mut account = observed_account(cx, since)?;
+    account.complete = cx.engine.last()?.facts.state == EngineState::Standby;
+    (cx.record.before && !cx.record.writes_no_files()).then_some(account)
+}
+
+/// Handles the modification time of the files, just before a store starts. After a crash, the
+/// files hold more than the account says: all writes until that time.
+pub(crate) fn handle_files_found(cx: &mut Context, written: Timestamp) {
+    if !cx.record.before {
+        return;
     }
-
-    /// Takes in the modification time of the files, just before a store starts. After a crash, the
-    /// files hold more than the account says: all writes until that time.
-    pub(crate) fn files_found(&mut self, written: Timestamp) {
-        if self.proof().is_some() || !self.record.before {
-            return;
-        }
-        let until = self.record.served_until;
-        let account = self.record.account.take().or_else(|| {
-            // An older sidecar served this data and saved no account.
-            Some(Account {
-                since: None,
-                at: until?.min(written),
-                complete: false,
-                written: None,
-                keys: 0,
-                received: None,
-            })
-        });
-        let is_new = |account: &Account| !account.complete && account.written.is_none();
-        let was_new = account.as_ref().is_some_and(is_new);
-        self.record.account = account.map(|account| Account {
-            written: account.written.or(was_new.then_some(written)),
-            ..account
-        });
-        if was_new {
-            self.save();
-        }
-    }
-
-    /// Tracks since when the node has had no proof.
-    pub(crate) fn note_unproven(&mut self, now: Timestamp) {
-        if self.proof().is_some() {
-            self.accounting.unproven_since = None;
-        } else {
-            self.accounting.unproven_since.get_or_insert(now);
-        }
-    }
-
-    /// The part of the report that describes unproven data.
-    pub(crate) fn unproven(&self, now: Timestamp) -> Option<Unproven> {
-        if self.proof().is_some() {
-            return None;
-        }
-        let grant = self.desired.as_ref().and_then(|d| d.grant.as_ref());
-        let accepts = |grant: &&Grant| {
-            matches!(grant, Grant::AcceptLocal { .. }) && grant.pod_uid() == self.pod_uid
-        };
-        let permission = grant.filter(accepts).map(|grant| {
-            if self.record.used.contains(grant) {
-                Permission::Used
-            } else {
-                Permission::Open
-            }
-        });
-        Some(Unproven {
-            since: self.accounting.unproven_since.unwrap_or(now),
-            permission,
-            account: self.record.account.clone(),
+    let until = cx.record.served_until;
+    let account = cx.record.account.clone().or_else(|| {
+        // An older sidecar served this data and saved no account.
+        Some(Account {
+            since: None,
+            at: until?.min(written),
+            complete: false,
+            written: None,
+            keys: 0,
+            received: None,
         })
-    }
-
-    pub(crate) fn persistence(&self) -> Persistence {
-        let started = self.record.store.as_ref();
-        started.map_or(Persistence::Aof, |store| store.settings.persistence)
-    }
-
-    /// Records that the store's files now hold the copied data.
-    pub(crate) fn note_written(&mut self) {
-        // A command in flight may be writing the old record.
-        if self.record.before || self.commands.is_busy() {
-            return;
-        }
-        let Some(proof) = self.accounted_proof() else {
-            return;
-        };
-        let written = |sight: &StoreSight| sight.durable && sight.facts.run_id == proof.run_id;
-        if self.store.fresh().is_some_and(written) {
-            self.record.before = true;
-            self.save();
-        }
-    }
-
-    /// Records once a minute that the data serves. Without numbered writes, this identifies the
-    /// replica that served last.
-    pub(crate) fn note_service(&mut self, now: Timestamp) {
-        let State::Open { .. } = self.state else {
-            return;
-        };
-        let second = now.as_second();
-        let minute = Timestamp::from_second(second - second.rem_euclid(60)).ok();
-        if minute.is_some() && self.record.served_until != minute {
-            self.record.served_until = minute;
-            self.save();
-        }
+    });
+    if let Some(mut account) = account.filter(|it| !it.complete && it.written.is_none()) {
+        account.written = Some(written);
+        cx.record.replace_account(Some(account));
+        cx.record.save(&mut cx.outbox);
     }
 }
 
@@ -308,6 +202,7 @@ fn same_writes(old: &Received, new: &Received) -> bool {
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::OrderPosition;
+    use dynomite_protocol::order::LogIndex;
 
     use super::*;
 
@@ -316,7 +211,7 @@ mod tests {
         let at = |last, level| {
             let mut received = Received::default();
             received.position = Some(OrderPosition {
-                last,
+                last: LogIndex(last),
                 level,
                 ..OrderPosition::default()
             });

@@ -1,6 +1,167 @@
 //! The proof: the node's evidence that its data is complete.
+//!
+//! A proof names the incarnations of store and engine, and is on disk before the node relies on it.
+//! Every proof begins in [`Prover::prove`], after a grant, a warm-up or a restore.
 
-pub(crate) mod account;
+mod account;
+mod grants;
 mod opening;
-mod sources;
 mod validity;
+
+use std::time::Duration;
+
+use dynomite_api::contract::{Grant, NodeDesired, Permission, ProofKind, Unproven};
+use jiff::Timestamp;
+
+use crate::context::Context;
+use crate::effect::{Command, Why};
+use crate::record::{ProofRecord, Record};
+use crate::time::after;
+use account::Accounting;
+
+pub(crate) use account::{end_account, handle_files_found, last_account};
+pub(crate) use grants::{
+    cache_not_emptied, command_spent_bootstrap, spent_bootstrap, unused_grant, usable_grant,
+};
+pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT};
+pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
+
+/// The change of state that a part asks for. A part that waits for another event returns `None`.
+pub(crate) enum Next {
+    /// The part has taken a step, and may take the next step at once.
+    Step,
+    /// A new proof is on its way to the disk.
+    Recording(Opening),
+    /// A proof that is already on disk holds, and the engine must be opened again.
+    Opening(ProofRecord, OpeningCause),
+    Open(ProofRecord),
+    /// The node stays out of service. `true` if no replica can have taken writes meanwhile.
+    Held(ProofRecord, bool),
+    /// The proof is lost, or the attempt to get a proof has failed: a reason and a message.
+    Unproven(&'static str, String),
+    /// Like `Unproven`, with a pause before the next attempt.
+    Backoff(Duration, &'static str, String),
+    /// Like `Unproven`, and the store's files are moved aside before the next attempt.
+    KeepFiles(String),
+    /// A shutdown has ended, but the pod lives on.
+    Restart,
+}
+
+/// Begins and revokes proofs. The proof itself is part of the states that have one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Prover {
+    /// Why the node has last lost its proof or failed to get one, until it opens again.
+    failure: Option<Why>,
+    /// The end of the pause after that failure.
+    retry_at: Timestamp,
+    /// Since when the data has been unproven; `None` while it is proven.
+    unproven_since: Option<Timestamp>,
+    accounting: Accounting,
+}
+
+impl Prover {
+    /// Saves the proof. The node opens when it is on disk.
+    pub(crate) fn prove(
+        &mut self,
+        cx: &mut Context,
+        proof: ProofRecord,
+        cause: OpeningCause,
+    ) -> Option<Next> {
+        if cx.outbox.is_busy() {
+            return None;
+        }
+        let is_in_files = match (&cause, proof.kind) {
+            // Copied data is only in memory until the store has rewritten its files.
+            (OpeningCause::Copy { .. }, _) => false,
+            (_, ProofKind::WarmUp) => cx.record.before,
+            _ => true,
+        };
+        let has_resumed = cause == OpeningCause::Resumption;
+        cx.record
+            .begin_proof(proof.clone(), is_in_files, has_resumed);
+        self.begin_account(cx, proof.since);
+        let mut record = Record::clone(&cx.record);
+        record.set_aside = false;
+        if proof.kind != ProofKind::Bootstrap {
+            // Saved together with the proof, so the node needs no second write before it serves.
+            record.used.extend(spent_bootstrap(cx));
+        }
+        cx.command(Command::Record(Box::new(record)));
+        Some(Next::Recording(Opening::new(proof, cause)))
+    }
+
+    /// Fences the store, and removes the proof from the record.
+    pub(crate) fn revoke(&mut self, cx: &mut Context, pause: Duration, why: Why) {
+        cx.outbox.withdraw();
+        cx.outbox.open_stream();
+        cx.outbox.abandon();
+        cx.record.end_proof(&mut cx.outbox);
+        cx.warn(why.0, why.1.clone());
+        self.failure = Some(why);
+        self.retry_at = after(cx.now, pause);
+    }
+
+    pub(crate) fn failure(&self) -> Option<&Why> {
+        self.failure.as_ref()
+    }
+
+    pub(crate) fn forget_failure(&mut self) {
+        self.failure = None;
+    }
+
+    /// Whether the pause after the last failure still lasts.
+    pub(crate) fn pauses(&self, now: Timestamp) -> bool {
+        self.failure.is_some() && now < self.retry_at
+    }
+
+    /// New donors or a new grant may end the failure, so the pause ends at once.
+    pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
+        let differs = |it: &NodeDesired| before.donors != it.donors || before.grant != it.grant;
+        if cx.desired.get().is_some_and(differs) {
+            self.retry_at = cx.now;
+            cx.record.forget_used_grant(&mut cx.outbox, &cx.desired);
+        }
+    }
+
+    pub(crate) fn track_unproven(&mut self, now: Timestamp, is_proven: bool) {
+        self.unproven_since = (!is_proven).then(|| self.unproven_since.unwrap_or(now));
+    }
+
+    pub(crate) fn was_unproven_before(&self, time: Timestamp) -> bool {
+        self.unproven_since.is_some_and(|since| since < time)
+    }
+
+    /// The part of the report that describes unproven data.
+    pub(crate) fn report(&self, cx: &Context, now: Timestamp) -> Unproven {
+        let grant = cx.desired.get().and_then(|d| d.grant.as_ref());
+        let accepts = |grant: &&Grant| {
+            matches!(grant, Grant::AcceptLocal { .. }) && grant.pod_uid() == cx.desired.pod_uid()
+        };
+        let permission = grant.filter(accepts).map(|grant| {
+            if cx.record.has_spent(grant) {
+                Permission::Used
+            } else {
+                Permission::Open
+            }
+        });
+        Unproven {
+            since: self.unproven_since.unwrap_or(now),
+            permission,
+            account: cx.record.account.clone(),
+            bookmark: cx.bookmark(),
+        }
+    }
+}
+
+/// A proof for the running store and engine; `None` while either is unknown.
+pub(crate) fn new_proof(cx: &Context, kind: ProofKind, exact: Option<bool>) -> Option<ProofRecord> {
+    Some(ProofRecord {
+        pod_uid: cx.desired.pod_uid().to_owned(),
+        run_id: cx.store.last()?.facts.run_id.clone(),
+        engine: cx.engine_process.incarnation()?.to_owned(),
+        kind,
+        since: cx.now,
+        exact,
+        restore: None,
+    })
+}

@@ -1,78 +1,131 @@
-//! A newly proven node: saves the proof, brings the engine to NORMAL, and then opens.
+//! A node whose proof is on disk: it exposes the store, brings the engine to NORMAL, and opens.
+//!
+//! | engine state | writes for this store | reads of this store |
+//! |---|---|---|
+//! | `STANDBY` | refused | refused |
+//! | `WRITES_ONLY` | held in the engine | refused |
+//! | `RESUMING` | applied once the store is connected | refused |
+//! | `NORMAL` | applied | answered |
 
 use std::time::Duration;
 
-use dynomite_api::contract::{EngineState, ProofKind};
+use dynomite_api::contract::{EngineState, Received};
+use dynomite_protocol::order::Resumption;
 use jiff::Timestamp;
 
+use super::validity::{breach, engine_state_changed};
+use super::{Next, Prover};
+use crate::context::Context;
 use crate::effect::Command;
 use crate::event::PingAnswer;
-use crate::health::store_errors::complains;
-use crate::lifecycle::Lifecycle;
-use crate::proof::validity::STATE_CHANGED;
+use crate::process::complains;
 use crate::reason;
 use crate::record::ProofRecord;
-use crate::state::{OpeningCause, State};
+use crate::settings::Settings;
 
-/// The pause before a failed write of the proof is retried.
-const RECORD_PAUSE: Duration = Duration::from_secs(1);
+/// How long a running engine may take to begin a resumption. It needs its peers first.
+pub(crate) const RESUME_LIMIT: Duration = Duration::from_secs(10);
 
-impl Lifecycle {
+/// How a node came to `Opening`. That decides which engine states are acceptable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum OpeningCause {
+    /// The node has missed no write, so any engine state is acceptable.
+    InSync,
+    /// A cut: the engine holds writes, until `resume_by` at the latest.
+    Copy {
+        resume_by: Timestamp,
+        /// The writes that the donor had received, until the engine has adopted them. Only an exact
+        /// cut has them.
+        commit: Option<Box<Received>>,
+    },
+    /// The store has caught up from its own files, and follows its leader on standby.
+    Resumption,
+    /// A grant, with which the engine goes on from the position in the store's files. If it has not found that
+    /// position by `until`, it begins a new history as with any grant.
+    Continuation { until: Timestamp, is_asked: bool },
+    /// The sidecar restarted, and the engine stayed NORMAL. Without replicas, any state will do.
+    SidecarRestart,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Opening {
+    proof: ProofRecord,
+    cause: OpeningCause,
+}
+
+impl Opening {
+    pub(crate) fn new(proof: ProofRecord, cause: OpeningCause) -> Self {
+        Self { proof, cause }
+    }
+
+    pub(crate) fn proof(&self) -> &ProofRecord {
+        &self.proof
+    }
+
+    /// The proof is on disk.
+    pub(crate) fn recorded(&self, cx: &mut Context) -> Next {
+        let message = format!("the data is proven by {:?}", self.proof.kind);
+        cx.inform(reason::PROVEN, message);
+        Next::Opening(self.proof.clone(), self.cause.clone())
+    }
+
+    pub(crate) fn follows_cut(&self) -> bool {
+        matches!(self.cause, OpeningCause::Copy { .. })
+    }
+
     /// The next state of a node that is proven and not open yet.
-    pub(crate) fn open(&mut self, now: Timestamp) -> Option<State> {
-        let State::Opening { proof, entry } = &self.state else {
-            return None;
-        };
-        let (proof, entry) = (proof.clone(), entry.clone());
-        if let Some((reason, message)) = self.breach(&proof) {
-            self.unprove(now, reason, message);
-            return None;
+    pub(crate) fn advance(
+        &mut self,
+        cx: &mut Context,
+        prover: &mut Prover,
+        settings: &Settings,
+    ) -> Option<Next> {
+        if let Some((reason, message)) = breach(cx, &self.proof) {
+            return Some(Next::Unproven(reason, message));
         }
-        if let (OpeningCause::Copy { .. }, Some(store)) = (&entry, self.store.last())
-            && complains(store)
+        if let Some(store) = cx
+            .store
+            .last()
+            .filter(|it| self.follows_cut() && complains(it))
         {
             // The store would refuse the writes that the engine holds. The donor has them.
             let complaint = store.facts.complaint.as_deref().unwrap_or_default();
             let message = format!("the store returns errors, so it misses writes: {complaint}");
-            self.unprove(now, reason::STORE_COMPLAINS, message);
-            return None;
+            return Some(Next::Unproven(reason::STORE_COMPLAINS, message));
         }
-        if let OpeningCause::Copy { resume_by, .. } = entry
-            && resume_by <= now
-            && !self.engine_takes_writes()
+        if let OpeningCause::Copy { resume_by, .. } = self.cause
+            && resume_by <= cx.now
+            && !engine_takes_writes(cx)
         {
             let message =
                 "the engine held writes for too long and may have dropped them".to_owned();
-            self.unprove(now, reason::ENGINE_SLOW_TO_RESUME, message);
+            return Some(Next::Unproven(reason::ENGINE_SLOW_TO_RESUME, message));
+        }
+        cx.store.fresh()?;
+        let incarnation = cx.engine_process.incarnation()?.to_owned();
+        if cx.outbox.is_busy() {
             return None;
         }
-        self.store.fresh()?;
-        let incarnation = self.engine_process.incarnation()?.to_owned();
-        if self.commands.is_busy() {
+        if self.proof.engine != incarnation {
+            let mut proof = self.proof.clone();
+            proof.engine = incarnation;
+            return prover.prove(cx, proof, OpeningCause::InSync);
+        }
+        if !cx.outbox.is_exposed() {
+            cx.command(Command::Expose);
             return None;
         }
-        if proof.engine != incarnation {
-            let proof = ProofRecord {
-                engine: incarnation,
-                ..*proof
-            };
-            return self.prove(now, proof, OpeningCause::Grant);
-        }
-        if !self.exposed {
-            self.command(now, Command::Expose);
-            return None;
-        }
-        let state = self.engine_state()?;
-        let expected = match &entry {
-            OpeningCause::Grant => true,
-            OpeningCause::Continuation { until } => {
-                let entry = self.continue_log(now, *until)?;
-                return Some(State::Opening { proof, entry });
+        let state = cx.engine_state()?;
+        let expected = match &self.cause {
+            OpeningCause::InSync => true,
+            OpeningCause::Continuation { until, is_asked } => {
+                self.cause = continue_log(cx, *until, *is_asked)?;
+                return Some(Next::Step);
             }
-            // Outside the order, a node on standby misses writes.
+            // Without a position in its token's log, a node on standby misses writes.
             OpeningCause::Resumption => {
                 state != EngineState::Standby
-                    || self.order_facts().is_some_and(|it| it.position.is_some())
+                    || cx.order_facts().is_some_and(|it| it.position.is_some())
             }
             OpeningCause::Copy {
                 commit: Some(received),
@@ -80,7 +133,7 @@ impl Lifecycle {
             } => {
                 if state == EngineState::WritesOnly {
                     let command = Command::CommitCapture(received.clone());
-                    self.command(now, command);
+                    cx.command(command);
                     return None;
                 }
                 false
@@ -88,137 +141,96 @@ impl Lifecycle {
             OpeningCause::Copy { commit: None, .. } => {
                 !matches!(state, EngineState::Standby | EngineState::Other)
             }
-            OpeningCause::Memory => state == EngineState::Normal || !self.has_replicas(),
+            OpeningCause::SidecarRestart => {
+                state == EngineState::Normal || !cx.desired.has_replicas()
+            }
         };
         if !expected {
-            self.unprove(now, reason::ENGINE_LEFT_NORMAL, STATE_CHANGED.to_owned());
-            return None;
+            return Some(engine_state_changed());
         }
         // A node that stayed open during a sidecar restart first drains its clients.
-        let was_open = entry == OpeningCause::Memory && state == EngineState::Normal;
-        if self.hold_request().is_some() && !was_open {
-            return self.open_to_hold(now, &proof);
+        let was_open = self.cause == OpeningCause::SidecarRestart && state == EngineState::Normal;
+        if cx.hold_request().is_some() && !was_open {
+            return self.open_to_hold(cx);
         }
-        self.bring_to_normal(now, proof)
+        self.bring_to_normal(cx, settings)
     }
 
-    fn bring_to_normal(&mut self, now: Timestamp, proof: Box<ProofRecord>) -> Option<State> {
-        let sight = self.engine.fresh()?;
-        let has_store = sight.facts.store_connected.unwrap_or(true);
-        let (state, ping) = (sight.facts.state, sight.ping.clone());
+    /// Opens the node once a fresh observation shows the engine NORMAL, the engine has the desired
+    /// consistency, a `PING` has passed through it, and both processes are healthy.
+    fn bring_to_normal(&self, cx: &mut Context, settings: &Settings) -> Option<Next> {
+        let info = cx.engine.fresh()?;
+        let has_store = info.facts.store_connected.unwrap_or(true);
+        let (state, ping) = (info.facts.state, info.ping.clone());
         match state {
             EngineState::Normal => {}
             EngineState::Resuming => {
                 // RESUMING holds writes until the store is connected. NORMAL would lose them.
                 if has_store {
-                    self.command(now, Command::EngineState(EngineState::Normal));
+                    cx.command(Command::EngineState(EngineState::Normal));
                 }
                 return None;
             }
             EngineState::Standby | EngineState::WritesOnly | EngineState::Other => {
-                self.command(now, Command::EngineState(EngineState::Resuming));
+                cx.command(Command::EngineState(EngineState::Resuming));
                 return None;
             }
         }
-        if self.command_consistency(now) || ping != PingAnswer::Pong {
+        if settings.command_consistency(cx) || ping != PingAnswer::Pong {
             return None;
         }
-        let patience = self.health_settings();
-        self.store.health(now, &patience).ok()?;
-        self.engine.health(now, &patience).ok()?;
-        Some(State::Open { proof })
+        let limits = cx.desired.health();
+        cx.store.health(cx.now, &limits).ok()?;
+        cx.engine.health(cx.now, &limits).ok()?;
+        Some(Next::Open(self.proof.clone()))
+    }
+
+    /// Leads a newly proven node to `Held` instead of NORMAL. Its engine first releases the writes
+    /// that it held during the cut.
+    fn open_to_hold(&self, cx: &mut Context) -> Option<Next> {
+        let state = cx.engine_state()?;
+        if state == EngineState::WritesOnly {
+            cx.command(Command::EngineState(EngineState::Resuming));
+            return None;
+        }
+        let in_sync = !cx.is_held_alone();
+        cx.record.hold(&mut cx.outbox, self.proof.since, in_sync);
+        Some(Next::Held(self.proof.clone(), in_sync))
+    }
+
+    /// The engine has begun to read the position in the store's files.
+    pub(crate) fn handle_resume(&mut self) {
+        if let OpeningCause::Continuation { is_asked, .. } = &mut self.cause {
+            *is_asked = true;
+        }
     }
 
     /// The engine has adopted the donor's received writes, and releases the later ones.
-    pub(crate) fn committed(&mut self) {
-        if let State::Opening {
-            entry: OpeningCause::Copy { commit, .. },
-            ..
-        } = &mut self.state
-        {
+    pub(crate) fn handle_commit(&mut self) {
+        if let OpeningCause::Copy { commit, .. } = &mut self.cause {
             *commit = None;
         }
     }
+}
 
-    /// The engine could not adopt the donor's received writes, so its capture may be incomplete.
-    pub(crate) fn commit_failed(&mut self, now: Timestamp, why: &str) {
-        if let State::Opening { .. } | State::WarmUp(_) = self.state {
-            let message = format!("the engine could not take over from the donor: {why}");
-            self.unprove(now, reason::CAPTURE_LOST, message);
-        }
-    }
+fn engine_takes_writes(cx: &Context) -> bool {
+    let state = cx.engine.last().map(|it| it.facts.state);
+    matches!(state, Some(EngineState::Resuming | EngineState::Normal))
+}
 
-    fn engine_takes_writes(&self) -> bool {
-        self.engine.last().is_some_and(|sight| {
-            matches!(
-                sight.facts.state,
-                EngineState::Resuming | EngineState::Normal
-            )
-        })
+/// Takes the next step of a continuation. Returns how the node opens, once that is known.
+fn continue_log(cx: &mut Context, until: Timestamp, is_asked: bool) -> Option<OpeningCause> {
+    let is_fed = cx.store.fresh()?.is_fed;
+    // Earlier facts may describe a resumption that has failed for lack of a leader.
+    let facts = cx.order_facts().filter(|_| is_asked);
+    if facts.is_some_and(|it| it.position.is_some()) {
+        return Some(OpeningCause::Resumption);
     }
-
-    /// Saves the proof. The node opens when it is on disk.
-    pub(crate) fn prove(
-        &mut self,
-        now: Timestamp,
-        proof: ProofRecord,
-        entry: OpeningCause,
-    ) -> Option<State> {
-        if self.commands.is_busy() {
-            return None;
-        }
-        self.record.proof = Some(proof.clone());
-        self.record.resumable &= entry == OpeningCause::Resumption;
-        self.record.outlived = self.writes_no_files();
-        self.record.before = match (&entry, proof.kind) {
-            _ if self.record.outlived => false,
-            // Copied data is only in memory until the store has rewritten its files.
-            (OpeningCause::Copy { .. }, _) => false,
-            (_, ProofKind::WarmUp) => self.record.before,
-            _ => true,
-        };
-        self.begin_account(proof.since);
-        let mut record = self.record.clone();
-        record.set_aside = false;
-        if proof.kind != ProofKind::Bootstrap {
-            // Saved together with the proof, so the node needs no second write before it serves.
-            record.used.extend(self.spent_bootstrap());
-        }
-        self.command(now, Command::Record(Box::new(record)));
-        Some(State::Recording {
-            proof: Box::new(proof),
-            entry,
-        })
+    match facts.and_then(|it| it.resumption.as_ref()) {
+        None if cx.now < until => cx.command(Command::Resume),
+        Some(Resumption::Running { .. }) if cx.now < until => {}
+        _ if is_fed => cx.command(Command::Detach),
+        _ => return Some(OpeningCause::InSync),
     }
-
-    /// The proof is on disk.
-    pub(crate) fn recorded(&mut self) {
-        self.record.set_aside = false;
-        if let State::Recording { proof, entry } = &self.state {
-            let (proof, entry) = (proof.clone(), entry.clone());
-            let message = format!("the data is proven by {:?}", proof.kind);
-            self.note(false, reason::PROVEN, message);
-            self.state = State::Opening { proof, entry };
-        }
-    }
-
-    /// A node that cannot save its new proof stays unproven, and tries again after a pause.
-    pub(crate) fn record_failed(&mut self, now: Timestamp, why: &str) {
-        let message = format!(
-            "the proof could not be written to disk ({why}); check that the data volume has space"
-        );
-        if let State::Recording { .. } = self.state {
-            self.unprove_for(now, RECORD_PAUSE, reason::RECORD_FAILED, message);
-        } else {
-            self.note(true, reason::RECORD_FAILED, message);
-        }
-    }
-
-    pub(crate) fn exposed_failed(&mut self, now: Timestamp, why: &str) {
-        self.withdraw();
-        if let State::Opening { .. } | State::WarmUp(_) = self.state {
-            let message = format!("the store's socket could not be opened to the engine: {why}");
-            self.unprove(now, reason::STORE_UNRESPONSIVE, message);
-        }
-    }
+    None
 }

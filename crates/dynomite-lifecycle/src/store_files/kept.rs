@@ -10,16 +10,21 @@
 //!                                                                 no room `-> copy over them
 //! ```
 //!
+//! For example, node A crashes at 10:00 and stays away. The operator accepts B's data at 10:05, and
+//! A returns at 10:10. Nobody has compared A's files with B's, so A keeps them.
+//!
 //! After any other failure of the move, the store starts with its files, and the warm-up tries again.
 
 use std::time::Duration;
 
+use dynomite_api::contract::DatacenterId;
 use jiff::Timestamp;
 
-use crate::effect::Command;
+use super::StoreFiles;
+use crate::context::Context;
+use crate::effect::{Command, Why};
 use crate::event::ProcessName;
-use crate::health::readiness::Why;
-use crate::lifecycle::Lifecycle;
+use crate::proof::Prover;
 use crate::reason;
 use crate::time::after;
 
@@ -28,7 +33,7 @@ const STORE_GRACE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum KeepAside {
+pub(super) enum KeepAside {
     /// There is no reason to keep the files.
     #[default]
     Nothing,
@@ -40,98 +45,112 @@ pub(crate) enum KeepAside {
     NoRoom,
 }
 
-impl Lifecycle {
+impl StoreFiles {
     /// Whether this node's files may hold writes that the donor lacks. `accepted` is when the
     /// donor's data was accepted without a proof.
-    pub(crate) fn may_have_more(&self, accepted: Option<Timestamp>) -> bool {
-        if self.may_have_more_than_home() {
-            return self.files.keep_aside != KeepAside::NoRoom;
+    pub(crate) fn may_have_more(
+        &self,
+        cx: &Context,
+        prover: &Prover,
+        accepted: Option<Timestamp>,
+    ) -> bool {
+        if may_have_more_than_home(cx) {
+            return self.keep_aside != KeepAside::NoRoom;
         }
-        let (Some(accepted), Some(account)) = (accepted, &self.record.account) else {
+        let (Some(accepted), Some(account)) = (accepted, &cx.record.account) else {
             return false;
         };
         // A node that was only cut off may have served beyond that time.
-        let began_before =
-            self.record.before && account.since.unwrap_or(account.until()) < accepted;
+        let began_before = cx.record.before && account.since.unwrap_or(account.until()) < accepted;
         // The operator orders a merge unless the donor has every write of a complete account.
-        let was_compared = self
-            .accounting
-            .unproven_since
-            .is_some_and(|since| since < accepted);
+        let was_compared = prover.was_unproven_before(accepted);
         let donor_has_all =
-            was_compared && account.complete && self.files.keep_aside != KeepAside::Wanted;
-        began_before && !donor_has_all && self.files.keep_aside != KeepAside::NoRoom
+            was_compared && account.complete && self.keep_aside != KeepAside::Wanted;
+        began_before && !donor_has_all && self.keep_aside != KeepAside::NoRoom
     }
 
     /// Remembers a merge or a stuck store until the data is proven again. The operator does not
     /// compare the files of a stuck store.
-    pub(crate) fn note_reason_to_keep(&mut self, now: Timestamp) {
-        let order = self.desired().and_then(|desired| desired.compare.as_ref());
+    pub(crate) fn track_reason_to_keep(&mut self, cx: &Context, is_proven: bool, is_stuck: bool) {
+        let order = cx
+            .desired
+            .get()
+            .and_then(|desired| desired.compare.as_ref());
         let merges = order.is_some_and(|order| order.merge.is_some());
-        let stuck = [reason::STORE_HANGS, reason::STORE_CRASHING];
-        let is_stuck = || {
-            self.findings(now)
-                .iter()
-                .any(|found| stuck.contains(&found.reason.as_str()))
-        };
-        self.files.keep_aside = match (self.files.keep_aside, self.proof()) {
-            (KeepAside::Wanted | KeepAside::NoRoom, Some(_)) => KeepAside::Nothing,
-            (KeepAside::Nothing, None) if merges || is_stuck() => KeepAside::Wanted,
+        self.keep_aside = match (self.keep_aside, is_proven) {
+            (KeepAside::Wanted | KeepAside::NoRoom, true) => KeepAside::Nothing,
+            (KeepAside::Nothing, false) if merges || is_stuck => KeepAside::Wanted,
             (keeping, _) => keeping,
         };
     }
 
-    /// Interrupts the warm-up to move the files aside.
-    pub(crate) fn begin_keep_aside(&mut self, now: Timestamp) {
-        let message = "the files of the store are kept aside, because they may hold writes that the \
-                       copy lacks";
-        self.unprove(now, reason::FILES_KEPT, message.to_owned());
-        self.rule_out_resumption("the ring has recovered without its files");
-        self.files.keep_aside = KeepAside::Moves;
+    pub(crate) fn begin_keep_aside(&mut self, cx: &mut Context) {
+        let why = "the ring has recovered without its files";
+        cx.record.require_copy(&mut cx.outbox, why);
+        self.keep_aside = KeepAside::Moves;
     }
 
     /// Stops the store and has its files moved. Returns whether the store must stay down.
-    pub(crate) fn keep_files(&mut self, now: Timestamp) -> bool {
-        self.files.failed_move.take_if(|(_, until)| *until <= now);
-        if self.files.keep_aside != KeepAside::Moves {
-            return self.files.failed_move.is_some();
+    pub(crate) fn keep_aside(&mut self, cx: &mut Context) -> bool {
+        self.failed_move.take_if(|(_, until)| *until <= cx.now);
+        if self.keep_aside != KeepAside::Moves {
+            return self.failed_move.is_some();
         }
-        if self.stop(now, ProcessName::Store, STORE_GRACE) && self.store_process.is_down() {
-            self.command(now, Command::KeepFiles);
+        if cx.stop(ProcessName::Store, STORE_GRACE) && cx.store_process.is_down() {
+            cx.command(Command::KeepFiles);
         }
         true
     }
 
     /// The files were moved aside, and the store starts empty.
-    pub(crate) fn files_kept(&mut self, now: Timestamp) {
-        self.files.keep_aside = KeepAside::Nothing;
-        (self.record.before, self.record.account) = (false, None);
-        self.save();
-        self.store_process.reset_backoff(now);
+    pub(crate) fn handle_kept(&mut self, cx: &mut Context) {
+        self.keep_aside = KeepAside::Nothing;
+        cx.record.files_gone();
+        cx.record.save(&mut cx.outbox);
+        cx.store_process.reset_backoff(cx.now);
         let message = "the store's files were moved into kept-aside on the data volume: they may hold \
                        writes that the serving replica lacks. They are removed after a week, \
                        after this node's next backup, or when the volume is full";
-        self.remedied(now, reason::FILES_KEPT, message.to_owned());
+        cx.outbox
+            .remedied(cx.now, reason::FILES_KEPT, message.to_owned());
     }
 
-    pub(crate) fn files_not_moved(&mut self, now: Timestamp, why: &str) {
-        self.files.keep_aside = KeepAside::Wanted;
+    pub(crate) fn handle_not_kept(&mut self, cx: &mut Context, why: &str) {
+        self.keep_aside = KeepAside::Wanted;
         let message = format!(
             "no copy begins, because the store's files may hold unique writes and cannot be moved \
-             aside ({why}): check the data volume, or replace the node to give those writes up"
+             aside ({why}): check the data volume"
         );
-        self.note(true, reason::FILES_KEPT, message.clone());
-        self.files.failed_move = Some((message, after(now, PAUSE)));
+        cx.warn(reason::FILES_KEPT, message.clone());
+        self.failed_move = Some((message, after(cx.now, PAUSE)));
     }
 
     pub(crate) fn failed_move_why(&self) -> Option<Why> {
-        let (message, _) = self.files.failed_move.as_ref()?;
+        let (message, _) = self.failed_move.as_ref()?;
         Some((reason::FILES_KEPT, message.clone()))
     }
 
-    pub(crate) fn no_room_to_keep(&mut self, why: &str) {
-        self.files.keep_aside = KeepAside::NoRoom;
+    pub(crate) fn handle_no_room(&mut self, cx: &mut Context, why: &str) {
+        self.keep_aside = KeepAside::NoRoom;
         let message = format!("the store's files cannot be kept beside a copy: {why}");
-        self.note(true, reason::FILES_KEPT, message);
+        cx.warn(reason::FILES_KEPT, message);
     }
+}
+
+/// Whether the files of a following node may hold writes that the home lacks.
+fn may_have_more_than_home(cx: &Context) -> bool {
+    let has_files = cx.record.before && cx.store.last().is_some_and(|it| !it.empty);
+    has_files
+        && (cx.follows_home() || cx.desired.has_remote_donors())
+        && (cx.home_facts().is_some_and(|it| it.has_own_data) || was_written_here(cx))
+}
+
+/// Whether this datacenter ordered the last write in the files. A restarted engine may not know that.
+fn was_written_here(cx: &Context) -> bool {
+    let (Some(desired), Some(account)) = (cx.desired.get(), &cx.record.account) else {
+        return false;
+    };
+    let position = account.received.as_ref().and_then(|it| it.position);
+    let epoch = position.unwrap_or_default().elected.term.epoch();
+    !epoch.is_named() || epoch.home == DatacenterId::of(&desired.node.datacenter)
 }

@@ -9,18 +9,22 @@
 use dynomite_protocol::store::{Ability, log};
 use jiff::Timestamp;
 
-use crate::effect::Command;
-use crate::event::ProcessName;
-use crate::health::readiness::Why;
-use crate::lifecycle::Lifecycle;
+use super::StoreFiles;
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
+use crate::effect::{Command, Why};
+use crate::event::{ProcessName, StoreInfo};
 use crate::reason;
 use crate::time::after;
 
 /// The pause before a failed move is retried.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 
+const LAST_RESORTS: &str = "restore a backup, which loses the later writes, or remove the files from \
+                            the data volume, which loses all their keys";
+
 #[derive(Clone, Debug)]
-pub(crate) struct UnloadableFiles {
+pub(super) struct UnloadableFiles {
     said: String,
     /// Why the move failed, if it was tried.
     stuck: Option<String>,
@@ -29,110 +33,110 @@ pub(crate) struct UnloadableFiles {
     retry_at: Timestamp,
 }
 
-impl Lifecycle {
+impl StoreFiles {
     /// Checks whether the store ended because it cannot load its files.
-    pub(crate) fn note_spoilt_files(&mut self, now: Timestamp) {
-        let said = self.store_process.last_exit();
+    pub(crate) fn handle_store_exit(&mut self, cx: &mut Context) {
+        let said = cx.store_process.last_exit();
         if !log::cannot_load(said) {
             return;
         }
         let said = said.to_owned();
-        if let Some(spoilt) = &mut self.files.unloadable {
-            spoilt.said = said;
+        if let Some(files) = &mut self.unloadable {
+            files.said = said;
             return;
         }
         let message = format!("the store cannot load its files: {said}");
-        self.note(true, reason::FILES_SPOILT, message);
-        self.files.unloadable = Some(UnloadableFiles {
+        cx.warn(reason::FILES_SPOILT, message);
+        self.unloadable = Some(UnloadableFiles {
             said,
             stuck: None,
             refusal: None,
-            retry_at: now,
+            retry_at: cx.now,
         });
+    }
+
+    /// A store that has finished loading shows that its files are sound.
+    pub(crate) fn handle_store(&mut self, store: &StoreInfo) {
+        self.unloadable.take_if(|_| !store.facts.loading);
     }
 
     /// Has the files moved aside once a donor agrees or a restore replaces them. Returns whether
     /// the store must stay down.
-    pub(crate) fn rescue_files(&mut self, now: Timestamp) -> bool {
-        if self.commands.is_in_flight(&Command::SetAside) {
+    pub(crate) fn set_aside(
+        &mut self,
+        cx: &mut Context,
+        search: &mut DonorSearch,
+        is_replaced: bool,
+    ) -> bool {
+        if cx.outbox.is_in_flight(&Command::SetAside) {
             // The files would be moved from under a store that starts now.
             return true;
         }
-        let Some(spoilt) = &self.files.unloadable else {
+        let Some(files) = &mut self.unloadable else {
             return false;
         };
-        let waits = spoilt.retry_at > now;
-        let others = !self.donors().is_empty();
-        let is_replaced = self.replaces_files();
+        let others = !cx.desired.donors().is_empty();
         // A store that is not known to be down may be reading the files.
-        if !self.store_process.is_down() || !(is_replaced || (others && self.has_replicas())) {
+        if !cx.store_process.is_down() || !(is_replaced || (others && cx.desired.has_replicas())) {
             return false;
         }
-        if waits {
+        if files.retry_at > cx.now {
             return true;
         }
-        if is_replaced || self.find_donor(now).is_some() {
-            self.command(now, Command::SetAside);
+        if is_replaced || search.poll(cx).is_some() {
+            cx.command(Command::SetAside);
             return true;
         }
-        let refusal = self.search_refusal().map(str::to_owned);
-        if let (Some(refusal), Some(spoilt)) = (refusal, &mut self.files.unloadable) {
-            spoilt.refusal = Some(refusal);
+        if let Some(refusal) = search.refusal() {
+            files.refusal = Some(refusal.to_owned());
         }
         // Reading the files again may take long, so all donors are asked first.
-        !self.all_donors_refused()
+        !search.all_refused(cx)
     }
 
-    pub(crate) fn files_set_aside(&mut self, now: Timestamp) {
-        self.files.unloadable = None;
-        // The volume now holds no data of this node. A node without replicas must not accept it as
-        // its own.
-        (self.record.set_aside, self.record.before) = (true, false);
-        self.record.account = None;
-        self.rule_out_resumption("its store could not load its files");
-        self.save();
-        self.store_process.reset_backoff(now);
+    pub(crate) fn handle_set_aside(&mut self, cx: &mut Context) {
+        self.unloadable = None;
+        cx.record.files_set_aside(&mut cx.outbox);
+        cx.store_process.reset_backoff(cx.now);
         let message = "the store's files were moved aside, into set-aside on the data volume; \
                        the store restarts with the data of a peer or of a backup"
             .to_owned();
-        self.remedied(now, reason::FILES_SPOILT, message);
+        cx.outbox.remedied(cx.now, reason::FILES_SPOILT, message);
     }
 
-    pub(crate) fn files_not_set_aside(&mut self, now: Timestamp, why: &str) {
-        if let Some(spoilt) = &mut self.files.unloadable {
-            spoilt.stuck = Some(why.to_owned());
-            spoilt.retry_at = after(now, PAUSE);
+    pub(crate) fn handle_not_set_aside(&mut self, cx: &Context, why: &str) {
+        if let Some(files) = &mut self.unloadable {
+            files.stuck = Some(why.to_owned());
+            files.retry_at = after(cx.now, PAUSE);
         }
     }
 
     /// Why the store does not start, if its files are the cause.
-    pub(crate) fn spoilt_why(&self) -> Option<Why> {
-        let spoilt = self.files.unloadable.as_ref()?;
+    pub(crate) fn unloadable_why(&self, cx: &Context) -> Option<Why> {
+        let files = self.unloadable.as_ref()?;
+        let said = &files.said;
         let name = ProcessName::Store.name();
-        let refusal = spoilt.refusal.as_ref().map(|why| format!(", {why}"));
+        let refusal = files.refusal.as_ref().map(|why| format!(", {why}"));
         let refusal = refusal.unwrap_or_default();
-        let message = match &spoilt.stuck {
+        let message = match &files.stuck {
             Some(why) => format!(
-                "the store cannot load its files ({}) and they cannot be moved aside: {why}",
-                spoilt.said
+                "the store cannot load its files ({said}) and they cannot be moved aside: {why}"
             ),
-            None if log::is_newer_format(&spoilt.said) => format!(
-                "the store is older than its files ({}) and no replica can be copied{refusal}: set \
-                 spec.store.image to the store that wrote them, or a later one",
-                spoilt.said
+            None if log::is_newer_format(said) => format!(
+                "the store is older than its files ({said}) and no replica can be copied{refusal}: set \
+                 spec.store.image to the store that wrote them, or a later one"
             ),
-            None if !self.store_has(Ability::RedisReplication) => format!(
-                "the store cannot load its files ({}) and no replica can be copied{refusal}: bring \
-                 a replica back, restore a backup, or remove them from the data volume to begin \
-                 without them",
-                spoilt.said
+            None if cx.desired.has_replicas() => format!(
+                "the store cannot load its files ({said}) and no replica can be copied{refusal}: bring \
+                 a replica back; if none can return, see docs/runbooks/node-fails.md"
+            ),
+            None if !cx.desired.store_has(Ability::RedisReplication) => format!(
+                "the store cannot load its files ({said}) and has no replica: {LAST_RESORTS}"
             ),
             None => format!(
-                "the store cannot load its files ({}) and no replica can be copied{refusal}: repair \
-                 them in the container {name} with redis-check-aof --fix or redis-check-rdb, bring \
-                 a replica back, restore a backup, or remove them from the data volume to begin \
-                 without them",
-                spoilt.said
+                "the store cannot load its files ({said}) and has no replica: copy them, and repair \
+                 them in the container {name} with redis-check-rdb or redis-check-aof --fix, which \
+                 loses the writes after the damage. Otherwise {LAST_RESORTS}"
             ),
         };
         Some((reason::FILES_SPOILT, message))

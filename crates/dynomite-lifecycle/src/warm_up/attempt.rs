@@ -1,58 +1,220 @@
-//! The state of one warm-up attempt, and its steps.
+//! One warm-up attempt: its state, and which step handles an event.
 
 use std::time::Duration;
 
-use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
+use dynomite_api::contract::{CutPoint, Donor, NodePhase, WarmUpStage};
 use jiff::Timestamp;
 
-use crate::state::CopyProgress;
-use crate::warm_up::fill::FillStep;
+use super::Outcome;
+use super::copy::follow_on;
+use super::cut::ask_peers_later;
+use super::fill::{FillStep, fills_by_key, missed_writes};
+use super::resumption::resuming_why;
+use crate::context::Context;
+use crate::effect::{Command, Why};
+use crate::process::CopyProgress;
+use crate::reason;
 
 /// One attempt to copy a donor.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct WarmUp {
-    pub(crate) donor: Donor,
+    pub(super) donor: Donor,
     /// Which attempt since the data was last proven, from 1.
-    pub(crate) attempt: u32,
-    pub(crate) began: Timestamp,
+    pub(super) attempt: u32,
+    pub(super) began: Timestamp,
     /// The donor's incarnation, once it has been read.
-    pub(crate) donor_run: String,
-    pub(crate) donor_history: String,
+    pub(super) donor_run: String,
+    pub(super) donor_history: String,
     /// Keys the donor had when it was last read.
-    pub(crate) donor_keys: u64,
-    pub(crate) progress: CopyProgress,
-    pub(crate) lag: Option<u64>,
-    pub(crate) least_lag: Option<u64>,
+    pub(super) donor_keys: u64,
+    pub(super) progress: CopyProgress,
+    pub(super) lag: Option<u64>,
+    pub(super) least_lag: Option<u64>,
     /// Memory that the donor's data took when it was first read, bytes.
-    pub(crate) donor_bytes: u64,
+    pub(super) donor_bytes: u64,
     /// When the store was told to copy.
-    pub(crate) copies_since: Option<Timestamp>,
+    pub(super) copies_since: Option<Timestamp>,
     /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) when the store was first seen to copy,
     /// or to copy again after the stream had run.
-    pub(crate) copies_before: Option<u64>,
+    pub(super) copies_before: Option<u64>,
     /// How long the copy may stall; longer after the store has stopped answering.
-    pub(crate) patience: Duration,
+    pub(super) patience: Duration,
     /// When the donor or its stream was last seen.
-    pub(crate) donor_seen: Timestamp,
+    pub(super) donor_seen: Timestamp,
     /// Whether the stream has run, so that it can resume after a break.
-    pub(crate) followed: bool,
+    pub(super) followed: bool,
     /// Since when the store's socket is exposed in the current cut.
-    pub(crate) exposed_at: Option<Timestamp>,
-    pub(crate) cuts: u32,
+    pub(super) exposed_at: Option<Timestamp>,
+    pub(super) cuts: u32,
     /// Why the last cut failed, unless it only timed out.
-    pub(crate) trouble: Option<(&'static str, String)>,
+    pub(super) trouble: Option<(&'static str, String)>,
     /// The nodes that did not know this node's address at the last check.
-    pub(crate) unaware: Vec<String>,
+    pub(super) unaware: Vec<String>,
     /// Whether all nodes know the address, or the wait for them has ended.
-    pub(crate) introduced: bool,
+    pub(super) introduced: bool,
     /// Whether the donor's engine cannot say which writes it has received.
-    pub(crate) plain: bool,
-    pub(crate) step: WarmUpStep,
+    pub(super) plain: bool,
+    /// Whether the own files may have acknowledged writes that the donor lacks.
+    pub(super) is_ahead: bool,
+    pub(super) step: Step,
+}
+
+impl WarmUp {
+    pub(crate) fn advance(&mut self, cx: &mut Context) -> Outcome {
+        // The hold would make the copy stale at once.
+        if let Some((_, why)) = cx.hold_why().filter(|_| cx.is_held_alone()) {
+            return Outcome::Abort(reason::HELD, format!("the copy is given up: {why}"));
+        }
+        if let Step::Fill(step) = self.step {
+            return self.advance_fill(cx, step);
+        }
+        if self.hold_has_ended(cx) {
+            return Outcome::CutFailed;
+        }
+        if cx.outbox.is_busy() {
+            return Outcome::Stay;
+        }
+        if self.step.cut_until().is_none() {
+            cx.command_standby();
+            if cx.outbox.is_busy() {
+                return Outcome::Stay;
+            }
+        }
+        if fills_by_key(cx) {
+            return self.advance_without_stream(cx);
+        }
+        match self.step.clone() {
+            Step::Connect => ask(cx, Command::ReadDonor),
+            Step::Resume { is_asked } => self.advance_resumption(cx, is_asked),
+            Step::Attach => {
+                let why = cx.record.why_copy(&cx.desired);
+                let why = why.unwrap_or("a copy had begun").to_owned();
+                cx.record.require_copy(&mut cx.outbox, &why);
+                ask(cx, Command::CopyDonor)
+            }
+            Step::Copy => self.watch_copy(cx),
+            Step::Follow { read_at, .. } => self.follow(cx, read_at),
+            _ => self.advance_cut(cx),
+        }
+    }
+
+    pub(crate) fn handle_done(&mut self, cx: &Context, command: &Command) -> Outcome {
+        Outcome::Advance(match (self.step.clone(), command) {
+            (Step::Resume { .. }, Command::Resume) => Step::Resume { is_asked: true },
+            (Step::Attach, Command::CopyDonor) => {
+                self.begin_transfer(cx.now);
+                Step::Copy
+            }
+            (Step::Pause { until }, Command::PauseStream) => Step::ReadCut { until },
+            (Step::Check { until, cut }, Command::CheckCapture(_)) => {
+                Step::LetThrough { until, cut }
+            }
+            (Step::LetThrough { until, cut }, Command::LetThrough { .. }) => {
+                Step::CatchUp { until, cut }
+            }
+            (_, Command::CommitCapture(_)) if fills_by_key(cx) => {
+                self.trouble = None;
+                self.begin_transfer(cx.now);
+                Step::Fill(FillStep::AwaitStore)
+            }
+            _ => return Outcome::Stay,
+        })
+    }
+
+    pub(crate) fn handle_failure(
+        &mut self,
+        cx: &mut Context,
+        command: &Command,
+        why: String,
+    ) -> Outcome {
+        match (&self.step, command) {
+            (&Step::Follow { since, .. }, Command::ReadDonor) if self.has_just_seen_donor(cx) => {
+                follow_on(cx, since)
+            }
+            (
+                _,
+                Command::CopyDonor | Command::Detach | Command::FollowFeed | Command::ReadDonor,
+            ) => Outcome::Fail(reason::DONOR_UNAVAILABLE, why),
+            (&Step::ReadCut { until }, Command::ReadCut) => {
+                self.ask_for_later_cut(cx, until, (reason::CUT_REFUSED, why))
+            }
+            (&Step::Check { until, .. }, Command::CheckCapture(_)) => {
+                self.ask_for_later_cut(cx, until, (reason::CUT_NOT_COVERED, why))
+            }
+            (Step::Pause { .. }, Command::PauseStream)
+            | (Step::LetThrough { .. }, Command::LetThrough { .. }) => {
+                self.trouble = Some((reason::STREAM_BROKEN, why));
+                Outcome::CutFailed
+            }
+            (&Step::Introduce { since, .. }, Command::AskPeers) => ask_peers_later(cx, since),
+            _ => Outcome::Stay,
+        }
+    }
+
+    /// The engine ended and lost the writes that it held, so a running cut fails.
+    pub(crate) fn handle_engine_exit(&self) -> Outcome {
+        match self.step.cut_until() {
+            Some(_) => Outcome::CutFailed,
+            None if matches!(self.step, Step::Fill(_)) => missed_writes(),
+            None => Outcome::Stay,
+        }
+    }
+
+    pub(super) fn begin_transfer(&mut self, now: Timestamp) {
+        self.progress.at = now;
+        self.copies_since = Some(now);
+    }
+
+    pub(crate) fn donor(&self) -> &Donor {
+        &self.donor
+    }
+
+    pub(crate) fn is_cutting(&self) -> bool {
+        self.step.cut_until().is_some()
+    }
+
+    pub(crate) fn trouble(&self) -> Option<Why> {
+        self.trouble.clone()
+    }
+
+    pub(crate) fn phase(&self, cx: &Context) -> (NodePhase, Why) {
+        match self.step.stage() {
+            _ if self.is_ahead || cx.record.why_copy(&cx.desired).is_none() => {
+                (NodePhase::CatchingUp, resuming_why(cx))
+            }
+            WarmUpStage::Connecting | WarmUpStage::Copying => (NodePhase::WarmingUp, self.why()),
+            _ => (NodePhase::CatchingUp, self.why()),
+        }
+    }
+
+    fn why(&self) -> Why {
+        let donor = &self.donor.name;
+        if let Step::Introduce { .. } = self.step {
+            let message = format!(
+                "copied {donor}; waits until other nodes know its new address: {}",
+                self.unaware.join(", ")
+            );
+            return (reason::INTRODUCING, message);
+        }
+        match &self.trouble {
+            Some((reason, why)) => {
+                let message = format!("copying {donor}; the cut is tried again: {why}");
+                (reason, message)
+            }
+            None => (reason::COPYING, format!("copying {donor}")),
+        }
+    }
+}
+
+pub(super) fn ask(cx: &mut Context, command: Command) -> Outcome {
+    cx.command(command);
+    Outcome::Stay
 }
 
 /// The steps of a warm-up, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum WarmUpStep {
+pub(crate) enum Step {
     /// The donor is read, to check that it agrees.
     Connect,
     /// In place of all further steps, the store goes on from its own files.
@@ -127,8 +289,12 @@ pub(crate) enum WarmUpStep {
     Fill(FillStep),
 }
 
-impl WarmUpStep {
-    pub(crate) fn stage(&self) -> WarmUpStage {
+impl Step {
+    pub(super) fn follow(since: Timestamp, read_at: Timestamp) -> Self {
+        Self::Follow { since, read_at }
+    }
+
+    pub(super) fn stage(&self) -> WarmUpStage {
         match self {
             Self::Connect | Self::Resume { .. } | Self::Attach => WarmUpStage::Connecting,
             Self::Copy | Self::Fill(_) => WarmUpStage::Copying,
@@ -138,12 +304,12 @@ impl WarmUpStep {
     }
 
     /// Whether the engine was seen to hold writes.
-    pub(crate) fn holds_writes(&self) -> bool {
+    pub(super) fn holds_writes(&self) -> bool {
         self.cut_until().is_some() && !matches!(self, Self::Hold { .. })
     }
 
     /// Until when the engine may hold writes, while it does.
-    pub(crate) fn cut_until(&self) -> Option<Timestamp> {
+    pub(super) fn cut_until(&self) -> Option<Timestamp> {
         match self {
             Self::Hold { until }
             | Self::Pause { until }

@@ -1,5 +1,5 @@
-//! A running copy: its progress, and whether it continues, starts over, is given up, or is close
-//! enough to its donor for the cut.
+//! A full resynchronisation from the donor: its progress, and whether it continues, starts over, is
+//! given up, or is close enough to its donor for the cut.
 
 use std::time::Duration;
 
@@ -7,15 +7,22 @@ use dynomite_api::contract::{EngineState, WarmUpProgress};
 use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
+use super::Outcome;
+use super::attempt::{Step, WarmUp, ask};
+use super::cut::IN_FLIGHT_WAIT;
+use super::fill::FillStep;
+use super::resumption::{Standing, shares_history, standing};
+use crate::context::Context;
 use crate::effect::Command;
-use crate::event::DonorSight;
-use crate::lifecycle::Lifecycle;
+use crate::event::DonorObservation;
+use crate::process::CopyProgress;
+use crate::proof::Prover;
 use crate::reason;
-use crate::state::{CopyProgress, State};
+use crate::store_files::StoreFiles;
 use crate::time::{after, elapsed};
-use crate::warm_up::attempt::{WarmUp, WarmUpStep};
-use crate::warm_up::fill::FillStep;
-use crate::warm_up::{FOLLOW_PAUSE, Turn, cut};
+
+/// The pause between two reads of the donor while its stream is followed.
+const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 
 /// A copy without progress for this long is given up.
 pub(super) const STALL_LIMIT: Duration = Duration::from_secs(30);
@@ -37,228 +44,199 @@ const RECORD_BYTES: u64 = 512;
 /// always remains.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
 
-impl Lifecycle {
-    pub(super) fn donor_turn(&self, now: Timestamp, copy: &mut WarmUp, donor: &DonorSight) -> Turn {
+impl WarmUp {
+    /// The donor's store has answered.
+    pub(crate) fn handle_donor(
+        &mut self,
+        cx: &mut Context,
+        prover: &Prover,
+        files: &StoreFiles,
+        donor: &DonorObservation,
+    ) -> Outcome {
+        if self.step == Step::Connect {
+            cx.record.inherit_acceptance(donor);
+        }
         if !donor.primary {
             let why = "its store is a replica itself".to_owned();
-            return Turn::Fail(reason::DONOR_UNAVAILABLE, why);
+            return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
         }
-        if !copy.donor_run.is_empty() && copy.donor_run != donor.run_id {
+        if !self.donor_run.is_empty() && self.donor_run != donor.run_id {
             let why = "its store started again during the copy".to_owned();
-            return Turn::Fail(reason::DONOR_CHANGED, why);
+            return Outcome::Fail(reason::DONOR_CHANGED, why);
         }
-        copy.donor_run.clone_from(&donor.run_id);
-        copy.donor_history.clone_from(&donor.replication_id);
-        copy.donor_keys = donor.keys;
-        copy.donor_seen = now;
-        match copy.step.clone() {
-            WarmUpStep::Connect => {
-                copy.donor_bytes = donor.data_bytes;
-                if self.follows_already(donor) {
-                    copy.progress.at = now;
-                    copy.copies_since = Some(now);
-                    return Turn::Advance(WarmUpStep::Copy);
+        self.donor_run.clone_from(&donor.run_id);
+        self.donor_history.clone_from(&donor.replication_id);
+        self.donor_keys = donor.keys;
+        self.donor_seen = cx.now;
+        match self.step.clone() {
+            Step::Connect => {
+                self.donor_bytes = donor.data_bytes;
+                let standing = standing(cx, donor);
+                self.is_ahead = standing == Standing::Behind;
+                if self.is_ahead {
+                    return Outcome::Advance(Step::Resume { is_asked: false });
+                }
+                if follows_already(cx, prover, donor) {
+                    self.begin_transfer(cx.now);
+                    return Outcome::Advance(Step::Copy);
                 }
                 // A replica begins with `PING`, and after an error it retries for ever.
-                if let Some(error) = donor
-                    .refuses
-                    .as_ref()
-                    .filter(|it| it.starts_with("MISCONF"))
-                {
+                let refusal = donor.refuses.as_ref();
+                if let Some(error) = refusal.filter(|it| it.starts_with("MISCONF")) {
                     let why = format!(
                         "its store refuses copies: {error}; if its volume is full, raise spec.storage.size"
                     );
-                    return Turn::Fail(reason::DONOR_CANNOT_SAVE, why);
+                    return Outcome::Fail(reason::DONOR_CANNOT_SAVE, why);
                 }
-                if self.may_have_more(donor.accepted) {
-                    return Turn::KeepFiles;
+                let accepted = donor.accepted.filter(|_| !shares_history(cx, donor));
+                if files.may_have_more(cx, prover, accepted) {
+                    return Outcome::KeepFiles;
                 }
-                Turn::Advance(match self.why_copy() {
-                    Some(_) => WarmUpStep::Attach,
-                    None => WarmUpStep::Resume { is_asked: false },
+                Outcome::Advance(match cx.record.why_copy(&cx.desired) {
+                    Some(_) if standing == Standing::CatchingUp => return Outcome::DonorLags,
+                    Some(_) => Step::Attach,
+                    None => Step::Resume { is_asked: false },
                 })
             }
-            WarmUpStep::Follow { since, .. } => self.may_cut(now, copy, donor, since),
-            WarmUpStep::First { until, held_at } => Turn::Advance(WarmUpStep::Second {
+            Step::Follow { since, .. } => self.cut_if_near(cx, donor, since),
+            Step::First { until, held_at } => Outcome::Advance(Step::Second {
                 until,
-                read_at: after(held_at, cut::SETTLE),
+                read_at: after(held_at, IN_FLIGHT_WAIT),
             }),
-            WarmUpStep::Second { until, .. } => Turn::Advance(WarmUpStep::Reach {
+            Step::Second { until, .. } => Outcome::Advance(Step::Reach {
                 until,
                 target: donor.offset,
             }),
-            _ => Turn::Stay,
+            _ => Outcome::Stay,
         }
     }
 
-    /// Whether the store already replicates this donor's history, as ordered before a sidecar
-    /// restart. Then the copy continues: donor and store agree on an offset or on a full copy, and
-    /// the cut checks history, offset and keys. After any failure seen by this sidecar, the copy
-    /// starts over, because it may be wrong.
-    fn follows_already(&self, donor: &DonorSight) -> bool {
-        let fresh = self.store.fresh().filter(|_| self.failure.is_none());
-        fresh.is_some_and(|sight| {
-            sight.link.is_some() && sight.replication_id == donor.replication_id
-        })
-    }
-
-    /// A donor may hand out a checkpoint that is older than the files that it replaces. A recovery
-    /// must then not credit this node with its earlier writes.
-    fn note_replaced_files(&mut self) {
-        let is_replaced = self
-            .store
-            .fresh()
-            .is_some_and(|it| it.facts.loading || it.link.is_some_and(|link| link.up));
-        if is_replaced && self.record.before && !self.store_has(Ability::RedisReplication) {
-            (self.record.before, self.record.account) = (false, None);
-            self.record.served_until = None;
-            self.save();
+    pub(super) fn watch_copy(&mut self, cx: &mut Context) -> Outcome {
+        track_replaced_files(cx);
+        if cx.store.is_slow(&cx.desired.health()) {
+            self.patience = SILENCE_LIMIT;
         }
-    }
-
-    pub(super) fn watch_copy(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
-        self.note_replaced_files();
-        if self.store.is_slow(&self.health_settings()) {
-            copy.patience = SILENCE_LIMIT;
+        if elapsed(cx.now, self.progress.at) >= self.patience {
+            let why = format!("no progress for {} s", self.patience.as_secs());
+            return Outcome::Fail(reason::COPY_STALLED, why);
         }
-        if elapsed(now, copy.progress.at) >= copy.patience {
-            let why = format!("no progress for {} s", copy.patience.as_secs());
-            return Turn::Fail(reason::COPY_STALLED, why);
-        }
-        let Some(sight) = self.store.fresh() else {
-            return Turn::Stay;
+        let Some(info) = cx.store.fresh() else {
+            return Outcome::Stay;
         };
-        let Some(link) = sight.link else {
+        let Some(link) = info.link else {
             let why = "the store stopped being a replica".to_owned();
-            return Turn::Fail(reason::STORE_CHANGED, why);
+            return Outcome::Fail(reason::STORE_CHANGED, why);
         };
-        if link.copies > *copy.copies_before.get_or_insert(link.copies) + COPIES {
+        if link.copies > *self.copies_before.get_or_insert(link.copies) + COPIES {
             let why = "the store keeps restarting the copy: see its log and the donor's log; if \
                        the data volume is full, make it larger; if the donor closed the connection \
                        because its buffer for new writes overflowed, give both more memory";
-            return Turn::Fail(reason::COPY_NOT_TAKEN, why.to_owned());
+            return Outcome::Fail(reason::COPY_NOT_TAKEN, why.to_owned());
         }
         // The memory of a store also varies while its donor refuses it, which is no progress.
-        let receives = link.up || link.copying || sight.facts.loading;
+        let receives = link.up || link.copying || info.facts.loading;
         let memory = if receives {
-            sight.facts.used_memory_bytes
+            info.facts.used_memory_bytes
         } else {
             0
         };
         let seen = (link.bytes_done, link.offset, memory, link.up);
-        if copy.progress.seen != seen {
-            copy.progress = CopyProgress { seen, at: now };
-            copy.patience = STALL_LIMIT;
+        if self.progress.seen != seen {
+            self.progress = CopyProgress { seen, at: cx.now };
+            self.patience = STALL_LIMIT;
         }
-        if link.up && !link.copying && !sight.facts.loading {
-            copy.followed = true;
-            copy.copies_before = None;
-            self.warm_ups.not_taken = 0;
-            copy.donor_seen = now;
-            return Turn::Advance(WarmUpStep::Follow {
-                since: now,
-                read_at: now,
-            });
+        if link.up && !link.copying && !info.facts.loading {
+            self.followed = true;
+            self.copies_before = None;
+            self.donor_seen = cx.now;
+            return Outcome::Loaded;
         }
-        let broken = copy.followed && !link.up && !link.copying && !sight.facts.loading;
-        let silent = copy.patience == SILENCE_LIMIT;
-        if broken && !silent && elapsed(now, copy.donor_seen) >= LINK_PATIENCE {
+        let broken = self.followed && !link.up && !link.copying && !info.facts.loading;
+        let silent = self.patience == SILENCE_LIMIT;
+        if broken && !silent && !self.has_just_seen_donor(cx) {
             let why = format!(
                 "the stream broke off and did not go on within {} s",
                 LINK_PATIENCE.as_secs()
             );
-            return Turn::Fail(reason::COPY_STALLED, why);
+            return Outcome::Fail(reason::COPY_STALLED, why);
         }
-        Turn::Stay
+        Outcome::Stay
     }
 
-    pub(crate) fn warm_up_command_failed(&mut self, now: Timestamp, command: &Command, why: &str) {
-        let State::WarmUp(copy) = &mut self.state else {
-            return;
-        };
-        if *command == Command::ReadDonor
-            && let WarmUpStep::Follow { since, .. } = copy.step
-            && elapsed(now, copy.donor_seen) < LINK_PATIENCE
-        {
-            copy.step = WarmUpStep::Follow {
-                since,
-                read_at: after(now, FOLLOW_PAUSE),
-            };
-            return;
+    pub(super) fn follow(&mut self, cx: &mut Context, read_at: Timestamp) -> Outcome {
+        match cx.store.fresh().and_then(|info| info.link) {
+            None => return Outcome::Stay,
+            Some(link) if !link.up => {
+                // The store reconnects on its own, and the step `Copy` watches that.
+                self.progress.at = cx.now;
+                return Outcome::Advance(Step::Copy);
+            }
+            Some(_) => {}
         }
-        self.give_up_donor(now, reason::DONOR_UNAVAILABLE, why);
+        if read_at > cx.now {
+            return Outcome::Stay;
+        }
+        ask(cx, Command::ReadDonor)
+    }
+
+    pub(super) fn has_just_seen_donor(&self, cx: &Context) -> bool {
+        elapsed(cx.now, self.donor_seen) < LINK_PATIENCE
     }
 
     /// The donor's sidecar refused or was unreachable.
-    pub(crate) fn donor_refused(&mut self, now: Timestamp, donor: &str, why: &str) {
-        let State::WarmUp(copy) = &self.state else {
-            return;
-        };
-        let bears = copy.followed && elapsed(now, copy.donor_seen) < LINK_PATIENCE;
-        if copy.donor.name == donor && !bears && !matches!(copy.step, WarmUpStep::Detach { .. }) {
-            self.give_up_donor(now, reason::DONOR_UNAVAILABLE, why);
+    pub(crate) fn handle_refusal(&self, cx: &Context, donor: &str, why: String) -> Outcome {
+        let may_resume = self.followed && self.has_just_seen_donor(cx);
+        let has_left = matches!(self.step, Step::Detach { .. });
+        if self.donor.name != donor || may_resume || has_left {
+            return Outcome::Stay;
         }
+        Outcome::Fail(reason::DONOR_UNAVAILABLE, why)
     }
 
-    fn may_cut(
-        &self,
-        now: Timestamp,
-        copy: &mut WarmUp,
-        donor: &DonorSight,
-        since: Timestamp,
-    ) -> Turn {
-        let again = Turn::Advance(WarmUpStep::Follow {
-            since,
-            read_at: after(now, FOLLOW_PAUSE),
-        });
-        let Some(sight) = self.store.last() else {
+    fn cut_if_near(&mut self, cx: &Context, donor: &DonorObservation, since: Timestamp) -> Outcome {
+        let again = follow_on(cx, since);
+        let Some(info) = cx.store.last() else {
             return again;
         };
-        let Some(link) = sight.link.filter(|link| link.up) else {
+        let Some(link) = info.link.filter(|link| link.up) else {
             return again;
         };
-        if sight.replication_id != donor.replication_id {
+        if info.replication_id != donor.replication_id {
             return again;
         }
         let mut lag = donor.offset.saturating_sub(link.offset);
-        if !self.store_has(Ability::RedisReplication) {
+        if !cx.desired.store_has(Ability::RedisReplication) {
             lag = lag.saturating_mul(RECORD_BYTES);
             // The donor's log is on disk and may hold hours of writes, so the limit starts over
             // while the copy gains on it.
-            if lag > NEAR_BYTES && copy.least_lag.is_none_or(|least| lag < least) {
-                (copy.lag, copy.least_lag) = (Some(lag), Some(lag));
-                return Turn::Advance(WarmUpStep::Follow {
-                    since: now,
-                    read_at: after(now, FOLLOW_PAUSE),
-                });
+            if lag > NEAR_BYTES && self.least_lag.is_none_or(|least| lag < least) {
+                (self.lag, self.least_lag) = (Some(lag), Some(lag));
+                return follow_on(cx, cx.now);
             }
         }
-        copy.lag = Some(lag);
-        let near = lag <= NEAR_BYTES || elapsed(now, since) >= FOLLOW_LIMIT;
+        self.lag = Some(lag);
+        let near = lag <= NEAR_BYTES || elapsed(cx.now, since) >= FOLLOW_LIMIT;
         let engine_waits =
-            self.engine_process.is_up() && self.engine_state() == Some(EngineState::Standby);
+            cx.engine_process.is_up() && cx.engine_state() == Some(EngineState::Standby);
         if !near || !engine_waits {
             return again;
         }
-        Turn::Advance(self.begin_cut(now, copy))
+        Outcome::Advance(self.begin_cut(cx))
     }
 
-    pub(crate) fn progress(&self, now: Timestamp) -> Option<WarmUpProgress> {
-        let State::WarmUp(copy) = &self.state else {
-            return None;
-        };
-        self.why_copy()?;
-        let sight = self.store.last();
-        let link = sight.and_then(|sight| sight.link);
-        let (done, known) = match copy.step {
-            WarmUpStep::Fill(FillStep::Running(_, fill)) => (fill.bytes_done, fill.bytes_total),
+    pub(crate) fn progress(&self, cx: &Context, now: Timestamp) -> Option<WarmUpProgress> {
+        cx.record.why_copy(&cx.desired)?;
+        let info = cx.store.last();
+        let link = info.and_then(|info| info.link);
+        let (done, known) = match self.step {
+            Step::Fill(FillStep::Running(_, fill)) => (fill.bytes_done, fill.bytes_total),
             _ => link.map_or((0, None), |link| (link.bytes_done, link.bytes_total)),
         };
-        let own = sight.map_or(0, |sight| sight.facts.used_memory_bytes);
-        let estimate = copy_estimate(done, own, copy.donor_bytes);
+        let own = info.map_or(0, |info| info.facts.used_memory_bytes);
+        let estimate = copy_estimate(done, own, self.donor_bytes);
         let total = known.or(estimate).map(|total| total.max(done));
-        let copying = matches!(copy.step, WarmUpStep::Copy | WarmUpStep::Fill(_));
-        let rate = copy.copies_since.filter(|_| copying).and_then(|since| {
+        let copying = matches!(self.step, Step::Copy | Step::Fill(_));
+        let rate = self.copies_since.filter(|_| copying).and_then(|since| {
             let passed = u64::try_from(elapsed(now, since).as_millis()).ok()?;
             done.saturating_mul(1000).checked_div(passed)
         });
@@ -267,17 +245,42 @@ impl Lifecycle {
             left.checked_div(rate)
         });
         Some(WarmUpProgress {
-            donor: copy.donor.name.clone(),
-            stage: copy.step.stage(),
-            started_at: copy.began,
-            attempt: copy.attempt,
+            donor: self.donor.name.clone(),
+            stage: self.step.stage(),
+            started_at: self.began,
+            attempt: self.attempt,
             bytes_done: done,
             bytes_total: total,
             bytes_total_estimated: known.is_none() && total.is_some(),
             bytes_per_second: rate,
             seconds_left: left,
-            lag_bytes: copy.lag,
+            lag_bytes: self.lag,
         })
+    }
+}
+
+/// Keeps following the stream, and reads the donor again after a pause.
+pub(super) fn follow_on(cx: &Context, since: Timestamp) -> Outcome {
+    Outcome::Advance(Step::follow(since, after(cx.now, FOLLOW_PAUSE)))
+}
+
+/// Whether the store already replicates this donor's history, as ordered before a sidecar
+/// restart. Then the copy continues: donor and store agree on an offset or on a full copy, and
+/// the cut checks history, offset and keys. After any failure seen by this sidecar, the copy
+/// starts over, because it may be wrong.
+fn follows_already(cx: &Context, prover: &Prover, donor: &DonorObservation) -> bool {
+    let fresh = cx.store.fresh().filter(|_| prover.failure().is_none());
+    fresh.is_some_and(|info| info.link.is_some() && info.replication_id == donor.replication_id)
+}
+
+/// A donor may hand out a checkpoint that is older than the files that it replaces. A recovery
+/// must then not credit this node with its earlier writes.
+fn track_replaced_files(cx: &mut Context) {
+    let store = cx.store.fresh();
+    let is_replaced =
+        store.is_some_and(|it| it.facts.loading || it.link.is_some_and(|link| link.up));
+    if is_replaced && cx.record.before && !cx.desired.store_has(Ability::RedisReplication) {
+        cx.record.files_replaced(&mut cx.outbox);
     }
 }
 

@@ -1,255 +1,248 @@
-//! A warm-up copies a donor. This file advances its steps.
+//! A warm-up is a state transfer: the store copies a snapshot of a donor, and follows its log.
 //!
-//! - `donor_search`: which donor is copied next, and when
-//! - `attempt`: the state of one attempt
+//! [`WarmUp`] is one attempt, and answers each event with an [`Outcome`]. [`WarmUps`] chooses the
+//! donor, and turns that outcome into a proof or a retry.
+//!
+//! - `attempt`: the steps of one attempt
 //! - `copy`, `cut`: the running copy, and its end
 //! - `fill`: the copy of a store without a replication stream
 //! - `resumption`: going on from the node's own files instead
 //! - `renewal`: giving up a proof after missed writes
-//! - `donor`: this node as a donor
-//! - `home`: the rules for a node that follows another datacenter
 
-pub(crate) mod attempt;
+mod attempt;
 mod copy;
 mod cut;
-pub(crate) mod donor;
-mod donor_search;
-pub(crate) mod fill;
-mod home;
+mod fill;
 mod renewal;
 mod resumption;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{CutPoint, ProofKind, Remedy};
-use jiff::Timestamp;
+use dynomite_api::contract::{ProofKind, REASON_COPIED, REASON_RESUMED, Remedy};
+use dynomite_protocol::backoff::doubled;
 
-use crate::effect::Command;
-use crate::event::DonorSight;
-use crate::lifecycle::Lifecycle;
-use crate::record::ProofRecord;
-use crate::state::State;
-use attempt::{WarmUp, WarmUpStep};
-use donor_search::DonorSearch;
-use renewal::ProofRenewal;
+use crate::context::Context;
+use crate::donor_search::round_pause;
+use crate::process::CopyProgress;
+use crate::proof::{Next, OpeningCause, Prover, new_proof};
+use crate::reason;
+use attempt::Step;
+use copy::STALL_LIMIT;
+use resumption::{resuming_why, source_of_resumption};
 
-/// The pause between two reads of the donor while its stream is followed.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) use attempt::WarmUp;
+pub(crate) use fill::{FillStep, fills_by_key};
+pub(crate) use renewal::{Renewal, give_up_proof};
+pub(crate) use resumption::{check_resumable, leave_for_files, track_resumable};
 
-pub(crate) enum Turn {
+/// The pause after an attempt with too many restarts, which cost the donor several forks. It
+/// doubles.
+const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(10);
+/// The longest such pause, and so the longest needless wait once there is room.
+const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
+
+/// A donor reports its position about so often.
+const LAG_PAUSE: Duration = Duration::from_secs(1);
+
+/// What an event means for an attempt.
+pub(crate) enum Outcome {
     Stay,
-    Advance(WarmUpStep),
+    Advance(Step),
+    /// The store has loaded the snapshot, and follows the donor's stream.
+    Loaded,
+    /// The donor is given up.
     Fail(&'static str, String),
+    /// The attempt ends through no fault of the donor.
+    Abort(&'static str, String),
+    /// The donor does not yet have all that the node's files have.
+    DonorLags,
     /// The node's files must be kept aside before the copy.
     KeepFiles,
     /// The store has caught up from its own files, with so many entries.
     Resumed(u64),
     NotResumed(String),
     CutFailed,
-    /// The store has all items of the donor, and the engine applies writes.
-    Filled,
-    /// The copy is complete, at `cut` if that is known. The engine holds writes until `until`.
-    Whole {
-        until: Timestamp,
-        cut: Option<Box<CutPoint>>,
-    },
+    /// The copy is complete. `true` if its cut was exact.
+    Copied(OpeningCause, bool),
 }
 
 /// The facts about warm-ups that outlast one attempt.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WarmUps {
     /// Attempts that failed since the data was last proven.
-    pub(crate) failed: u32,
+    failed: u32,
     /// Copies in a row that the store did not finish loading.
     not_taken: u32,
-    /// Whether the tunnel may be holding back the donor's stream.
-    pub(crate) stream_held: bool,
-    /// Present while an open node gives up its proof because it has missed writes.
-    renewal: Option<ProofRenewal>,
-    /// Present while the node waits for a donor.
-    search: Option<DonorSearch>,
-    /// Why the node must copy, once that is decided.
-    why_copy: Option<String>,
     last: Option<Remedy>,
-    /// Whether the store was emptied since the engine could last reach it.
-    is_emptied: bool,
 }
 
 impl WarmUps {
-    pub(crate) fn reset_failures(&mut self) {
+    /// Starts a warm-up from the best donor that has not failed in this round, once no pause
+    /// applies.
+    pub(crate) fn begin(&self, cx: &mut Context, prover: &Prover) -> Option<WarmUp> {
+        // A node that resumes costs its donor nothing, so it need not queue.
+        let copies = cx.record.why_copy(&cx.desired).is_some();
+        let not_before = cx.desired.get()?.copy_not_before.filter(|_| copies);
+        if prover.pauses(cx.now) || not_before.is_some_and(|turn| cx.now < turn) {
+            return None;
+        }
+        let (donor, step) = match source_of_resumption(cx) {
+            Some(home) => (home, Step::Resume { is_asked: false }),
+            None => (
+                cx.desired.donor_in_turn(self.failed)?.clone(),
+                Step::Connect,
+            ),
+        };
+        let (reason, message) = if copies {
+            (reason::COPYING, format!("copying {}", donor.name))
+        } else {
+            resuming_why(cx)
+        };
+        cx.inform(reason, message);
+        Some(WarmUp {
+            donor,
+            attempt: self.failed.saturating_add(1),
+            began: cx.now,
+            donor_run: String::new(),
+            donor_history: String::new(),
+            donor_keys: 0,
+            progress: CopyProgress::new(cx.now),
+            lag: None,
+            least_lag: None,
+            donor_bytes: 0,
+            copies_since: None,
+            copies_before: None,
+            patience: STALL_LIMIT,
+            donor_seen: cx.now,
+            followed: false,
+            exposed_at: None,
+            cuts: 0,
+            trouble: None,
+            unaware: Vec::new(),
+            introduced: false,
+            plain: false,
+            is_ahead: false,
+            step,
+        })
+    }
+
+    pub(crate) fn handle_outcome(
+        &mut self,
+        cx: &mut Context,
+        prover: &mut Prover,
+        attempt: &mut WarmUp,
+        outcome: Outcome,
+    ) -> Option<Next> {
+        Some(match outcome {
+            Outcome::Stay => return None,
+            Outcome::Advance(step) => {
+                attempt.step = step;
+                Next::Step
+            }
+            Outcome::Loaded => {
+                self.not_taken = 0;
+                attempt.step = Step::follow(cx.now, cx.now);
+                Next::Step
+            }
+            Outcome::Fail(reason, why) => self.give_up_donor(cx, attempt, reason, &why),
+            Outcome::Abort(reason, message) => Next::Unproven(reason, message),
+            Outcome::CutFailed => {
+                let (reason, why) = attempt.undo_cut(cx)?;
+                self.give_up_donor(cx, attempt, reason, &why)
+            }
+            Outcome::DonorLags => {
+                let message = format!(
+                    "the copy begins when {} has all writes of this node's files",
+                    attempt.donor.name
+                );
+                Next::Backoff(LAG_PAUSE, reason::COPYING, message)
+            }
+            Outcome::KeepFiles => {
+                let message = "the files of the store are kept aside, because they may hold writes \
+                               that the copy lacks";
+                Next::KeepFiles(message.to_owned())
+            }
+            Outcome::Copied(cause, is_exact) => {
+                let proof = new_proof(cx, ProofKind::WarmUp, Some(is_exact))?;
+                let next = prover.prove(cx, proof, cause)?;
+                if let Some(why) = cx.record.why_copy(&cx.desired) {
+                    let message = format!("has copied {}, because {why}", attempt.donor.name);
+                    self.report_success(cx, REASON_COPIED, message);
+                }
+                cx.outbox.open_stream();
+                next
+            }
+            Outcome::Resumed(entries) => {
+                let proof = new_proof(cx, ProofKind::WarmUp, Some(true))?;
+                let message = format!(
+                    "has resumed from its own files, which lacked only {entries} entries of the log"
+                );
+                self.report_success(cx, REASON_RESUMED, message);
+                prover.prove(cx, proof, OpeningCause::Resumption)?
+            }
+            Outcome::NotResumed(why) => {
+                cx.record.require_copy(&mut cx.outbox, &why);
+                if attempt.is_ahead {
+                    let why = format!(
+                        "it may lack writes that this node has on its disk, and this node cannot resume, because {why}"
+                    );
+                    return Some(self.give_up_donor(cx, attempt, reason::DONOR_UNAVAILABLE, &why));
+                }
+                // No donor has refused, so the node has not failed.
+                self.failed = 0;
+                let message = format!("the node copies a replica, because {why}");
+                Next::Unproven(reason::COPYING, message)
+            }
+        })
+    }
+
+    /// Gives up this donor. The next donor is tried, after a pause if all have failed.
+    fn give_up_donor(
+        &mut self,
+        cx: &Context,
+        attempt: &WarmUp,
+        reason: &'static str,
+        why: &str,
+    ) -> Next {
+        let message = format!("copying {}: {why}", attempt.donor.name);
+        self.failed = self.failed.saturating_add(1);
+        let donors = cx.desired.donors_in_round();
+        let pause = if reason == reason::COPY_NOT_TAKEN {
+            // Another donor would fail in the same way.
+            self.not_taken = self.not_taken.saturating_add(1);
+            doubled(NOT_TAKEN_PAUSE, self.not_taken - 1, NOT_TAKEN_PAUSE_LIMIT)
+        } else if self.failed.is_multiple_of(donors) {
+            let rounds = (self.failed / donors).min(10);
+            round_pause(rounds)
+        } else {
+            Duration::ZERO
+        };
+        Next::Backoff(pause, reason, message)
+    }
+
+    fn report_success(&mut self, cx: &mut Context, reason: &'static str, message: String) {
+        cx.inform(reason, format!("the node {message}"));
+        self.last = Some(Remedy {
+            reason: reason.to_owned(),
+            message,
+            at: cx.now,
+        });
+    }
+
+    pub(crate) fn failed(&self) -> u32 {
+        self.failed
+    }
+
+    /// The node has its data, so the next loss begins without a backoff.
+    pub(crate) fn reset(&mut self, cx: &mut Context, prover: &mut Prover) {
         self.failed = 0;
         self.not_taken = 0;
-        self.why_copy = None;
+        prover.forget_failure();
+        cx.record.forget_why_copy();
     }
 
     /// How the last warm-up got the data.
     pub(crate) fn last(&self) -> Option<&Remedy> {
         self.last.as_ref()
-    }
-
-    pub(crate) fn set_emptied(&mut self, is_emptied: bool) {
-        self.is_emptied = is_emptied;
-    }
-
-    /// Forgets a renewal, whatever step it has reached.
-    pub(crate) fn end_renewal(&mut self) {
-        self.renewal = None;
-    }
-}
-
-impl Lifecycle {
-    /// The next state of a node that copies.
-    pub(crate) fn warm_up(&mut self, now: Timestamp) -> Option<State> {
-        self.give_up_copy(now);
-        let State::WarmUp(copy) = &self.state else {
-            return None;
-        };
-        let mut copy = copy.clone();
-        let turn = self.turn(now, &mut copy);
-        self.finish_turn(now, copy, turn)
-    }
-
-    pub(crate) fn turn_copy(&mut self, now: Timestamp, turn: impl FnOnce(&mut WarmUp) -> Turn) {
-        let State::WarmUp(copy) = &self.state else {
-            return;
-        };
-        let mut copy = copy.clone();
-        let turn = turn(&mut copy);
-        if let Some(next) = self.finish_turn(now, copy, turn) {
-            self.state = next;
-        }
-    }
-
-    fn finish_turn(&mut self, now: Timestamp, mut copy: Box<WarmUp>, turn: Turn) -> Option<State> {
-        match turn {
-            Turn::Stay => {
-                self.state = State::WarmUp(copy);
-                None
-            }
-            Turn::Advance(step) => {
-                copy.step = step;
-                Some(State::WarmUp(copy))
-            }
-            Turn::Fail(reason, why) => {
-                self.state = State::WarmUp(copy);
-                self.give_up_donor(now, reason, &why);
-                None
-            }
-            Turn::KeepFiles => {
-                self.begin_keep_aside(now);
-                None
-            }
-            Turn::Filled => self.prove_fill(now),
-            Turn::Resumed(entries) => self.prove_resumed(now, entries),
-            Turn::NotResumed(why) => {
-                self.give_up_resumption(now, &why);
-                None
-            }
-            Turn::CutFailed => {
-                self.cut_failed(now, copy);
-                None
-            }
-            Turn::Whole { until, cut } => {
-                self.state = State::WarmUp(copy);
-                self.prove_copy(now, until, cut)
-            }
-        }
-    }
-
-    fn turn(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
-        if let WarmUpStep::Fill(step) = copy.step {
-            return self.fill_turn(now, copy, step);
-        }
-        if self.hold_has_ended(now, &copy.step) {
-            return Turn::CutFailed;
-        }
-        if self.commands.is_busy() {
-            return Turn::Stay;
-        }
-        if copy.step.cut_until().is_none() {
-            self.command_standby(now);
-            if self.commands.is_busy() {
-                return Turn::Stay;
-            }
-        }
-        if self.fills_by_key() {
-            return self.turn_without_stream(now, copy);
-        }
-        match copy.step.clone() {
-            WarmUpStep::Connect => self.ask(now, Command::ReadDonor),
-            WarmUpStep::Resume { is_asked } => self.resume_turn(now, copy, is_asked),
-            WarmUpStep::Attach => {
-                let why = self.why_copy().unwrap_or("a copy had begun").to_owned();
-                self.rule_out_resumption(&why);
-                self.ask(now, Command::CopyDonor)
-            }
-            WarmUpStep::Copy => self.watch_copy(now, copy),
-            WarmUpStep::Follow { read_at, .. } => self.follow(now, copy, read_at),
-            _ => self.cut_turn(now, copy),
-        }
-    }
-
-    fn warm_up_proof(&self, now: Timestamp, is_exact: bool) -> Option<ProofRecord> {
-        Some(ProofRecord {
-            pod_uid: self.pod_uid.clone(),
-            run_id: self.store.last()?.facts.run_id.clone(),
-            engine: self.engine_process.incarnation()?.to_owned(),
-            kind: ProofKind::WarmUp,
-            since: now,
-            exact: Some(is_exact),
-            restore: None,
-        })
-    }
-
-    pub(crate) fn ask(&mut self, now: Timestamp, command: Command) -> Turn {
-        self.command(now, command);
-        Turn::Stay
-    }
-
-    fn follow(&mut self, now: Timestamp, copy: &mut WarmUp, read_at: Timestamp) -> Turn {
-        match self.store.fresh().and_then(|sight| sight.link) {
-            None => return Turn::Stay,
-            Some(link) if !link.up => {
-                // The store reconnects on its own, and the step `Copy` watches that.
-                copy.progress.at = now;
-                return Turn::Advance(WarmUpStep::Copy);
-            }
-            Some(_) => {}
-        }
-        if read_at > now {
-            return Turn::Stay;
-        }
-        self.ask(now, Command::ReadDonor)
-    }
-
-    /// The donor's store answered.
-    pub(crate) fn read_donor(&mut self, now: Timestamp, donor: &DonorSight) {
-        let State::WarmUp(copy) = &self.state else {
-            return;
-        };
-        let mut copy = copy.clone();
-        // The copy replaces the data, and with it the time at which that data was accepted.
-        if matches!(copy.step, WarmUpStep::Connect) {
-            self.record.accepted = donor.accepted;
-        }
-        let turn = self.donor_turn(now, &mut copy, donor);
-        if let Some(next) = self.finish_turn(now, copy, turn) {
-            self.state = next;
-        }
-    }
-
-    pub(crate) fn warm_up_command_done(&mut self, now: Timestamp, command: &Command) {
-        let State::WarmUp(copy) = &mut self.state else {
-            return;
-        };
-        match (&mut copy.step, command) {
-            (WarmUpStep::Resume { is_asked }, Command::Resume) => *is_asked = true,
-            (WarmUpStep::Attach, Command::CopyDonor) => {
-                copy.step = WarmUpStep::Copy;
-                copy.progress.at = now;
-                copy.copies_since = Some(now);
-            }
-            _ => {}
-        }
     }
 }

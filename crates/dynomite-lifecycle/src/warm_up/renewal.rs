@@ -1,5 +1,5 @@
-//! Giving up a proof after missed writes: find a donor, leave the endpoints, stand by, become
-//! unproven.
+//! The resynchronisation of a stale replica: find a donor, leave the endpoints, stand by, and give
+//! up the proof.
 //!
 //! ```text
 //!   Open --writes missed--> Ask --a donor grants--> Quiet --clients are gone--> Standby --> Unproven
@@ -21,17 +21,18 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Distrust, EngineState};
+use dynomite_api::contract::EngineState;
 use jiff::Timestamp;
 
-use crate::drain::Quiet;
-use crate::effect::Command;
-use crate::health::readiness::Why;
-use crate::health::store_errors::complains;
-use crate::lifecycle::Lifecycle;
+use super::WarmUps;
+use crate::context::Context;
+use crate::donor_search::DonorSearch;
+use crate::drain::ClientDrain;
+use crate::effect::{Command, Why};
+use crate::process::complains;
+use crate::proof::Next;
 use crate::reason;
 use crate::record::ProofRecord;
-use crate::state::State;
 use crate::time::elapsed;
 
 /// After this long, the node gives up its proof even if the engine is not on standby. That takes
@@ -39,52 +40,43 @@ use crate::time::elapsed;
 const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 
 /// The progress of a serving node that gives up its proof.
-#[derive(Clone, Debug)]
-pub(crate) struct ProofRenewal {
-    why: String,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Renewal {
+    /// Why the node has missed writes; `None` while it keeps its proof.
+    why: Option<String>,
     step: RenewalStep,
     /// How many donors refused before one agreed.
     refusals: u32,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 enum RenewalStep {
+    #[default]
     Ask,
     /// Clients go elsewhere and open requests finish. Other racks answer reads.
-    Quiet {
-        since: Timestamp,
-        still: Option<(u64, Timestamp)>,
-    },
+    Quiet(ClientDrain),
     /// The engine is ordered to standby.
-    Standby {
-        since: Timestamp,
-    },
+    Standby { since: Timestamp },
 }
 
-impl Lifecycle {
-    /// The operator's `Distrust`, if it names this proof.
-    pub(crate) fn distrusted(&self, proof: &ProofRecord) -> Option<Distrust> {
-        let distrust = self.desired.as_ref()?.distrust.as_ref()?;
-        let meant = distrust.pod_uid == self.pod_uid && distrust.proof_since == proof.since;
-        meant.then(|| distrust.clone())
+impl Renewal {
+    /// Forgets the renewal, whatever step it has reached.
+    pub(crate) fn cancel(&mut self) {
+        *self = Self::default();
     }
 
     /// Whether the node is on its way out of the endpoints.
-    pub(crate) fn is_leaving_to_renew(&self) -> bool {
-        let renewal = self.warm_ups.renewal.as_ref();
-        renewal.is_some_and(|renewal| !matches!(renewal.step, RenewalStep::Ask))
+    pub(crate) fn is_leaving(&self) -> bool {
+        !matches!(self.step, RenewalStep::Ask)
     }
 
-    pub(crate) fn renewal_why(&self) -> Option<Why> {
-        let State::Open { .. } = &self.state else {
-            return None;
-        };
-        let why = &self.warm_ups.renewal.as_ref()?.why;
-        if self.is_leaving_to_renew() {
+    pub(crate) fn why(&self, search: &DonorSearch) -> Option<Why> {
+        let why = self.why.as_ref()?;
+        if self.is_leaving() {
             let message = format!("leaves the endpoints to warm up again: {why}");
             return Some((reason::WRITES_MISSED, message));
         }
-        let refusal = match self.search_refusal() {
+        let refusal = match search.refusal() {
             None => "a donor is being asked".to_owned(),
             Some(refusal) => format!("no donor yet: {refusal}"),
         };
@@ -93,92 +85,83 @@ impl Lifecycle {
         Some((reason::WRITES_MISSED, message))
     }
 
-    /// The store's error for writes, if replicas may take those writes and the operator cannot
-    /// notice.
-    fn refused_writes(&self) -> Option<String> {
-        let unheard = self.has_replicas() && !self.numbers_writes();
-        let store = self.store.last().filter(|it| unheard && complains(it))?;
-        let complaint = store.facts.complaint.as_ref()?;
-        Some(format!("its store refuses writes: {complaint}"))
-    }
-
-    /// Takes one step towards giving up the proof. Returns whether the node is leaving the
-    /// endpoints.
-    pub(crate) fn renew(&mut self, now: Timestamp, proof: &ProofRecord) -> bool {
-        let complaint = self.refused_writes();
+    /// Takes one step towards giving up the proof, if the node has missed writes.
+    pub(crate) fn advance(
+        &mut self,
+        cx: &mut Context,
+        search: &mut DonorSearch,
+        warm_ups: &mut WarmUps,
+        proof: &ProofRecord,
+    ) -> Option<Next> {
+        let complaint = refused_writes(cx);
         let alone = complaint.is_some();
-        let distrusted = self.distrusted(proof).map(|distrust| distrust.why);
+        let distrusted = cx.desired.distrust(proof).map(|distrust| distrust.why);
         let Some(why) = complaint.or(distrusted) else {
-            let engine = self.engine.fresh().map(|sight| &sight.facts);
+            let engine = cx.engine.fresh().map(|info| &info.facts);
             let resumes = engine.filter(|facts| facts.state == EngineState::Resuming);
-            if self.is_leaving_to_renew()
+            if self.is_leaving()
                 && let Some(facts) = resumes
             {
                 // The engine has taken every write meanwhile, and holds them while it has no store.
                 if facts.store_connected.unwrap_or(true) {
-                    self.command(now, Command::EngineState(EngineState::Normal));
+                    cx.command(Command::EngineState(EngineState::Normal));
                 }
-                return true;
+            } else {
+                self.cancel();
             }
-            self.warm_ups.end_renewal();
-            return false;
+            return None;
         };
-        let (step, mut refusals) = match &self.warm_ups.renewal {
-            Some(renewal) => (renewal.step.clone(), renewal.refusals),
-            None => (RenewalStep::Ask, 0),
-        };
-        let next = match step {
-            RenewalStep::Ask => match self.find_donor(now) {
-                Some(refused) if alone && self.all_donors_grant() => {
-                    self.give_up_proof(now, refused, &why);
-                    return true;
+        let gives_up = match &mut self.step {
+            RenewalStep::Ask => search.poll(cx).is_some_and(|refusals| {
+                self.refusals = refusals;
+                if !alone {
+                    self.step = RenewalStep::Quiet(ClientDrain::new(cx));
                 }
-                Some(refused) if !alone => {
-                    refusals = refused;
-                    RenewalStep::Quiet {
-                        since: now,
-                        still: None,
-                    }
+                alone && search.all_agreed(cx)
+            }),
+            RenewalStep::Quiet(clients) => {
+                redirect_reads(cx);
+                if clients.poll(cx) {
+                    self.step = RenewalStep::Standby { since: cx.now };
                 }
-                // The node keeps serving as usual.
-                _ => RenewalStep::Ask,
-            },
-            RenewalStep::Quiet { since, still } => {
-                self.answer_by_others(now);
-                match self.quiet(now, since, still) {
-                    Quiet::Yes => RenewalStep::Standby { since: now },
-                    Quiet::No(still) => RenewalStep::Quiet { since, still },
-                }
+                false
             }
             RenewalStep::Standby { since } => {
-                if self.stands_by() || elapsed(now, since) >= STANDBY_LIMIT {
-                    self.give_up_proof(now, refusals, &why);
-                    return true;
+                let is_over = cx.stands_by() || elapsed(cx.now, *since) >= STANDBY_LIMIT;
+                if !is_over {
+                    cx.command_standby();
                 }
-                self.command_standby(now);
-                RenewalStep::Standby { since }
+                is_over
             }
         };
-        self.warm_ups.renewal = Some(ProofRenewal {
-            why,
-            step: next,
-            refusals,
-        });
-        self.is_leaving_to_renew()
-    }
-
-    /// Has the engine take writes but send reads to another rack, which has the missed writes.
-    fn answer_by_others(&mut self, now: Timestamp) {
-        if self.numbers_writes() && self.engine_state() == Some(EngineState::Normal) {
-            self.command(now, Command::EngineState(EngineState::Resuming));
+        if gives_up {
+            // The donor that answered is the first to be copied.
+            warm_ups.failed = self.refusals;
+            return Some(give_up_proof(cx, &why));
         }
+        self.why = Some(why);
+        None
     }
+}
 
-    fn give_up_proof(&mut self, now: Timestamp, refusals: u32, why: &str) {
-        // The donor that answered is the first to be copied.
-        self.warm_ups.failed = refusals;
-        self.rule_out_resumption(why);
-        let message = format!("gave up its proof: {why}");
-        self.unprove(now, reason::WRITES_MISSED, message);
+/// The store's error for writes, if replicas may take those writes and the operator cannot
+/// notice.
+fn refused_writes(cx: &Context) -> Option<String> {
+    let unheard = cx.desired.has_replicas() && !cx.numbers_writes();
+    let store = cx.store.last().filter(|it| unheard && complains(it))?;
+    let complaint = store.facts.complaint.as_ref()?;
+    Some(format!("its store refuses writes: {complaint}"))
+}
+
+/// Has the engine take writes but send reads to another rack, which has the missed writes.
+fn redirect_reads(cx: &mut Context) {
+    if cx.numbers_writes() && cx.engine_state() == Some(EngineState::Normal) {
+        cx.command(Command::EngineState(EngineState::Resuming));
     }
+}
+
+/// Ends the proof of a node that has missed writes. Only a copy brings those writes back.
+pub(crate) fn give_up_proof(cx: &mut Context, why: &str) -> Next {
+    cx.record.require_copy(&mut cx.outbox, why);
+    Next::Unproven(reason::WRITES_MISSED, format!("gave up its proof: {why}"))
 }

@@ -1,7 +1,7 @@
 //! The account of the writes in a node's files, and how the next sidecar reports it.
 
 use crate::world::{self, World, desired};
-use dynomite_api::contract::{Account, Permission, ProofKind, Unproven};
+use dynomite_api::contract::{Account, Permission, Persistence, ProofKind, Unproven};
 use dynomite_lifecycle::{Event, ProcessName, Record};
 
 /// A serving node with a volume and numbered writes.
@@ -80,16 +80,40 @@ fn a_node_that_leaves_in_order_notes_its_last_write() {
 
 #[test]
 fn a_store_that_does_not_end_in_order_leaves_no_complete_account() {
-    let mut world = serving();
+    let ends: [fn(&mut World); 3] = [
+        |world| world.kill(ProcessName::Store),
+        |world| world.container_goes(ProcessName::Store),
+        |world| world.exit(ProcessName::Store, "exit status 1".to_owned()),
+    ];
+    for end in ends {
+        let mut world = serving();
+        interrupt_last_save(&mut world, end);
+        assert!(!world.record.account.expect("it is noted").complete);
+    }
+}
+
+fn interrupt_last_save(world: &mut World, end: fn(&mut World)) {
     world.store_saves = true;
     world.send(Event::Terminate);
     world.until("the engine has ended", |world| world.engine.is_none());
     world.steps(10);
     assert!(!world.exited, "its store still saves");
-    world.kill(ProcessName::Store);
+    end(world);
     world.until("the sidecar ends", |world| world.exited);
-    let account = world.record.account.clone().expect("it is noted");
-    assert!(!account.complete);
+}
+
+#[test]
+fn the_writes_of_an_unfinished_snapshot_are_not_in_the_account() {
+    let mut desired = desired();
+    desired.store.persistence = Persistence::Rdb;
+    let mut world = World::new(desired);
+    (world.numbered, world.files) = (true, Some([].into()));
+    world.until_ready();
+    world.steps(60);
+    assert!(world.record.before, "the files hold the copy");
+    let saved = world.record.account.clone();
+    interrupt_last_save(&mut world, |it| it.container_goes(ProcessName::Store));
+    assert_eq!(world.record.account, saved);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A store that refuses writes because its volume is full.
 
 use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
-use dynomite_lifecycle::{Event, ReplicaLink, StoreObservation, StoreSight, reason};
+use dynomite_lifecycle::{Event, ReplicaLink, StoreInfo, StoreObservation, reason};
 
 use crate::world::{World, desired};
 use crate::{copies, distrust, found, kind, numbered, ordered};
@@ -148,15 +148,15 @@ fn the_varying_memory_of_a_refused_store_is_no_progress() {
     let mut world = World::new(desired());
     world.until("a copy", |world| copies(world) == 1);
     world.steps(2);
-    let mut sight = Box::new(StoreSight {
+    let mut observation = Box::new(StoreInfo {
         facts: world.outline().store.expect("it answers"),
         link: Some(ReplicaLink::default()),
-        ..StoreSight::default()
+        ..StoreInfo::default()
     });
     let is_given_up = (1..40).any(|second| {
-        sight.facts.used_memory_bytes = second;
+        observation.facts.used_memory_bytes = second;
         let now = world.now() + std::time::Duration::from_secs(second);
-        let event = Event::Store(StoreObservation::Facts(sight.clone()));
+        let event = Event::Store(StoreObservation::Facts(observation.clone()));
         format!("{:?}", world.life.handle(now, event)).contains(reason::COPY_STALLED)
     });
     assert!(is_given_up);

@@ -1,6 +1,6 @@
 //! Grants: a node serves without a donor only with a permission for its pod.
 
-use dynomite_api::contract::{Awaiting, NodePhase, ProofKind};
+use dynomite_api::contract::{Awaiting, NodePhase, Permission, ProofKind};
 use dynomite_lifecycle::{Beginning, Lifecycle, ProcessName, Record, reason};
 
 use crate::kind;
@@ -53,7 +53,7 @@ fn without_a_grant_and_without_donors_it_waits_and_says_what_helps() {
     assert_eq!(outline.phase, NodePhase::Starting);
     assert_eq!(outline.awaiting, Some(Awaiting::DonorOrGrant));
     assert_eq!(outline.reason, reason::AWAITING_DONOR);
-    assert!(outline.message.contains("accept the loss"), "{outline:?}");
+    assert!(outline.message.ends_with("bring one back"), "{outline:?}");
     assert!(!world.exposed);
 }
 
@@ -184,4 +184,22 @@ fn with_replicas_a_grant_to_accept_local_data_counts_once() {
     assert_eq!(kind(&world), ProofKind::WarmUp);
     world.desire(|desired| desired.grant = None);
     assert_eq!(world.record.used, [bootstrap()], "it can be given again");
+}
+
+#[test]
+fn a_grant_to_accept_local_data_stays_open_until_its_proof_is_on_disk() {
+    let mut desired = desired();
+    desired.grant = Some(accept_local());
+    desired.donors.clear();
+    let mut world = World::unborn(desired);
+    world.disk_full = true;
+    for _ in 0..60 {
+        world.steps(1);
+        let unproven = world.outline().unproven.expect("it has no proof");
+        assert_eq!(unproven.permission, Some(Permission::Open));
+    }
+    world.disk_full = false;
+    world.until_ready();
+    assert_eq!(kind(&world), ProofKind::AcceptedLocal);
+    assert_eq!(world.record.used, [accept_local(), bootstrap()]);
 }

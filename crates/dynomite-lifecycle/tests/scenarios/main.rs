@@ -18,6 +18,7 @@ mod rescale;
 mod restarts;
 mod restore;
 mod settings;
+mod shortages;
 mod slow_requests;
 mod unloadable_files;
 mod warm_up;

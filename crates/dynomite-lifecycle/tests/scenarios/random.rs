@@ -222,16 +222,31 @@ proptest! {
         serve in any::<bool>(),
         history in prop::collection::vec(happening(), 1..40),
     ) {
-        let mut world = World::unborn({
-            let mut desired = desired();
-            desired.grant = Some(bootstrap());
-            desired.serve = serve;
-            desired
-        });
-        for happening in history {
-            happen(&mut world, happening);
-        }
-        heal(&mut world);
-        world.until_ready();
+        check_new_ring(serve, &history);
+    }
+}
+
+fn check_new_ring(serve: bool, history: &[Happening]) {
+    let mut world = World::unborn({
+        let mut desired = desired();
+        desired.grant = Some(bootstrap());
+        desired.serve = serve;
+        desired
+    });
+    for happening in history {
+        happen(&mut world, *happening);
+    }
+    heal(&mut world);
+    world.until_ready();
+}
+
+#[test]
+fn an_engine_opens_only_with_a_connection_to_the_socket_that_is_exposed_now() {
+    use Happening::{Distrust, SidecarRestarts, Time};
+    for steps in 1..60 {
+        check_new_ring(
+            false,
+            &[Time(3), Distrust, Time(steps), SidecarRestarts, Time(1)],
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A node saves the wish of a ring that changes its size, and the keys that a move brings.
+//! A node saves the desired map of a ring that changes its size, and the keys that a move brings.
 
 use dynomite_api::contract::{OrderFacts, OrderPosition, Persistence};
 use dynomite_lifecycle::{DesiredRefusal, accept};
@@ -88,8 +88,8 @@ fn a_wish_never_steps_back() {
         let expected = if is_taken { &given } else { &held };
         assert_eq!(&world.outline().rescale, expected, "{given:?}");
     }
-    let without_wish = accept(POD, Some(&world.desired), &desired());
-    assert_eq!(without_wish, Err(DesiredRefusal::RingMap));
+    let without_map = accept(POD, Some(&world.desired), &desired());
+    assert_eq!(without_map, Err(DesiredRefusal::RingMap));
 }
 
 #[test]

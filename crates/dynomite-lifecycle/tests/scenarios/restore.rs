@@ -7,7 +7,9 @@ use dynomite_api::contract::{
     BackupPlace, EngineState, Hold, HoldStore, NodeDesired, NodePhase, Persistence, ProofKind,
     Provider, RestoreGoal, RestoreOrder, RestoreState,
 };
-use dynomite_lifecycle::{DataSight, Event, LoadStage, ProcessName, Record, WhichData, reason};
+use dynomite_lifecycle::{
+    DataObservation, Event, LoadStage, ProcessName, Record, WhichData, reason,
+};
 
 const RESTORE: &str = "r1";
 
@@ -50,22 +52,22 @@ fn hold() -> Hold {
 
 fn stage(world: &mut World) {
     world.staged = Some(backup());
-    let sight = DataSight::Ready {
+    let observation = DataObservation::Ready {
         restore: RESTORE.to_owned(),
         keys: 3,
         expiring: 1,
     };
-    world.send(Event::Data(WhichData::Staged, sight));
+    world.send(Event::Data(WhichData::Staged, observation));
 }
 
 /// Reports that the node's earlier data is saved in a separate file.
 fn saved(world: &mut World, keys: usize) {
-    let sight = DataSight::Ready {
+    let observation = DataObservation::Ready {
         restore: RESTORE.to_owned(),
         keys: keys as u64,
         expiring: 0,
     };
-    world.send(Event::Data(WhichData::Previous, sight));
+    world.send(Event::Data(WhichData::Previous, observation));
 }
 
 /// The reported state of the load.
@@ -429,11 +431,11 @@ fn data_that_cannot_be_saved_is_not_replaced() {
     tell_alone(&mut world, RestoreGoal::Load, 0);
     world.until("it has begun", |world| world.previous.is_some());
     world.steps(3);
-    let sight = DataSight::Failed {
+    let observation = DataObservation::Failed {
         restore: RESTORE.to_owned(),
         why: "no space".to_owned(),
     };
-    world.send(Event::Data(WhichData::Previous, sight));
+    world.send(Event::Data(WhichData::Previous, observation));
     world.until("held", |world| world.phase() == NodePhase::Held);
     let Some(RestoreState::Failed { touched, .. }) = state(&world) else {
         panic!("{:?}", state(&world));

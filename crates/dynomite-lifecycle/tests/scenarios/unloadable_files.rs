@@ -41,7 +41,7 @@ fn files_that_cannot_be_loaded_stay_where_they_are_until_a_donor_grants() {
         assert_eq!(world.files, files);
         let outline = world.outline();
         assert_eq!(outline.reason, reason::FILES_SPOILT);
-        for words in ["connection refused", "redis-check-aof"] {
+        for words in ["connection refused", "bring a replica back"] {
             assert!(outline.message.contains(words), "{outline:?}");
         }
         let starts = |line: &&String| line.contains("Start(Store)");
@@ -99,7 +99,7 @@ fn the_only_copy_is_never_moved_and_a_person_is_told_what_to_do() {
         desired.donors.clear();
         desired
     }];
-    for mut desired in alone {
+    for (mut desired, is_last_resort) in alone.into_iter().zip([true, false]) {
         desired.grant = Some(accept_local());
         let mut world = World::new(desired);
         world.ring.writes = false;
@@ -110,7 +110,10 @@ fn the_only_copy_is_never_moved_and_a_person_is_told_what_to_do() {
         let outline = world.outline();
         assert_eq!(outline.phase, NodePhase::Failed);
         assert_eq!(outline.reason, reason::FILES_SPOILT);
-        assert!(outline.message.contains("redis-check-aof"), "{outline:?}");
+        for words in ["redis-check-aof", "loses all their keys"] {
+            let is_said = outline.message.contains(words);
+            assert_eq!(is_said, is_last_resort, "{outline:?}");
+        }
         assert_eq!(ordered(&world, "SetAside"), 0);
         assert_eq!(kind(&world), ProofKind::Unproven);
         // Once the files are repaired, the node recovers without further help.

@@ -97,7 +97,10 @@ fn with_no_donor_left_it_says_so_and_goes_on_trying() {
     assert_eq!(outline.phase, NodePhase::Failed);
     assert_eq!(outline.reason, reason::DONOR_UNAVAILABLE);
     assert!(outline.message.contains("copying c"), "{outline:?}");
-    assert!(outline.message.contains("accept the loss"), "{outline:?}");
+    assert!(
+        outline.message.ends_with("check the donors if this lasts"),
+        "{outline:?}"
+    );
     world.steps(600);
     assert!(!world.life.is_ready() && !world.exposed);
     world.ring.reachable = true;

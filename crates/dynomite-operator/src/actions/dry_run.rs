@@ -219,7 +219,7 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
     Some(Obstacle {
         why: format!("no Kubernetes node that it may run on has enough {lacks} left for it"),
         remedy: format!(
-            "Ask for less in spec.store.resources, free some on the nodes, or add a node. Where nodes are added only for pods that wait: kubectl delete pod {} --namespace {}",
+            "Ask for less in spec.store.resources, free some on the nodes, or add a node. Where nodes are added only for pods that wait, delete the pod, which loses data that only its memory has: kubectl delete pod {} --namespace {}",
             goes.name_any(),
             cluster.id.namespace
         ),

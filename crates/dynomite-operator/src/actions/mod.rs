@@ -329,6 +329,9 @@ async fn carry_out(
         Action::IssueCertificates(wanted) => {
             secrets::certificates(ctx, memory, resource, wanted).await
         }
+        Action::SetSecretOwners { seen, owners } => {
+            secrets::set_owners(ctx, memory, namespace, seen, owners).await
+        }
         Action::WriteAccess(write) => access::write(ctx, memory, write).await,
         Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
         Action::HandCredentials {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use dynomite_api::annotations::{FIELD_MANAGER, LABEL_MANAGED_BY};
 use dynomite_api::crd::DynomiteCluster;
-use dynomite_planner::{Cluster, SecretFacts, Seen};
+use dynomite_planner::{Cluster, SecretFacts, Seen, digest};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Api, Patch, PatchParams};
@@ -82,9 +82,24 @@ pub struct Secrets {
     pub node: Read,
     pub admin: Read,
     pub at: Instant,
+    is_expired: bool,
 }
 
 impl Secrets {
+    /// Makes the next pass read the Secrets again.
+    pub(super) fn expire(&mut self) {
+        self.is_expired = true;
+    }
+
+    /// Whether a Secret has only other owners. Kubernetes may be about to delete it.
+    fn has_foreign(&self, cluster: &Cluster) -> bool {
+        self.held()
+            .map(ResourceExt::owner_references)
+            .any(|owners| {
+                !owners.is_empty() && owners.iter().all(|owner| owner.uid != cluster.id.uid)
+            })
+    }
+
     fn has_damaged_ca(&self) -> bool {
         matches!(&self.ca, Ok(Some(ca)) if ca.facts.ca_renewal.is_none())
     }
@@ -148,9 +163,10 @@ fn guard_of(ctx: &Context, cluster: &Cluster, secrets: &Secrets) -> Guard {
 
 /// Reads the Secrets again if one was deleted or the cache is too old.
 pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: Instant) {
-    if let Some(held) = &memory.secrets {
+    if let Some(held) = memory.secrets.as_ref().filter(|held| !held.is_expired) {
         let pause = match guard_of(ctx, cluster, held) {
             _ if held.all().iter().any(|read| read.is_err()) => AGAIN,
+            _ if held.has_foreign(cluster) && !cluster.paused() => AGAIN,
             Guard::Stands if held.has_damaged_ca() => UNGUARDED,
             Guard::Stands => EDITED,
             _ if memory.guard_refused.is_some() => REFUSED,
@@ -187,6 +203,7 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
         node: understood(node, was_node, CachedSecret::leaf),
         admin: understood(admin, was_admin, CachedSecret::leaf),
         at: now,
+        is_expired: false,
     };
     memory.secrets = Some(secrets.with_ca_from_copy());
 }
@@ -302,15 +319,16 @@ pub fn node_client(memory: &mut Memory) -> Result<Arc<NodeClient>, String> {
         Some(Err(why)) => return Err(format!("the operator's certificate is unknown: {why}")),
         Some(Ok(None)) | None => return Err("there are no certificates yet".to_owned()),
     };
-    let version = secret.resource_version().unwrap_or_default();
+    // A client keeps only one earlier CA, which a change of the Secret's owners must not push out.
+    let content = digest(&secret.data);
     if let Some((made_from, client)) = &memory.nodes
-        && *made_from == version
+        && *made_from == content
     {
         return Ok(Arc::clone(client));
     }
     let earlier = memory.nodes.take().map(|(_, client)| client);
     let client = NodeClient::new(secret).map_err(|error| error.to_string())?;
     let client = Arc::new(client.after(earlier.as_deref()));
-    memory.nodes = Some((version, Arc::clone(&client)));
+    memory.nodes = Some((content, Arc::clone(&client)));
     Ok(client)
 }

@@ -10,12 +10,12 @@ use dynomite_api::annotations::{
     LABEL_NAME,
 };
 use dynomite_api::crd::DynomiteCluster;
-use dynomite_planner::Certificates;
+use dynomite_planner::{AsSeen, Certificates};
 use futures::FutureExt as _;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
@@ -23,7 +23,7 @@ use serde_json::json;
 use super::authority::{self, KEY_CA};
 use super::cache::CachedSecret;
 use crate::actions::{ApplyError, at_once};
-use crate::reconcile::context::{Context, Memory, post_parameters};
+use crate::reconcile::context::{Context, Memory, patch_parameters, post_parameters};
 use crate::watch::cache::ClusterKey;
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
@@ -121,6 +121,27 @@ async fn write(
         api.create(&post_parameters(), &secret).await
     };
     written.map_err(ApplyError::of_write)
+}
+
+/// Replaces the owners of the observed version of a Secret.
+pub async fn set_owners(
+    ctx: &Context,
+    memory: &mut Memory,
+    namespace: &str,
+    seen: &AsSeen,
+    owners: &[OwnerReference],
+) -> Result<(), ApplyError> {
+    ctx.leadership.check()?;
+    // After a write, and after a conflict, the cached version is outdated.
+    memory.access.expire();
+    if let Some(secrets) = &mut memory.secrets {
+        secrets.expire();
+    }
+    let metadata = json!({"resourceVersion": seen.version, "ownerReferences": owners});
+    let patch = Patch::Merge(json!({"metadata": metadata}));
+    let api: Api<Secret> = ctx.api(namespace);
+    let written = api.patch(&seen.name, &patch_parameters(), &patch).await;
+    written.map(drop).map_err(ApplyError::of_write)
 }
 
 /// The labels of the Secrets, and of the `ConfigMap` that they own.

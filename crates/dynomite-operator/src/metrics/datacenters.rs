@@ -118,6 +118,7 @@ fn float(count: u64) -> f64 {
 struct RemoteLabels {
     namespace: String,
     cluster: String,
+    ring: String,
     remote: String,
 }
 
@@ -196,6 +197,7 @@ impl DatacenterMetrics {
             let labels = RemoteLabels {
                 namespace: key.namespace.clone(),
                 cluster: key.name.clone(),
+                ring: key.name.clone(),
                 remote: remote.clone(),
             };
             for (gauges, (.., read)) in self.of_remote.iter().zip(OF_REMOTE) {
@@ -277,12 +279,14 @@ pub(super) mod tests {
         let has = |text: &str| metrics.text().expect("text").contains(text);
         show(&metrics, &key);
         assert!(has(
-            r#"lag_seconds{namespace="n",cluster="c",remote="dc2"} 1.5"#
+            r#"lag_seconds{namespace="n",cluster="c",ring="c",remote="dc2"} 1.5"#
         ));
         assert!(has(
-            r#"backlog_ratio{namespace="n",cluster="c",remote="dc2"} 0.25"#
+            r#"backlog_ratio{namespace="n",cluster="c",ring="c",remote="dc2"} 0.25"#
         ));
-        assert!(has(r#"journal_ratio{namespace="n",cluster="c"} 0.8"#));
+        assert!(has(
+            r#"journal_ratio{namespace="n",cluster="c",ring="c"} 0.8"#
+        ));
         metrics.forget(&key);
         assert!(!has("cluster="));
     }

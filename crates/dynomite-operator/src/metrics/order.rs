@@ -37,7 +37,7 @@ pub(super) fn replicas(status: &DynomiteClusterStatus, observed: &Observed) -> V
             token: node.token,
             leads: order.role == OrderRole::Leader && order.majority,
             term: position.elected.term.election(),
-            last_entry: position.last,
+            last_entry: position.last.0,
         })
     };
     status
@@ -100,6 +100,7 @@ impl OrderMetrics {
             let labels = NodeLabels {
                 namespace: key.namespace.clone(),
                 cluster: key.name.clone(),
+                ring: key.name.clone(),
                 node: replica.node.clone(),
             };
             let lag = leader.last_entry.saturating_sub(replica.last_entry);
@@ -154,7 +155,9 @@ pub(super) mod tests {
         for term in [4, 4, 6, 6] {
             metrics.order.update(&key, &pair(term));
         }
-        assert!(has(r#"elections_total{namespace="n",cluster="c"} 1"#));
+        assert!(has(
+            r#"elections_total{namespace="n",cluster="c",ring="c"} 1"#
+        ));
         assert!(has(r#"node="b"} 3"#));
         metrics.order.update(&key, &pair(6)[1..]);
         assert!(!has("node="));

@@ -26,6 +26,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
+use super::patience::{EXTRA_MAX, Patience};
 use crate::certificates::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::reconcile::context::lock;
 
@@ -100,6 +101,7 @@ pub struct NodeClient {
     port: u16,
     /// Open connections by pod UID, each with the address it leads to.
     open: Mutex<HashMap<String, (IpAddr, Sender)>>,
+    patience: Mutex<Patience>,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -135,6 +137,7 @@ impl NodeClient {
             earlier: None,
             port,
             open: Mutex::new(HashMap::new()),
+            patience: Mutex::default(),
         })
     }
 
@@ -146,9 +149,39 @@ impl NodeClient {
     }
 
     /// The node's report; an answer of another pod at the same address is an error.
-    pub async fn report(&self, target: &Target) -> Result<NodeReport, NodeError> {
+    ///
+    /// The request goes on after its deadline, to find out whether the node is only slow. A late
+    /// report is dropped, because the operator may have acted since.
+    pub async fn report(self: &Arc<Self>, target: &Target) -> Result<NodeReport, NodeError> {
+        let (client, asked) = (Arc::clone(self), target.clone());
+        let request = tokio::spawn(async move { client.read_report(&asked).await });
+        let answer = async { request.await.unwrap_or(Err(NodeError::Broken)) };
+        self.patiently(target, REPORT_DEADLINE, answer).await
+    }
+
+    /// Like [`within`], with the extra time of a slow node.
+    async fn patiently<T>(
+        &self,
+        target: &Target,
+        deadline: Duration,
+        work: impl Future<Output = Result<T, NodeError>>,
+    ) -> Result<T, NodeError> {
+        let begun = Instant::now();
+        let extra = lock(&self.patience).extra(&target.pod_uid, begun);
+        match within(deadline + extra, work).await {
+            Err(NodeError::Deadline(_)) => {
+                lock(&self.patience).note_timeout(&target.pod_uid, begun);
+                Err(NodeError::Deadline(deadline))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn read_report(&self, target: &Target) -> Result<NodeReport, NodeError> {
+        let begun = Instant::now();
         let request = self.send(target, Method::GET, PATH_REPORT, Bytes::new());
-        let (status, body) = within(REPORT_DEADLINE, request).await?;
+        let (status, body) = within(REPORT_DEADLINE + EXTRA_MAX, request).await?;
+        lock(&self.patience).note_answer(&target.pod_uid, begun.elapsed(), Instant::now());
         if status != StatusCode::OK {
             return Err(NodeError::Status(status, first_line(&body)));
         }
@@ -165,7 +198,7 @@ impl NodeClient {
         desired: &NodeDesired,
     ) -> Result<Assigned, NodeError> {
         let request = self.send(target, Method::PUT, PATH_DESIRED, json(desired)?);
-        let (status, body) = within(ASSIGN_DEADLINE, request).await?;
+        let (status, body) = self.patiently(target, ASSIGN_DEADLINE, request).await?;
         match status {
             StatusCode::CONFLICT => Ok(Assigned::Conflict(words(&body))),
             status if status.is_success() => Ok(Assigned::Accepted),
@@ -179,7 +212,7 @@ impl NodeClient {
         credentials: &Credentials,
     ) -> Result<(), NodeError> {
         let request = self.send(target, Method::PUT, PATH_CREDENTIALS, json(credentials)?);
-        match within(ASSIGN_DEADLINE, request).await? {
+        match self.patiently(target, ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
             // The body may echo the credentials.
             (status, _) => Err(NodeError::Status(status, "the credentials".to_owned())),
@@ -188,7 +221,7 @@ impl NodeClient {
 
     pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), NodeError> {
         let request = self.send(target, Method::PUT, PATH_CALLS, json(answer)?);
-        match within(ASSIGN_DEADLINE, request).await? {
+        match self.patiently(target, ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
             (status, body) => Err(NodeError::Status(status, words(&body))),
         }

@@ -210,7 +210,7 @@ async fn ask_all(
     reports
 }
 
-async fn ask(client: &NodeClient, target: &Target) -> Answer {
+async fn ask(client: &Arc<NodeClient>, target: &Target) -> Answer {
     match client.report(target).await {
         Ok(report) => Answer::Report(Box::new(report)),
         Err(error @ NodeError::Deadline(_)) => Answer::Hung(error.to_string()),

@@ -159,7 +159,7 @@ pub struct Memory {
     pub guard_refused: Option<Instant>,
     /// Since when nodes have been silent and waits have lasted.
     pub patience: GracePeriods,
-    /// The version of the CA's Secret, and the node client made from it.
+    /// A digest of the CA's Secret, and the node client made from it.
     pub nodes: Option<(String, Arc<NodeClient>)>,
     pub pauses: Pauses,
     /// Objects without our label that occupy names which the ring needs.

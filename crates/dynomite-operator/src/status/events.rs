@@ -2,7 +2,9 @@
 //! writes no Events.
 
 use dynomite_api::contract::{HomeRole, NodePhase, REASON_RESUMED};
-use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, NodeStatus, condition};
+use dynomite_api::crd::{
+    ConditionType, DynomiteClusterStatus, NodeStatus, RemedyStatus, condition,
+};
 use dynomite_planner::POD_TERMINATES;
 
 /// The limit on node Events in one reconcile. When a whole ring fails, hundreds of
@@ -32,7 +34,7 @@ pub enum EventReason {
     NodeFinding,
     /// A finding ends.
     NodeFindingOver,
-    /// Warning: a node restarted a hung process, moved files aside, or evicted most of a copy.
+    /// Warning: a node restarted a hung or killed process, moved files aside, or evicted most of a copy.
     NodeRemedy,
     /// Warning: a token cannot be served.
     Unavailable,
@@ -253,7 +255,10 @@ fn remedies<'a>(
     was: &'a NodeStatus,
     is: &'a NodeStatus,
 ) -> impl Iterator<Item = (EventReason, String)> + 'a {
-    let fresh = is.remedies.iter().filter(|r| !was.remedies.contains(r));
+    // The API server keeps whole seconds.
+    let key = |it: &'a RemedyStatus| (it.at.0.as_second(), &it.message);
+    let is_fresh = move |it: &&'a RemedyStatus| was.remedies.iter().all(|old| key(old) != key(it));
+    let fresh = is.remedies.iter().filter(is_fresh);
     fresh.map(|remedy| {
         let words = format!("node {}: {}: {}", is.name, remedy.reason, remedy.message);
         (EventReason::NodeRemedy, words)
@@ -312,7 +317,7 @@ fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String
 #[cfg(test)]
 mod tests {
     use dynomite_api::Token;
-    use dynomite_api::crd::{FindingStatus, RackStatus, RemedyStatus, set_condition};
+    use dynomite_api::crd::{FindingStatus, RackStatus, set_condition};
     use jiff::{SignedDuration, Timestamp};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -535,6 +540,7 @@ mod tests {
         assert_eq!(told[0].reason, EventReason::NodeRemedy);
         assert_eq!(told[0].message, "node x: StoreHangs: it is restarted");
         let mut again = new.clone();
+        again.racks[0].nodes[0].remedies[0].at.0 += SignedDuration::from_millis(300);
         again.racks[0].nodes[0].remedies.push(remedy(61));
         assert_eq!(reasons(&new, &again), [EventReason::NodeRemedy]);
         assert!(reasons(&again, &again).is_empty());

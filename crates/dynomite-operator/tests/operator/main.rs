@@ -2,6 +2,7 @@
 //! `manifests` and `nodes` test the shipped files and the calls to sidecars.
 
 mod certificates;
+mod credentials;
 mod dependents;
 mod events;
 mod manifests;
@@ -83,6 +84,7 @@ fn show(server: &Server, ctx: &Context) {
     show_kind(&objects, "services", &world.services, true);
     show_kind(&objects, "configmaps", &world.config_maps, true);
     show_kind(&objects, "poddisruptionbudgets", &world.budgets, true);
+    show_kind(&objects, "persistentvolumeclaims", &world.claims, false);
     show_kind(&objects, "pods", &world.pods, false);
 }
 
@@ -675,7 +677,7 @@ async fn the_status_follows_the_cluster_it_was_made_from() {
         name: "ring".into(),
     };
     assert!(text.contains(&format!(
-        "dynomite_cluster_nodes{{namespace=\"{}\",cluster=\"{}\"}} 6",
+        "dynomite_cluster_nodes{{namespace=\"{0}\",cluster=\"{1}\",ring=\"{1}\"}} 6",
         key.namespace, key.name
     )));
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::Token;
@@ -59,6 +60,8 @@ enum Manner {
     CloseEachTime,
     Refuse,
     Hang,
+    /// It answers after the usual deadline.
+    Late,
 }
 
 struct Node {
@@ -118,6 +121,9 @@ async fn answer(
     request.into_body().collect().await?;
     if manner == Manner::Hang {
         std::future::pending::<()>().await;
+    }
+    if manner == Manner::Late {
+        tokio::time::sleep(Duration::from_millis(1200)).await;
     }
     let (status, body) = match (manner, method) {
         (Manner::Refuse, Method::PUT) => (StatusCode::CONFLICT, "{}".to_owned()),
@@ -202,8 +208,8 @@ fn target(pod_uid: &str) -> Target {
     }
 }
 
-fn client(ca: &Secret, node: &Node) -> NodeClient {
-    NodeClient::with_port(ca, node.port).expect("a client")
+fn client(ca: &Secret, node: &Node) -> Arc<NodeClient> {
+    Arc::new(NodeClient::with_port(ca, node.port).expect("a client"))
 }
 
 #[tokio::test]
@@ -276,6 +282,16 @@ async fn a_node_that_hangs_costs_a_second() {
     let node = node(&secrets.node, &secrets.ca, Manner::Hang).await;
     let result = client(&secrets.ca, &node).report(&target("pod-1")).await;
     assert!(matches!(result, Err(NodeError::Deadline(_))), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_always_answers_late_is_heard() {
+    let secrets = secrets();
+    let node = node(&secrets.node, &secrets.ca, Manner::Late).await;
+    let client = client(&secrets.ca, &node);
+    let heard = async { while client.report(&target("pod-1")).await.is_err() {} };
+    let heard = tokio::time::timeout(Duration::from_mins(1), heard).await;
+    assert!(heard.is_ok(), "the node was never heard");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Slows elections down when they follow each other. On an overloaded machine every leader seems
+//! Exponential backoff for elections that follow each other. On an overloaded machine every leader seems
 //! silent, and each election adds load, because all open requests are sent again.
 
 use crate::limits::{MOST_PATIENCE, SECOND, SILENT};
@@ -51,6 +51,7 @@ impl ElectionBackoff {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

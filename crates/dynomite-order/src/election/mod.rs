@@ -1,18 +1,12 @@
-//! Elects the leader. Everything is decided from the statuses of the other replicas.
-//!
-//! ```text
-//!   a majority hears no leader ─▶ the best of them stands ─▶ the others promise ─▶ it leads
-//! ```
-//!
-//! A replica stands only if it would win, so a replica that was cut off disturbs no leader.
+//! Raft's current term, vote and election timers. [`rules::election`](crate::rules::election) decides when they change.
 
 mod backoff;
-pub(crate) mod rules;
 
 use dynomite_protocol::order::Term;
 
 use self::backoff::ElectionBackoff;
-use crate::limits::{SILENT, SLOW_VOTE};
+use crate::interface::{NodeId, streak};
+use crate::limits::SILENT;
 
 /// A replica's promise, its candidacy, and the timers of both.
 #[derive(Debug, Clone, Default)]
@@ -26,21 +20,20 @@ pub(crate) struct Election {
     leaderless: u32,
     without_majority: u32,
     /// The replica that should lead next, and for how many more ticks that is said.
-    successor: Option<(u64, u32)>,
+    successor: Option<(NodeId, u32)>,
     backoff: ElectionBackoff,
     /// This start has promised never to vote or confirm again.
-    farewell: bool,
+    clean_shutdown: bool,
 }
 
 /// What held at one tick.
 #[derive(Clone, Copy)]
-#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct Outlook {
-    could_win: bool,
-    is_leaderless: bool,
-    has_quorum: bool,
-    /// A vote may be on its way to a slow volume.
-    awaits_volume: bool,
+    pub could_win: bool,
+    pub is_leaderless: bool,
+    pub has_quorum: bool,
+    /// Ticks after which a candidate gives up.
+    pub vote_ticks: u32,
 }
 
 impl Election {
@@ -48,7 +41,7 @@ impl Election {
         self.promised
     }
 
-    pub(crate) fn stands(&self) -> bool {
+    pub(crate) fn is_candidate(&self) -> bool {
         self.candidacy.is_some()
     }
 
@@ -58,16 +51,16 @@ impl Election {
     }
 
     /// Asks for votes in a term above the promised one.
-    pub(crate) fn stand(&mut self, term: Term) {
+    pub(crate) fn campaign(&mut self, term: Term) {
         (self.promised, self.candidacy, self.electable) = (term, Some(0), 0);
     }
 
-    pub(crate) fn say_farewell(&mut self) {
-        self.farewell = true;
+    pub(crate) fn shut_down(&mut self) {
+        self.clean_shutdown = true;
     }
 
-    pub(crate) fn has_said_farewell(&self) -> bool {
-        self.farewell
+    pub(crate) fn has_shut_down(&self) -> bool {
+        self.clean_shutdown
     }
 
     pub(crate) fn end_candidacy(&mut self) {
@@ -79,6 +72,9 @@ impl Election {
     /// That ends a candidacy, which is for one term and one position. With a later promise, the
     /// candidate would count the votes for that term's leader as its own. With a later position, it
     /// could win over a replica that has meanwhile admitted one of its restarted voters.
+    ///
+    /// For example, A is a candidate in (5, A), and gets an entry of (6, B). Its peers promise (6, B), and now
+    /// so does A. If A stayed a candidate, it would find a majority for its promise, and lead B's term.
     pub(crate) fn learn(&mut self, term: Term) {
         if term.is_elected() {
             (self.promised, self.candidacy) = (self.promised.max(term), None);
@@ -90,7 +86,7 @@ impl Election {
         self.backoff.note_term(self.promised.counter);
     }
 
-    pub(crate) fn may_stand_again(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         self.backoff.allows_election()
     }
 
@@ -98,13 +94,21 @@ impl Election {
         self.backoff.patience()
     }
 
-    /// The replica that this replica has resigned for; 0 for any.
-    pub(crate) fn successor(&self) -> u64 {
-        self.successor.map_or(0, |(id, _)| id)
+    /// The replica that this replica has resigned for, or [`NodeId::NONE`].
+    pub(crate) fn successor(&self) -> NodeId {
+        self.successor.map_or(NodeId::NONE, |(id, _)| id)
     }
 
-    pub(crate) fn name_successor(&mut self, id: Option<u64>) {
+    pub(crate) fn name_successor(&mut self, id: Option<NodeId>) {
         self.successor = id.map(|id| (id, SILENT));
+    }
+
+    pub(crate) fn ticks_electable(&self) -> u32 {
+        self.electable
+    }
+
+    pub(crate) fn ticks_leaderless(&self) -> u32 {
+        self.leaderless
     }
 
     pub(crate) fn ticks_without_majority(&self) -> u32 {
@@ -126,19 +130,14 @@ impl Election {
     }
 
     pub(crate) fn tick(&mut self, outlook: Outlook) {
-        let count = |ticks: u32, goes_on: bool| if goes_on { ticks.saturating_add(1) } else { 0 };
         self.backoff.tick();
-        self.candidacy = self.candidacy.map(|ticks| ticks + 1).filter(|ticks| {
-            *ticks
-                < if outlook.awaits_volume {
-                    SLOW_VOTE
-                } else {
-                    SILENT
-                }
-        });
-        self.electable = count(self.electable, outlook.could_win);
-        self.leaderless = count(self.leaderless, outlook.is_leaderless);
-        self.without_majority = count(self.without_majority, !outlook.has_quorum);
+        self.candidacy = self
+            .candidacy
+            .map(|it| it + 1)
+            .filter(|it| *it < outlook.vote_ticks);
+        self.electable = streak(self.electable, outlook.could_win);
+        self.leaderless = streak(self.leaderless, outlook.is_leaderless);
+        self.without_majority = streak(self.without_majority, !outlook.has_quorum);
         self.successor = self
             .successor
             .and_then(|(id, ticks)| Some((id, ticks.checked_sub(1)?)));

@@ -3,8 +3,8 @@
 //! Committed entries are the same everywhere, so any peer may give any piece. The replica joins its leader
 //! as soon as the leader's log reaches back to it.
 
-use crate::PeerId;
 use crate::group::{Group, Peer};
+use crate::interface::PeerId;
 use crate::limits::FETCH;
 use crate::log::Log;
 use crate::message::Body;
@@ -22,14 +22,19 @@ impl Backfill {
     /// The peer to ask for the next entry. A follower has more time than a leader.
     fn source(&self, group: &Group, log: &Log) -> Option<PeerId> {
         let rank = |peer: &Peer| {
-            let (stance, at) = peer
+            let (state, at) = peer
                 .with_log()
                 .filter(|_| !self.lacking.contains(&peer.id()))?;
-            let may_have =
-                stance.has_backlog && at.history == log.history() && at.committed > log.last();
-            may_have.then_some((stance.leads.is_some(), peer.id()))
+            let may_have = state.volume.has_backlog
+                && at.history == log.history()
+                && at.committed > log.last();
+            may_have.then_some((state.leads().is_some(), peer.id()))
         };
         group.peers().filter_map(rank).min().map(|(_, id)| id)
+    }
+
+    pub(crate) fn start_over(&mut self) {
+        *self = Self::default();
     }
 
     pub(crate) fn has_hope(&self, group: &Group, log: &Log) -> bool {
@@ -47,7 +52,7 @@ impl Backfill {
 
     pub(crate) fn note_answer(&mut self, from: PeerId, has_entries: bool) {
         if has_entries {
-            *self = Self::default();
+            self.start_over();
         } else if self.asked.take_if(|(peer, _)| *peer == from).is_some() {
             self.lacking.push(from);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_protocol::order::Term;
 
 use super::backfill::Backfill;
-use crate::Now;
+use crate::interface::Now;
 use crate::limits::LAGGING;
 
 /// What keeps a replica from following the leaders that it hears.
@@ -22,7 +22,7 @@ pub(crate) enum Gap {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
-    backfill: Backfill,
+
     /// The term of a leader for which the uncommitted suffix is too large.
     unrepairable: Option<Term>,
     /// When the store last had all entries of the leader.
@@ -30,26 +30,18 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    pub(crate) fn set_gap(&mut self, gap: Gap) {
+    pub(crate) fn set_gap(&mut self, gap: Gap, backfill: &mut Backfill) {
         if matches!(gap, Gap::TooFar { .. }) && !self.is_too_far() {
             tracing::info!(
                 "the leader's log does not continue this store: it needs a backlog or a copy"
             );
-            self.backfill = Backfill::default();
+            backfill.start_over();
         }
         self.gap = gap;
     }
 
     pub(crate) fn is_too_far(&self) -> bool {
         matches!(self.gap, Gap::TooFar { .. })
-    }
-
-    pub(crate) fn backfill(&self) -> &Backfill {
-        &self.backfill
-    }
-
-    pub(crate) fn backfill_mut(&mut self) -> &mut Backfill {
-        &mut self.backfill
     }
 
     pub(crate) fn is_apart(&self) -> bool {
@@ -60,7 +52,7 @@ impl Lag {
         self.unrepairable = Some(term);
     }
 
-    pub(super) fn is_repairable_in(&self, term: Term) -> bool {
+    pub(crate) fn is_repairable_in(&self, term: Term) -> bool {
         self.unrepairable != Some(term)
     }
 

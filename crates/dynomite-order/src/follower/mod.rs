@@ -1,21 +1,19 @@
 //! The follower: joins its leader, takes entries, and confirms those that its store has executed.
 
 mod backfill;
-mod choice;
 mod lag;
 
 use std::time::Duration;
 
-use dynomite_protocol::order::{EntryId, Term};
+use dynomite_protocol::order::{EntryId, LogIndex, Term};
 
-pub(crate) use self::choice::{choose_leader, common_entry};
-pub(crate) use self::lag::Lag;
+pub(crate) use self::backfill::Backfill;
+pub(crate) use self::lag::{Gap, Lag};
 use crate::group::{Group, Peer};
+use crate::interface::{Attempt, Now, Operation, PeerId, Uptime, in_messages};
 use crate::log::Log;
 use crate::message::{Body, Join};
-use crate::now::{Now, millis};
 use crate::output::Outbox;
-use crate::{Operation, PeerId, in_messages};
 
 /// Each request to join has a new `attempt`, and all later messages name it. So no message of an
 /// earlier leader, term or connection is mistaken for a present one.
@@ -23,16 +21,16 @@ use crate::{Operation, PeerId, in_messages};
 enum Stage {
     /// The store must first follow, and execute the own log.
     Preparing,
-    /// It has asked, at our `stamp`, for the entries after `common`.
+    /// It has asked, at our `sent_at`, for the entries after `common`.
     Joining {
-        attempt: u64,
-        stamp: u64,
+        attempt: Attempt,
+        sent_at: Uptime,
         common: EntryId,
     },
     /// The own log is a prefix of the leader's.
     Joined {
-        attempt: u64,
-        confirmed: Option<u64>,
+        attempt: Attempt,
+        confirmed: Option<LogIndex>,
     },
 }
 
@@ -42,11 +40,11 @@ pub(crate) struct Follower {
     term: Term,
     stage: Stage,
     /// The leader's last entry at some moment. The store was in sync then, once it has this entry.
-    goal: Option<(u64, Duration)>,
+    goal: Option<(LogIndex, Duration)>,
     /// The leader's last entry at a moment after this replica had joined.
-    end_after_join: Option<u64>,
+    end_after_join: Option<LogIndex>,
     /// The last entry whose confirmation the leader waits for.
-    awaited: u64,
+    awaited: LogIndex,
 }
 
 impl Follower {
@@ -57,7 +55,7 @@ impl Follower {
             stage: Stage::Preparing,
             goal: None,
             end_after_join: None,
-            awaited: 0,
+            awaited: LogIndex::ZERO,
         }
     }
 
@@ -90,21 +88,21 @@ impl Follower {
     }
 
     /// Whether it takes the entries and answers of a message with this attempt.
-    pub(crate) fn accepts(&self, named: u64) -> bool {
+    pub(crate) fn accepts(&self, named: Attempt) -> bool {
         matches!(self.stage, Stage::Joined { attempt, .. } if attempt == named)
     }
 
     pub(crate) fn join(&mut self, now: Now, join: Join, out: &mut Outbox) {
         self.stage = Stage::Joining {
             attempt: join.attempt,
-            stamp: millis(now.since_start),
+            sent_at: now.uptime(),
             common: join.common,
         };
         out.send(self.leader, Body::Join(Box::new(join)));
     }
 
     /// The common entry of the open request to join, if it has this attempt.
-    pub(crate) fn awaits_welcome(&self, named: u64) -> Option<EntryId> {
+    pub(crate) fn awaits_welcome(&self, named: Attempt) -> Option<EntryId> {
         match self.stage {
             Stage::Joining {
                 attempt, common, ..
@@ -113,7 +111,7 @@ impl Follower {
         }
     }
 
-    pub(crate) fn note_welcome(&mut self, attempt: u64) {
+    pub(crate) fn note_welcome(&mut self, attempt: Attempt) {
         self.stage = Stage::Joined {
             attempt,
             confirmed: None,
@@ -124,7 +122,7 @@ impl Follower {
     pub(crate) fn note_status(&mut self, now: Now, peer: &Peer, log: &mut Log) -> bool {
         let status = peer
             .status()
-            .filter(|it| it.stance.leads == Some(self.term));
+            .filter(|it| it.state.leads() == Some(self.term));
         let Some(status) = status.filter(|_| peer.id() == self.leader) else {
             return false;
         };
@@ -137,12 +135,12 @@ impl Follower {
                 return status.admits;
             }
             Stage::Joined { .. } => true,
-            // The leader has read all up to the echoed stamp, so the request or its answer is lost.
-            Stage::Joining { attempt, stamp, .. } => {
-                attempt != status.joined && peer.echo() > stamp
-            }
+            // The leader has read all up to the echoed timestamp, so the request or its answer is lost.
+            Stage::Joining {
+                attempt, sent_at, ..
+            } => attempt != status.joined && peer.echo() > sent_at,
             // The leader still serves an earlier attempt.
-            Stage::Preparing => status.joined != 0 && peer.echo() > 0,
+            Stage::Preparing => status.joined != Attempt::NONE && peer.echo() > Uptime(0),
         };
         if is_out_of_step {
             self.start_over();
@@ -151,13 +149,13 @@ impl Follower {
     }
 
     /// Whether the store has all that an elected leader had when this replica joined it.
-    pub(crate) fn has_caught_up(&self, applied: u64) -> bool {
+    pub(crate) fn has_caught_up(&self, applied: LogIndex) -> bool {
         self.term.is_elected() && self.end_after_join.is_some_and(|end| end <= applied)
     }
 
     /// Whether an admitted follower knows that the entry `applied` is committed: the leader has it
     /// too, and two replicas are a majority. As in Raft, only entries of the present term are counted.
-    pub(crate) fn completes_majority(&self, group: &Group, log: &Log, applied: u64) -> bool {
+    pub(crate) fn completes_majority(&self, group: &Group, log: &Log, applied: LogIndex) -> bool {
         let both_vote = group.votes() && self.leader_in(group).is_some_and(Peer::votes);
         self.has_joined()
             && group.majority() == 2
@@ -166,12 +164,18 @@ impl Follower {
             && log.term_at(applied) == self.term
     }
 
-    pub(crate) fn note_awaited(&mut self, number: u64) {
+    pub(crate) fn note_awaited(&mut self, number: LogIndex) {
         self.awaited = number;
     }
 
     /// Tells the leader how far the store is, if that is news.
-    pub(crate) fn confirm(&mut self, applied: u64, group: &Group, lag: &mut Lag, out: &mut Outbox) {
+    pub(crate) fn confirm(
+        &mut self,
+        applied: LogIndex,
+        group: &Group,
+        lag: &mut Lag,
+        out: &mut Outbox,
+    ) {
         let Stage::Joined {
             attempt,
             ref mut confirmed,
@@ -185,29 +189,16 @@ impl Follower {
         let may_wait = *confirmed >= Some(self.awaited);
         if confirmed.replace(applied) != Some(applied) {
             let status = self.leader_in(group).and_then(Peer::status);
-            let echo = status.map_or(0, |it| it.stamp);
-            out.send_or_defer(
-                self.leader,
-                Body::Confirm {
-                    attempt,
-                    applied,
-                    echo,
-                },
-                may_wait,
-            );
+            let echo = status.map_or(Uptime(0), |it| it.sent_at);
+            let confirmation = Body::Confirm(attempt, applied, echo);
+            out.send_or_defer(self.leader, confirmation, may_wait);
         }
     }
 
     pub(crate) fn forward(&self, operations: Vec<Operation>, out: &mut Outbox) {
         if let Stage::Joined { attempt, .. } = self.stage {
             for operations in in_messages(operations) {
-                out.send(
-                    self.leader,
-                    Body::Forward {
-                        attempt,
-                        operations,
-                    },
-                );
+                out.send(self.leader, Body::Forward(attempt, operations));
             }
         }
     }

@@ -1,8 +1,8 @@
-//! Clocks that differ or jump. They shift expiry times, and never decide what commits.
+//! Clock offsets from round trips, as in Cristian's algorithm. They shift expiry times, and never decide what commits.
 
+use crate::interface::{Now, millis};
 use crate::limits::CLOCK_TOLERANCE_MS;
 use crate::message::Status;
-use crate::now::{Now, millis};
 
 /// A round trip of this many milliseconds measures a clock well enough.
 const GOOD_ROUND_TRIP: u64 = 250;
@@ -15,12 +15,11 @@ pub(super) struct Skew {
 }
 
 impl Skew {
-    /// Takes a status that answers a status of ours. A slow answer does not replace a better one.
+    /// Handles a status that answers a status of ours. A slow answer does not replace a better one.
     pub(super) fn measure(known: Option<Self>, now: Now, status: &Status) -> Self {
-        let sent = status.echo.saturating_add(status.echo_age);
-        let round_trip = millis(now.since_start).saturating_sub(sent);
+        let round_trip = millis(status.round_trip(now));
         // The difference includes the way here, so a shifted key never expires early.
-        let ahead = now.unix_millis.wrapping_sub(status.wall).cast_signed();
+        let ahead = now.unix_millis.wrapping_sub(status.wall.0).cast_signed();
         known
             .filter(|it| round_trip > it.round_trip.max(GOOD_ROUND_TRIP))
             .unwrap_or(Self { ahead, round_trip })

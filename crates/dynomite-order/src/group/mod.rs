@@ -2,18 +2,22 @@
 
 mod clock;
 mod peer;
+mod round_trips;
 mod starts;
 
 use std::ops::{Index, IndexMut};
 use std::slice;
+use std::time::Duration;
 
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LogIndex, OrderPosition};
+use smallvec::SmallVec;
 
 pub(crate) use self::clock::has_jumped;
 pub(crate) use self::peer::Peer;
-use crate::message::{Stance, Status};
-use crate::now::{Now, millis};
-use crate::{CallerId, Membership, PeerId};
+pub(crate) use self::round_trips::RoundTrips;
+use crate::interface::{CallerId, Membership, Now, PeerId, Uptime};
+use crate::message::{PeerState, Status};
+use crate::volume::PeerSerial;
 
 /// See [`Membership`] for the fields. A peer's index is valid until the membership changes.
 #[derive(Debug, Clone)]
@@ -22,8 +26,10 @@ pub(crate) struct Group {
     votes: bool,
     size: usize,
     preference: u64,
-    /// Our stamp when a replica was last seen to lose its data or its votes.
-    last_loss: u64,
+    /// Our timestamp when a replica was last seen to lose its data or its votes.
+    last_loss: Uptime,
+    /// The saved serials of racks that no membership has named since this start.
+    absent: Vec<PeerSerial>,
 }
 
 impl Group {
@@ -33,7 +39,8 @@ impl Group {
             votes: true,
             size: 1,
             preference: 0,
-            last_loss: 0,
+            last_loss: Uptime(0),
+            absent: Vec::new(),
         }
     }
 
@@ -46,6 +53,20 @@ impl Group {
         }
         (self.votes, self.size) = (membership.votes, membership.voters);
         self.preference = membership.preference;
+        self.recall(&[]);
+    }
+
+    /// Adds the serials that an earlier start has saved.
+    pub(crate) fn recall(&mut self, saved: &[PeerSerial]) {
+        self.absent.extend(saved);
+        for peer in &mut self.peers {
+            peer.recall(&mut self.absent);
+        }
+    }
+
+    pub(crate) fn serials(&self) -> Vec<PeerSerial> {
+        let present = self.peers().filter_map(Peer::serial);
+        present.chain(self.absent.iter().copied()).collect()
     }
 
     /// Whether this replica is a voter.
@@ -89,18 +110,18 @@ impl Group {
         self.peers().position(|peer| peer.caller() == Some(caller))
     }
 
-    /// The stance of each peer that is heard.
-    pub(crate) fn stances(&self) -> impl Iterator<Item = &Stance> {
-        self.peers().filter_map(Peer::heard).map(|it| &it.stance)
+    /// The state of each peer that is heard.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &PeerState> {
+        self.peers().filter_map(Peer::heard).map(|it| &it.state)
     }
 
-    /// The stance and the end of the log of each peer that is heard and has a log.
-    pub(crate) fn with_logs(&self) -> impl Iterator<Item = (&Stance, &OrderPosition)> {
+    /// The state and the end of the log of each peer that is heard and has a log.
+    pub(crate) fn with_logs(&self) -> impl Iterator<Item = (&PeerState, &OrderPosition)> {
         self.peers().filter_map(Peer::with_log)
     }
 
     pub(crate) fn note_loss(&mut self, now: Now) {
-        self.last_loss = millis(now.since_start);
+        self.last_loss = now.uptime();
     }
 
     /// A peer that had no data before that loss may have got the lost writes, and have counted for them.
@@ -109,18 +130,27 @@ impl Group {
     }
 
     /// The last entry that all peers have executed and know to be committed, so that they have answered its requests.
-    pub(crate) fn answered(&self) -> u64 {
-        let answered = |it: &Status| Some(it.position?.committed.saturating_sub(it.unapplied));
+    pub(crate) fn answered(&self) -> LogIndex {
+        let answered = |it: &Status| Some(it.position?.committed.back(it.unapplied));
         self.peers()
-            .map(|peer| peer.status().and_then(answered).unwrap_or(0))
+            .map(|peer| peer.status().and_then(answered).unwrap_or_default())
             .min()
-            .unwrap_or(u64::MAX)
+            .unwrap_or(LogIndex::MAX)
+    }
+
+    /// The round trip to the farthest voter of the nearest majority; zero if no majority is heard.
+    pub(crate) fn round_trip_to_majority(&self, pick: fn(RoundTrips) -> Duration) -> Duration {
+        let heard = self.voters().filter(|peer| peer.heard().is_some());
+        let mut times: SmallVec<[Duration; 5]> = heard.map(|it| pick(it.round_trips())).collect();
+        times.extend(self.votes.then_some(Duration::ZERO));
+        times.sort_unstable();
+        times.get(self.majority() - 1).copied().unwrap_or_default()
     }
 
     pub(crate) fn newest_store_rank(&self) -> Option<u64> {
         self.peers()
             .filter_map(Peer::status)
-            .map(|it| it.stance.store_rank())
+            .map(|it| it.state.store_rank())
             .max()
     }
 

@@ -1,13 +1,17 @@
-//! A replica's view of another replica of its token: whether it is heard, silent or away.
+//! A heartbeat failure detector for one other replica: whether it is heard, silent or away.
 
-use dynomite_protocol::order::{OrderPosition, Term};
+use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
 use super::clock::Skew;
+use super::round_trips::RoundTrips;
 use super::starts::Starts;
+use crate::interface::{
+    CallerId, Config, Member, NodeId, Now, PeerId, Uptime, WallTime, identify_bytes,
+};
 use crate::limits::{SILENT, TICK};
-use crate::message::{Stance, Status};
-use crate::now::{Now, millis};
-use crate::{CallerId, Config, Member, PeerId};
+use crate::log::Log;
+use crate::message::{PeerState, Status};
+use crate::volume::PeerSerial;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peer {
@@ -21,15 +25,16 @@ pub(crate) struct Peer {
     caller: Option<CallerId>,
     /// Its last status, and our clock at its arrival.
     status: Option<Status>,
-    status_at: u64,
+    status_at: Uptime,
     /// Ticks since its last bytes, and after how many it is not heard any more.
     silent: u32,
     patience: u32,
     skew: Option<Skew>,
+    round_trips: RoundTrips,
     starts: Starts,
-    /// Our last stamp that it has confirmed.
-    echo: u64,
-    /// Whether it gets our status even if our stance is unchanged.
+    /// Our last timestamp that it has confirmed.
+    echo: Uptime,
+    /// Whether it gets our status even if our state is unchanged.
     is_owed_status: bool,
 }
 
@@ -96,6 +101,18 @@ impl Peer {
         &self.starts
     }
 
+    /// Takes what an earlier start of this replica knew of the peer.
+    pub(super) fn recall(&mut self, saved: &mut Vec<PeerSerial>) {
+        let rack = identify_bytes(self.rack.as_bytes());
+        if let Some(saved) = saved.extract_if(.., |it| it.rack == rack).next() {
+            self.starts = Starts::recalled(saved);
+        }
+    }
+
+    pub(super) fn serial(&self) -> Option<PeerSerial> {
+        self.starts.to_save(identify_bytes(self.rack.as_bytes()))
+    }
+
     pub(crate) fn silent_ticks(&self) -> u32 {
         self.silent
     }
@@ -123,33 +140,34 @@ impl Peer {
         self.status.as_ref().filter(|_| is_heard)
     }
 
-    pub(crate) fn with_log(&self) -> Option<(&Stance, &OrderPosition)> {
+    pub(crate) fn with_log(&self) -> Option<(&PeerState, &OrderPosition)> {
         let status = self.heard()?;
-        Some((&status.stance, status.position.as_ref()?))
+        Some((&status.state, status.position.as_ref()?))
     }
 
-    /// Whether it surely executes no write: it is on standby, or its process is gone.
+    /// Whether it says that it is on standby, or both connections are down. Its process has then probably ended,
+    /// but it may still write behind a partition.
     pub(crate) fn is_away(&self) -> bool {
         let is_gone = !self.connected && self.caller.is_none();
-        is_gone || self.heard().is_some_and(|status| status.stance.away)
+        is_gone || self.heard().is_some_and(|status| status.state.is_away())
     }
 
-    /// Whether it has been silent for so long that the ring's settings for recovery go on without it.
+    /// Whether it has been silent for `OrderWish::wait`. Without that setting, no replica is ever given up.
     pub(crate) fn is_given_up(&self, config: &Config) -> bool {
-        let wait = config.wish.and_then(|wish| wish.wait);
+        let wait = config.desired.and_then(|desired| desired.wait);
         self.heard().is_none() && wait.is_some_and(|wait| TICK * self.silent >= wait)
     }
 
     /// Whether it counts for the majority of this history.
     pub(crate) fn counts(&self, history: u64) -> bool {
         let is_admitted =
-            |it: &Status| it.stance.admitted && it.position.is_some_and(|at| at.history == history);
+            |it: &Status| it.state.admitted && it.position.is_some_and(|at| at.history == history);
         self.votes && self.status().is_some_and(is_admitted)
     }
 
     pub(crate) fn follows(&self, term: Term) -> bool {
         self.heard()
-            .is_some_and(|it| it.stance.follows == Some(term))
+            .is_some_and(|it| it.state.follows() == Some(term))
     }
 
     /// The milliseconds to add to its expiry times; `None` until its clock is measured.
@@ -157,29 +175,34 @@ impl Peer {
         self.skew.map(Skew::shift)
     }
 
-    pub(crate) fn echo(&self) -> u64 {
+    pub(super) fn round_trips(&self) -> RoundTrips {
+        self.round_trips
+    }
+
+    pub(crate) fn echo(&self) -> Uptime {
         self.echo
     }
 
-    pub(crate) fn note_echo(&mut self, echo: u64) {
+    pub(crate) fn note_echo(&mut self, echo: Uptime) {
         self.echo = self.echo.max(echo);
     }
 
     /// Returns whether the status is the first of a new incarnation.
-    pub(crate) fn take_status(&mut self, now: Now, own_id: u64, status: Status) -> bool {
+    pub(crate) fn handle_status(&mut self, now: Now, own_id: NodeId, status: Status) -> bool {
         let is_new = self
             .status()
-            .is_none_or(|old| old.stance.id != status.stance.id);
+            .is_none_or(|old| old.state.id != status.state.id);
         if is_new {
-            (self.skew, self.echo, self.is_owed_status) = (None, 0, true);
+            (self.skew, self.echo, self.is_owed_status) = (None, Uptime(0), true);
         }
-        self.status_at = millis(now.since_start);
+        self.status_at = now.uptime();
         if status.echo_of == own_id {
             self.is_owed_status |= self.skew.is_none();
             self.note_echo(status.echo);
+            self.round_trips.note(status.round_trip(now));
             self.skew = Some(Skew::measure(self.skew, now, &status));
         }
-        self.starts.note(status.stance);
+        self.starts.note(status.state);
         self.status = Some(status);
         is_new
     }
@@ -188,15 +211,23 @@ impl Peer {
         self.is_owed_status = true;
     }
 
-    /// If it gets a status now: the part of that status that measures clocks and round trips.
-    pub(crate) fn next_status(&mut self, now: Now, has_news: bool) -> Option<Status> {
-        let is_due = std::mem::take(&mut self.is_owed_status) || has_news;
+    /// If the peer gets a status now, because one is owed or there is `news`: the clocks in that status, and
+    /// the outline of the `log` that the peer may join.
+    pub(crate) fn next_status(
+        &mut self,
+        now: Now,
+        news: bool,
+        log: Option<&Log>,
+    ) -> Option<Status> {
+        let is_due = std::mem::take(&mut self.is_owed_status) || news;
         (is_due && self.connected).then(|| Status {
-            stamp: millis(now.since_start),
-            wall: now.unix_millis,
-            echo: self.status().map_or(0, |it| it.stamp),
-            echo_of: self.status().map_or(0, |it| it.stance.id),
-            echo_age: millis(now.since_start).saturating_sub(self.status_at),
+            first: log.map_or(LogIndex::ZERO, Log::first),
+            terms: log.map_or(&[][..], Log::terms).to_vec(),
+            sent_at: now.uptime(),
+            wall: WallTime(now.unix_millis),
+            echo: self.status().map_or(Uptime(0), |it| it.sent_at),
+            echo_of: self.status().map_or(NodeId::NONE, |it| it.state.id),
+            echo_age: now.uptime().since(self.status_at),
             earlier_serial: self.starts.earlier_serial(),
             repairs_rejections: true,
             ..Status::default()

@@ -2,36 +2,61 @@
 
 use dynomite_protocol::order::Term;
 
-use crate::message::Stance;
+use crate::interface::NodeId;
+use crate::message::{PeerState, VolumeState, Voting};
+use crate::volume::PeerSerial;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Starts {
-    /// The last stance of the start that was heard last.
-    last: Stance,
+    /// The last state of the start that was heard last.
+    last: PeerState,
     earlier_serial: u64,
     inherited: Option<Term>,
 }
 
 impl Starts {
-    pub(super) fn note(&mut self, stance: Stance) {
-        let before = std::mem::replace(&mut self.last, stance);
-        if before.id == stance.id {
-            return;
-        }
-        // A start that kept no ballot, as under an earlier release, has outdated any ballot on its volume.
-        let has_outdated = before.serial == 0 && self.earlier_serial > 0;
-        self.earlier_serial = before
-            .serial
-            .max(self.earlier_serial.saturating_add(has_outdated.into()));
-        self.inherited = (before.farewell && before.admitted).then_some(before.promised);
+    /// What this replica had saved before its own restart.
+    pub(super) fn recalled(saved: PeerSerial) -> Self {
+        let mut starts = Self::default();
+        (starts.last.id, starts.last.volume.serial) = (saved.start, saved.serial);
+        starts
     }
 
-    /// The serial that the ballot of the present start must have had; 0 if none was ever heard.
+    /// `None` until a serial was heard.
+    pub(super) fn to_save(self, rack: u64) -> Option<PeerSerial> {
+        let (start, serial) = match self.last.volume.serial {
+            serial if serial > self.earlier_serial => (self.last.id, serial),
+            _ => (NodeId::NONE, self.earlier_serial),
+        };
+        (serial > 0).then_some(PeerSerial {
+            rack,
+            start,
+            serial,
+        })
+    }
+
+    pub(super) fn note(&mut self, state: PeerState) {
+        let before = std::mem::replace(&mut self.last, state);
+        if before.id == state.id {
+            return;
+        }
+        // A start that kept no hard state, as under an earlier release, has outdated any hard state on its volume.
+        let kept_none = before.volume == VolumeState::default();
+        let has_outdated = kept_none && self.earlier_serial > 0;
+        self.earlier_serial = before
+            .volume
+            .serial
+            .max(self.earlier_serial.saturating_add(has_outdated.into()));
+        self.inherited =
+            (before.voting == Voting::ShutDown && before.admitted).then_some(before.promised);
+    }
+
+    /// The serial that the hard state of the present start must have had; 0 if none was ever heard.
     pub(crate) fn earlier_serial(&self) -> u64 {
         self.earlier_serial
     }
 
-    /// Whether the present start is the first after a farewell in this term.
+    /// Whether the present start is the first after a clean shutdown in this term.
     pub(crate) fn inherits(&self, term: Term) -> bool {
         self.inherited == Some(term)
     }

@@ -1,25 +1,29 @@
 //! The leader's answers to replicas that ask to follow, with a [`repair`] where one is needed.
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
-use super::{Leader, Progress};
+use super::Leader;
+use super::progress::Progress;
+use crate::driver::Driver;
 use crate::group::Peer;
-use crate::log::Log;
+use crate::interface::{Attempt, Incarnation, Now};
+use crate::log::{Entry, Log};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
-use crate::store::Driver;
-use crate::{EffectFormat, Store, repair};
+use crate::repair;
+use crate::store::{EffectFormat, Store};
 
 /// A request to join that needs the leader's store.
 #[derive(Debug, Clone)]
 pub(super) struct Repair {
     join: Join,
     /// The leader's last entry when the values were asked for.
-    dumped_at: Option<u64>,
+    dumped_at: Option<LogIndex>,
 }
 
 impl Leader {
-    pub(crate) fn take_join(
+    pub(crate) fn handle_join(
         &mut self,
         format: &dyn EffectFormat,
         peer: &Peer,
@@ -54,7 +58,18 @@ impl Leader {
 
     /// Takes the next step of each repair. Returns false while requests must wait for a repair: it
     /// needs a log that has all effects of the store.
-    pub(crate) fn prepare_repairs<S: Store>(&mut self, log: &Log, driver: &mut Driver<S>) -> bool {
+    pub(crate) fn prepare_repairs<S: Store>(
+        &mut self,
+        now: Now,
+        log: &Log,
+        driver: &mut Driver<S>,
+        tickets: &mut Incarnation,
+        out: &mut Outbox,
+    ) -> bool {
+        let store = driver.store_mut();
+        if !self.repair_requests.prepare(now, log, store, tickets, out) {
+            return false;
+        }
         let format = driver.store().effect_format();
         self.repairs.retain(|repair| {
             self.followers
@@ -76,34 +91,37 @@ impl Leader {
             }
             let damaged = repair::damaged_keys(format, log, join);
             *dumped_at = Some(log.last());
-            driver.store_mut().dump(join.attempt, damaged.into_iter());
+            driver.store_mut().dump(join.attempt.0, damaged.into_iter());
         }
         true
     }
 
-    pub(crate) fn finish_repair(
+    /// Handles the values that the store has read. Returns the repair entry, if they were read for one.
+    pub(crate) fn handle_dump(
         &mut self,
-        attempt: u64,
+        now: Now,
+        ticket: u64,
         values: Option<Bytes>,
         log: &Log,
         out: &mut Outbox,
-    ) {
-        let at = self
-            .repairs
-            .iter()
-            .position(|it| it.join.attempt == attempt);
-        if let Some(repair) = at.and_then(|at| self.repairs.remove(at))
-            && let Some(until) = repair.dumped_at
-        {
-            self.welcome(&repair.join, until, values, log, out);
+    ) -> Option<Entry> {
+        if self.repair_requests.awaits(ticket) {
+            let entry = self.repair_requests.finish(now, values, log, out)?;
+            self.note_entry(log.last() + 1, entry.bytes());
+            return Some(entry);
         }
+        let is_meant = |it: &Repair| it.join.attempt == Attempt(ticket);
+        let at = self.repairs.iter().position(is_meant)?;
+        let repair = self.repairs.remove(at)?;
+        self.welcome(&repair.join, repair.dumped_at?, values, log, out);
+        None
     }
 
     /// Sends the entries up to `until`, and the values that the suffix's keys have after them.
     fn welcome(
         &mut self,
         join: &Join,
-        until: u64,
+        until: LogIndex,
         values: Option<Bytes>,
         log: &Log,
         out: &mut Outbox,
@@ -119,11 +137,9 @@ impl Leader {
             ..Welcome::default()
         };
         if let Some(values) = values.filter(|_| log.reaches(join.common)) {
-            let entries = log
-                .after(join.common.number)
-                .take_while(|it| it.id.number <= until);
+            let entries = log.between(join.common.number, until);
             (welcome.entries, welcome.values) = (entries.cloned().collect(), values);
-            if join.copied_at > 0 {
+            if join.copied_at > LogIndex::ZERO {
                 welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
             }
             follower.note_welcome(until);

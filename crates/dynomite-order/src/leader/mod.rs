@@ -1,36 +1,38 @@
 //! The leader: executes requests, sends their entries to its followers, and commits them.
 
-pub(crate) mod answers;
-pub(crate) mod handover;
 mod joins;
 mod progress;
+mod repair_requests;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use dynomite_protocol::order::Term;
+use dynomite_protocol::order::{LogIndex, Term};
 use smallvec::SmallVec;
 
 use self::joins::Repair;
 use self::progress::Delivery;
 pub(crate) use self::progress::{Application, Progress};
+use self::repair_requests::RepairRequests;
+use crate::driver::Driver;
 use crate::group::{Group, Peer};
-use crate::limits::{ALONE, LARGE_BYTES, RECENTLY_HEARD, SILENT, WINDOW_BYTES};
+use crate::interface::{
+    Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, millis,
+    streak,
+};
+use crate::limits::{ALONE, LARGE_BYTES, RECENTLY_HEARD, WINDOW_BYTES};
 use crate::log::Log;
-use crate::now::{Now, millis};
+use crate::message::RepairRequest;
 use crate::output::Outbox;
-use crate::protection::Protections;
-use crate::rejection::RepairRequests;
-use crate::store::Driver;
-use crate::{Operation, PeerId, Protection, Store};
+use crate::store::Store;
 
 /// An operation that waits for the store.
 #[derive(Debug, Clone)]
 struct Queued {
     operation: Operation,
     /// The attempt of the follower that has forwarded it.
-    from: Option<u64>,
+    from: Option<Attempt>,
     since: Duration,
 }
 
@@ -38,31 +40,40 @@ struct Queued {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leader {
     term: Term,
-    /// Ticks since the term began.
+    /// Ticks since the term began, and for how many ticks it waits for its voters to follow.
     age: u32,
+    grace: u32,
     /// The term's first entry. Earlier entries commit only together with it.
-    start: u64,
+    start: LogIndex,
     /// The incarnations that were there at the first election: they have no votes to forget.
-    founders: Vec<u64>,
+    founders: Vec<NodeId>,
     followers: Vec<Progress>,
     queue: VecDeque<Queued>,
     repairs: VecDeque<Repair>,
     repair_requests: RepairRequests,
     /// The last entry with large effects or answers.
-    last_large: u64,
+    last_large: LogIndex,
     /// The latest run of entries that have only requests of followers.
-    forwarded: Range<u64>,
+    forwarded: Range<LogIndex>,
     /// Ticks since a majority last heard it.
     unheard: u32,
     /// Ticks since it stopped executing requests, in order to hand over.
     resigning: Option<u32>,
+    /// The quicker follower for which it resigns.
+    favourite: Option<NodeId>,
     /// The entry that must commit before a new list of racks is safe.
-    racks_changed_at: u64,
+    racks_changed_at: LogIndex,
 }
 
 impl Leader {
     /// `before` is the unelected term from which the replica goes straight into this one.
-    pub(crate) fn new(term: Term, start: u64, founders: Vec<u64>, before: Option<&Self>) -> Self {
+    pub(crate) fn new(
+        term: Term,
+        start: LogIndex,
+        founders: Vec<NodeId>,
+        before: Option<&Self>,
+        grace: u32,
+    ) -> Self {
         let unheard = match before {
             Some(before) => before.unheard,
             None if term.is_elected() => 0,
@@ -70,6 +81,7 @@ impl Leader {
         };
         Self {
             term,
+            grace,
             start,
             founders,
             unheard,
@@ -82,18 +94,35 @@ impl Leader {
     }
 
     pub(crate) fn is_just_elected(&self) -> bool {
-        self.term.is_elected() && self.age < SILENT
+        self.term.is_elected() && self.age < self.grace
     }
 
     pub(crate) fn is_resigning(&self) -> bool {
         self.resigning.is_some()
     }
 
+    pub(crate) fn age(&self) -> u32 {
+        self.age
+    }
+
+    pub(crate) fn ticks_resigning(&self) -> Option<u32> {
+        self.resigning
+    }
+
     pub(crate) fn resign(&mut self) {
         self.resigning = Some(0);
     }
 
-    pub(crate) fn note_new_racks(&mut self, entry: u64) {
+    pub(crate) fn resign_for(&mut self, successor: NodeId) {
+        self.resign();
+        self.favourite = Some(successor);
+    }
+
+    pub(crate) fn favours(&self, id: NodeId) -> bool {
+        self.favourite == Some(id)
+    }
+
+    pub(crate) fn note_new_racks(&mut self, entry: LogIndex) {
         self.racks_changed_at = entry;
     }
 
@@ -101,39 +130,39 @@ impl Leader {
         log.committed() >= self.racks_changed_at
     }
 
-    /// Drops the requests from before `timed_out`. A handover waits while the replica `works`,
+    /// Drops the requests from before `timed_out`. A handover waits while the replica `is_busy`,
     /// because the next leader would execute the slow request again.
     pub(crate) fn tick(
         &mut self,
         now: Now,
         group: &Group,
-        last: u64,
+        last: LogIndex,
         timed_out: Duration,
-        works: bool,
+        is_busy: bool,
     ) {
         while self.queue.pop_front_if(|it| it.since < timed_out).is_some() {}
         self.age = self.age.saturating_add(1);
-        self.unheard = if self.is_recently_heard(now, group) {
-            0
-        } else {
-            self.unheard.saturating_add(1)
-        };
-        self.resigning = self.resigning.map(|ticks| ticks + u32::from(!works));
+        self.unheard = streak(self.unheard, !self.is_recently_heard(now, group));
+        self.resigning = self.resigning.map(|ticks| ticks + u32::from(!is_busy));
         for follower in &mut self.followers {
             follower.tick(last);
         }
     }
 
     /// Whether it executes requests, and answers those at `DC_ONE` without a confirmation.
-    pub(crate) fn may_act_alone(&self, now: Now, group: &Group) -> bool {
+    ///
+    /// A leader that no majority has heard for [`RECENTLY_HEARD`] pauses, because it may just have been deposed.
+    /// After [`ALONE`] such ticks, or if all peers are away, it goes on so that `DC_ONE` works in a minority.
+    pub(crate) fn may_execute(&self, now: Now, group: &Group) -> bool {
         self.unheard >= ALONE
             || self.is_recently_heard(now, group)
             || group.peers().all(Peer::is_away)
     }
 
-    /// Whether a majority has heard this leader recently. Then no other leader can be elected yet.
+    /// Whether a majority has heard this leader recently. Another leader is then unlikely. This is no lease,
+    /// because a broken connection allows an election at once.
     fn is_recently_heard(&self, now: Now, group: &Group) -> bool {
-        let since = millis(now.since_start.saturating_sub(RECENTLY_HEARD));
+        let since = Uptime(millis(now.since_start.saturating_sub(RECENTLY_HEARD)));
         group.is_majority(|peer| self.confirmed_by(peer).is_some() && peer.echo() >= since)
     }
 
@@ -145,23 +174,26 @@ impl Leader {
         self.followers.iter_mut().find(|it| it.peer() == peer)
     }
 
-    fn confirmed_by(&self, peer: &Peer) -> Option<u64> {
+    fn confirmed_by(&self, peer: &Peer) -> Option<LogIndex> {
         self.progress(peer.id())?.confirmed()
     }
 
     /// A follower that the leader waits for. A leader that resigns begins no repair, so it waits for none.
-    fn moving(&self, peer: &Peer) -> Option<&Progress> {
+    pub(crate) fn moving(&self, peer: &Peer) -> Option<&Progress> {
         self.progress(peer.id())
             .filter(|it| it.is_moving(peer) && !(self.is_resigning() && it.awaits_repair()))
     }
 
     /// The oldest entry that a follower in good health has.
-    fn lowest_followed(&self, group: &Group) -> u64 {
+    fn lowest_followed(&self, group: &Group) -> LogIndex {
         let followers = group.peers().filter_map(|peer| self.moving(peer));
-        followers.map(Progress::matched).min().unwrap_or(u64::MAX)
+        followers
+            .map(Progress::matched)
+            .min()
+            .unwrap_or(LogIndex::MAX)
     }
 
-    pub(crate) fn followers_have(&self, group: &Group, number: u64) -> bool {
+    pub(crate) fn followers_have(&self, group: &Group, number: LogIndex) -> bool {
         group
             .peers()
             .filter_map(|peer| self.moving(peer))
@@ -169,16 +201,16 @@ impl Leader {
     }
 
     /// The entry after which the log must keep its entries.
-    pub(crate) fn needed(&self, group: &Group) -> u64 {
+    pub(crate) fn needed(&self, group: &Group) -> LogIndex {
         self.lowest_followed(group)
             .min(self.repair_requests.needed())
     }
 
-    pub(crate) fn repair_requests_mut(&mut self) -> &mut RepairRequests {
-        &mut self.repair_requests
+    pub(crate) fn request_repair(&mut self, sender: Recipient, request: RepairRequest) {
+        self.repair_requests.push(sender, request);
     }
 
-    pub(crate) fn note_entry(&mut self, number: u64, bytes: usize) {
+    pub(crate) fn note_entry(&mut self, number: LogIndex, bytes: usize) {
         if bytes >= LARGE_BYTES {
             self.last_large = number;
         }
@@ -200,7 +232,7 @@ impl Leader {
 
     /// Forgets a follower that has turned away, with its requests: it sends them elsewhere.
     pub(crate) fn note_status(&mut self, peer: &Peer) {
-        let follows = peer.status().and_then(|it| it.stance.follows);
+        let follows = peer.status().and_then(|it| it.state.follows());
         if follows != Some(self.term)
             && let Some(attempt) = self.progress(peer.id()).map(Progress::attempt)
         {
@@ -211,13 +243,13 @@ impl Leader {
 
     pub(crate) fn is_founder(&self, peer: &Peer) -> bool {
         peer.status()
-            .is_some_and(|it| self.founders.contains(&it.stance.id))
+            .is_some_and(|it| self.founders.contains(&it.state.id))
     }
 
     /// The application of a peer that follows and does not say that it is admitted.
     pub(crate) fn application_of(&self, peer: &Peer) -> Option<Application> {
         let follower = self.progress(peer.id())?;
-        let applies = !peer.status()?.stance.admitted && follower.confirmed().is_some();
+        let applies = !peer.status()?.state.admitted && follower.confirmed().is_some();
         applies.then_some(follower.application())
     }
 
@@ -228,7 +260,7 @@ impl Leader {
     }
 
     /// Queues operations, of this replica or of the follower with the attempt `from`.
-    pub(crate) fn enqueue(&mut self, now: Now, from: Option<u64>, operations: Vec<Operation>) {
+    pub(crate) fn enqueue(&mut self, now: Now, from: Option<Attempt>, operations: Vec<Operation>) {
         let since = now.since_start;
         self.queue
             .extend(operations.into_iter().map(|operation| Queued {
@@ -242,16 +274,8 @@ impl Leader {
         self.queue.retain(|it| it.operation.repeatable);
     }
 
-    pub(crate) fn take_forwarded(
-        &mut self,
-        now: Now,
-        peer: PeerId,
-        attempt: u64,
-        operations: Vec<Operation>,
-    ) {
-        if self.progress(peer).map(Progress::attempt) == Some(attempt) {
-            self.enqueue(now, Some(attempt), operations);
-        }
+    pub(crate) fn serves(&self, peer: PeerId, attempt: Attempt) -> bool {
+        self.progress(peer).map(Progress::attempt) == Some(attempt)
     }
 
     pub(crate) fn followers_keep_up(&self, group: &Group, log: &Log) -> bool {
@@ -277,8 +301,8 @@ impl Leader {
     /// Records who waits for an entry: the attempt of a follower, or `None` for this replica.
     pub(crate) fn note_requests(
         &mut self,
-        number: u64,
-        senders: impl Iterator<Item = Option<u64>>,
+        number: LogIndex,
+        senders: impl Iterator<Item = Option<Attempt>>,
     ) {
         let mut are_forwarded = None;
         for sender in senders {
@@ -292,12 +316,10 @@ impl Leader {
             }
         }
         if are_forwarded == Some(true) {
-            let start = if self.forwarded.end == number {
-                self.forwarded.start
-            } else {
-                number
-            };
-            self.forwarded = start..number + 1;
+            if self.forwarded.end != number {
+                self.forwarded.start = number;
+            }
+            self.forwarded.end = number + 1;
         }
     }
 
@@ -308,17 +330,17 @@ impl Leader {
         may_lag: bool,
         out: &mut Outbox,
     ) {
-        // With two or three racks, a follower that counts and has an entry knows it to be committed.
+        // With two or three voters, a follower that counts and has an entry knows it to be committed.
         let two_suffice = group.majority() <= 2 && group.votes();
         let commits_alone = |peer: &Peer| {
-            two_suffice && peer.votes() && peer.status().is_some_and(|it| it.stance.admitted)
+            two_suffice && peer.votes() && peer.status().is_some_and(|it| it.state.admitted)
         };
         // Its clients then need neither the third replica nor another word from the leader.
         let is_unawaited = self.forwarded.contains(&log.last()) && group.peers().all(commits_alone);
         let awaited = if is_unawaited {
-            self.forwarded.start - 1
+            self.forwarded.start.back(1)
         } else {
-            u64::MAX
+            LogIndex::MAX
         };
         for peer in group.peers_mut() {
             let Some(follower) = self.progress_mut(peer.id()) else {
@@ -328,26 +350,22 @@ impl Leader {
                 self.forget(peer.id());
                 peer.owe_status();
             } else {
-                let tells_commits = !commits_alone(peer);
-                follower.send(
-                    log,
-                    Delivery {
-                        tells_commits,
-                        awaited,
-                        may_lag,
-                    },
-                    out,
-                );
+                let delivery = Delivery {
+                    tells_commits: !commits_alone(peer),
+                    awaited,
+                    may_lag,
+                };
+                follower.send(log, delivery, out);
             }
         }
     }
 
-    pub(crate) fn take_confirmation(
+    pub(crate) fn handle_confirmation(
         &mut self,
         peer: &mut Peer,
-        attempt: u64,
-        applied: u64,
-        echo: u64,
+        attempt: Attempt,
+        applied: LogIndex,
+        echo: Uptime,
     ) {
         if let Some(follower) = self
             .progress_mut(peer.id())
@@ -362,16 +380,18 @@ impl Leader {
     ///
     /// An entry of an earlier term may be on a majority and still be replaced, by a candidate whose
     /// last term lies between the two. That ends when the majority has this term's first entry.
+    /// For example, the leader of term 4 spreads its entry 7 of term 2, and dies. A replica with another
+    /// entry 7, of term 3, can still win and replace it.
     pub(crate) fn commit(
         &self,
         group: &Group,
         log: &mut Log,
-        applied: u64,
+        applied: LogIndex,
         protections: Protections,
     ) {
         let counted = group.peers().filter(|peer| peer.counts(log.history()));
         let confirmed = counted.filter_map(|peer| self.confirmed_by(peer));
-        let mut numbers: SmallVec<[u64; 5]> =
+        let mut numbers: SmallVec<[LogIndex; 5]> =
             confirmed.chain(group.votes().then_some(applied)).collect();
         numbers.sort_unstable_by(|a, b| b.cmp(a));
         let needed = if protections.has(Protection::Majority) {

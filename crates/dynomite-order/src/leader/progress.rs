@@ -1,21 +1,22 @@
-//! What the leader knows of one follower.
+//! Raft's `nextIndex` and `matchIndex` of one follower, with a sliding window for flow control.
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::order::LogIndex;
 
-use crate::PeerId;
 use crate::group::Peer;
+use crate::interface::{Attempt, PeerId, streak};
 use crate::limits::{ALONE, TICK, WINDOW_BYTES};
 use crate::log::{Entry, Log, Span};
-use crate::message::Body;
+use crate::message::{Append, Body};
 use crate::output::Outbox;
 
-/// The leader's side of a follower's [admission](crate::admission).
+/// The leader's side of a follower's [admission](crate::rules::admission).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Application {
     #[default]
     None,
     /// An entry from after its restart. It is admitted once enough others have this entry.
-    Awaits(u64),
+    Awaits(LogIndex),
     Granted,
 }
 
@@ -25,7 +26,7 @@ pub(super) struct Delivery {
     /// A commit is news on its own.
     pub(super) tells_commits: bool,
     /// The last entry whose confirmation the leader waits for.
-    pub(super) awaited: u64,
+    pub(super) awaited: LogIndex,
     /// Whether the later entries may wait, unless they have requests of this follower.
     pub(super) may_lag: bool,
 }
@@ -33,16 +34,16 @@ pub(super) struct Delivery {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
     peer: PeerId,
-    attempt: u64,
+    attempt: Attempt,
     /// The last entry that it had in common with the leader when it joined.
-    common: u64,
+    common: LogIndex,
     /// The last entry that it was sent; `None` while its repair is prepared.
-    sent: Option<u64>,
+    sent: Option<LogIndex>,
     /// The last entry that its store has executed; `None` before its first confirmation.
-    confirmed: Option<u64>,
-    announced_committed: u64,
+    confirmed: Option<LogIndex>,
+    announced_committed: LogIndex,
     /// The last entry with one of its own requests.
-    awaited: u64,
+    awaited: LogIndex,
     /// Ticks for which it has confirmed nothing although it lags, and ticks since it joined.
     stalled: u32,
     age: u32,
@@ -50,7 +51,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(peer: PeerId, attempt: u64, common: u64) -> Self {
+    pub(super) fn new(peer: PeerId, attempt: Attempt, common: LogIndex) -> Self {
         Self {
             peer,
             attempt,
@@ -63,33 +64,35 @@ impl Progress {
         self.peer
     }
 
-    pub(crate) fn attempt(&self) -> u64 {
+    pub(crate) fn attempt(&self) -> Attempt {
         self.attempt
     }
 
-    pub(super) fn age(&self) -> u32 {
+    pub(crate) fn age(&self) -> u32 {
         self.age
     }
 
-    pub(super) fn confirmed(&self) -> Option<u64> {
+    pub(crate) fn confirmed(&self) -> Option<LogIndex> {
         self.confirmed
     }
 
     /// The last entry that it no longer needs.
-    pub(super) fn matched(&self) -> u64 {
+    pub(super) fn matched(&self) -> LogIndex {
         self.confirmed.unwrap_or(self.common)
     }
 
-    pub(crate) fn has(&self, number: u64) -> bool {
+    pub(crate) fn has(&self, number: LogIndex) -> bool {
         self.confirmed >= Some(number)
     }
 
     /// Whether the leader waits for it: it confirms entries, or its store works on them. No client waits
     /// for a node that resumes.
     pub(super) fn is_moving(&self, peer: &Peer) -> bool {
-        peer.heard().filter(|it| !it.stance.away).is_some_and(|it| {
-            self.stalled < ALONE || it.stance.fit && TICK * self.stalled < ENDLESS_SCRIPT
-        })
+        peer.heard()
+            .filter(|it| !it.state.is_away())
+            .is_some_and(|it| {
+                self.stalled < ALONE || it.state.store.fit && TICK * self.stalled < ENDLESS_SCRIPT
+            })
     }
 
     pub(crate) fn application(&self) -> Application {
@@ -104,21 +107,17 @@ impl Progress {
         self.sent.is_none()
     }
 
-    pub(super) fn note_welcome(&mut self, until: u64) {
+    pub(super) fn note_welcome(&mut self, until: LogIndex) {
         self.sent = Some(until);
     }
 
-    pub(super) fn confirm(&mut self, applied: u64) {
+    pub(super) fn confirm(&mut self, applied: LogIndex) {
         (self.confirmed, self.stalled) = (Some(applied), 0);
     }
 
-    pub(super) fn tick(&mut self, last: u64) {
+    pub(super) fn tick(&mut self, last: LogIndex) {
         self.age = self.age.saturating_add(1);
-        self.stalled = if self.has(last) {
-            0
-        } else {
-            self.stalled.saturating_add(1)
-        };
+        self.stalled = streak(self.stalled, !self.has(last));
     }
 
     /// Whether the log has dropped the next entry that it needs.
@@ -126,7 +125,7 @@ impl Progress {
         self.sent.is_some_and(|sent| sent < log.first())
     }
 
-    pub(super) fn note_awaited(&mut self, number: u64) {
+    pub(super) fn note_awaited(&mut self, number: LogIndex) {
         self.awaited = number;
     }
 
@@ -154,29 +153,27 @@ impl Progress {
             self.announced_committed = committed;
             let is_unawaited = delivery.awaited <= sent;
             let may_wait = is_unawaited && delivery.may_lag && self.awaited <= sent;
-            out.send_or_defer(
-                self.peer,
-                Body::Append {
-                    attempt,
-                    committed,
-                    entries,
-                    is_unawaited,
-                },
-                may_wait,
-            );
+            let append = Append {
+                attempt,
+                committed,
+                entries,
+                is_unawaited,
+            };
+            out.send_or_defer(self.peer, Body::Append(append), may_wait);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use dynomite_protocol::home::DatacenterId;
 
     use super::*;
     use crate::group::Group;
+    use crate::interface::{CallerId, Member, Membership, NodeId, Now};
     use crate::leader::Leader;
     use crate::message::Status;
-    use crate::{CallerId, Member, Membership, Now};
 
     #[test]
     fn a_handover_does_not_wait_for_a_follower_that_waits_for_its_repair() {
@@ -195,14 +192,16 @@ mod tests {
         group[0].set_connected(true);
         group[0].set_caller(Some(CallerId(1)));
         group[0].note_bytes();
-        group[0].take_status(Now::default(), 1, Status::default());
+        group[0].handle_status(Now::default(), NodeId(1), Status::default());
         let mut leader = Leader::default();
-        leader.followers.push(Progress::new(id, 1, 3));
-        leader.note_entry(5, crate::limits::LARGE_BYTES);
+        leader
+            .followers
+            .push(Progress::new(id, Attempt(1), LogIndex(3)));
+        leader.note_entry(LogIndex(5), crate::limits::LARGE_BYTES);
         assert!(leader.sends_large_entry(&group));
         leader.resign();
-        assert!(!leader.sends_large_entry(&group) && leader.followers_have(&group, 5));
-        leader.followers[0].note_welcome(5);
+        assert!(!leader.sends_large_entry(&group) && leader.followers_have(&group, LogIndex(5)));
+        leader.followers[0].note_welcome(LogIndex(5));
         assert!(leader.sends_large_entry(&group));
     }
 }

@@ -2,22 +2,26 @@
 //!
 //! A write is repeated later than it was answered, when an expiry time may have passed. So no write
 //! is repeated with its own expiry time, but with the last one of its life.
+//!
+//! For example, `SET k v EX 10` and `EXPIRE k 3600` reach the home a minute late. With its own expiry time,
+//! the `SET` would leave no key for the `EXPIRE`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
-use super::rivals::Rivals;
+use super::concurrent::ConcurrentWrites;
+use super::store::{Expiry, Step, WriteKind};
 use super::write::{LocalWrite, OVERHEAD, WriteId};
-use crate::{Expiry, Step, WriteKind};
 
 const MOST_RESERVED: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Chain {
     writes: VecDeque<Arc<LocalWrite>>,
-    rivals: Rivals,
+    concurrent: ConcurrentWrites,
     /// The last write that has the whole value.
     last_whole: WriteId,
     /// The last extension, and the room that its rescue needs.
@@ -26,7 +30,7 @@ pub(super) struct Chain {
     has_had_extension: bool,
 }
 
-/// What rivals have changed while a rescue was pending. The home loses that if it lets the key expire.
+/// What concurrent writes have changed while a rescue was pending. The home loses that if it lets the key expire.
 #[derive(Debug, Clone, Default)]
 struct AfterRescue {
     last_rescue: WriteId,
@@ -37,11 +41,11 @@ struct AfterRescue {
 }
 
 impl Chain {
-    pub(super) fn new(rivals: Rivals) -> Self {
-        Self {
-            rivals,
-            ..Self::default()
-        }
+    /// An empty chain for a key that has this expiry time at the home.
+    pub(super) fn new(expiry: Expiry) -> Self {
+        let mut chain = Self::default();
+        chain.concurrent.expiry = expiry;
+        chain
     }
 
     pub(super) fn len(&self) -> usize {
@@ -52,12 +56,12 @@ impl Chain {
         self.writes.back().map(Arc::as_ref)
     }
 
-    pub(super) fn rivals(&self) -> Rivals {
-        self.rivals
+    pub(super) fn concurrent(&self) -> ConcurrentWrites {
+        self.concurrent
     }
 
-    pub(super) fn rivals_mut(&mut self) -> &mut Rivals {
-        &mut self.rivals
+    pub(super) fn concurrent_mut(&mut self) -> &mut ConcurrentWrites {
+        &mut self.concurrent
     }
 
     pub(super) fn reservation(&self) -> u64 {
@@ -70,8 +74,8 @@ impl Chain {
         self.reservation() + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
     }
 
-    /// Keeps a rival's change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
-    pub(super) fn keep_change(&mut self, entry: u64, command: &[u8], room: u64) -> u64 {
+    /// Keeps a concurrent change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
+    pub(super) fn keep_change(&mut self, entry: LogIndex, command: &[u8], room: u64) -> u64 {
         let bytes = bytes_of_change(command);
         let Some(kept) = self.after_rescue.as_mut().filter(|it| !it.is_full) else {
             return 0;
@@ -99,9 +103,11 @@ impl Chain {
     }
 
     /// The same for the changes after one entry; `None` if the chain takes no changes.
-    pub(super) fn rewind_changes(&mut self, entry: u64) -> Option<u64> {
+    pub(super) fn rewind_changes(&mut self, entry: LogIndex) -> Option<u64> {
         let kept = self.after_rescue.as_mut().filter(|it| !it.is_full)?;
-        let start = kept.changes.partition_point(|(id, _)| id.stamp <= entry);
+        let start = kept
+            .changes
+            .partition_point(|(id, _)| id.timestamp <= entry.0);
         let freed = kept
             .changes
             .drain(start..)
@@ -111,7 +117,7 @@ impl Chain {
         Some(freed)
     }
 
-    /// The changes that a rescue's value lacks: earlier ones that were on their way from other racks, and those of rivals.
+    /// The changes that a rescue's value lacks: earlier ones that were on their way from other racks, and those of concurrent writes.
     pub(super) fn missed_by(&self, rescue: &LocalWrite, life: &Life) -> Vec<Bytes> {
         if rescue.kind != WriteKind::Rescue {
             return Vec::new();
@@ -121,14 +127,14 @@ impl Chain {
             .iter()
             .take_while(|it| it.id < rescue.id)
             .filter(|it| it.kind == WriteKind::Change);
-        let of_rivals = self
+        let of_concurrent = self
             .after_rescue
             .iter()
             .filter(|_| !life.is_own())
             .flat_map(|it| &it.changes);
         earlier
             .map(|it| (it.id, &it.command))
-            .chain(of_rivals.map(|(id, command)| (*id, command)))
+            .chain(of_concurrent.map(|(id, command)| (*id, command)))
             .filter(|(id, _)| !rescue.has_seen(*id))
             .map(|(_, command)| command.clone())
             .collect()
@@ -141,7 +147,7 @@ impl Chain {
             self.reservation = self.reservation.max(Some((write.id, write.reserves)));
         }
         if write.kind == WriteKind::Replace || write.after == Expiry::ABSENT {
-            self.rivals.note_own_end(write.id);
+            self.concurrent.note_own_end(write.id);
         }
         if write.kind == WriteKind::Rescue {
             let kept = self.after_rescue.get_or_insert_default();
@@ -164,7 +170,7 @@ impl Chain {
 
     /// Whether this write would be in vain if the home let the key expire first.
     pub(super) fn needs_rescue(&self, write: &LocalWrite) -> bool {
-        write.is_extension() && self.last_whole < write.id && !self.rivals.overwrite(write)
+        write.is_extension() && self.last_whole < write.id && !self.concurrent.overwrite(write)
     }
 
     /// Whether it rescues an extension that the home has kept after all. It must not undo a later shortening.
@@ -175,12 +181,12 @@ impl Chain {
     /// When the key's present life began; 0 if that was before the pending writes.
     pub(super) fn began_at(&self) -> u64 {
         let own = self.last_life().filter(|(it, _)| it.is_own());
-        self.rivals
+        self.concurrent
             .replaced_at
             .max(own.map_or(0, |(it, _)| it.first().time))
     }
 
-    /// The writes that no rival has overwritten, oldest first.
+    /// The writes that no concurrent write has overwritten, oldest first.
     pub(super) fn lives(&self) -> Vec<Life<'_>> {
         self.lives_from(0)
     }
@@ -189,7 +195,7 @@ impl Chain {
     fn last_life(&self) -> Option<(Life<'_>, bool)> {
         // A key that is set again and again must not cost the length of its chain.
         let replaces =
-            |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.rivals.overwrite(it);
+            |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.concurrent.overwrite(it);
         let start = self.writes.iter().rposition(replaces);
         let mut lives = self.lives_from(start.unwrap_or(0));
         lives
@@ -202,7 +208,7 @@ impl Chain {
         for write in self
             .writes
             .range(start..)
-            .filter(|it| !self.rivals.overwrite(it) && !self.is_needless(it))
+            .filter(|it| !self.concurrent.overwrite(it) && !self.is_needless(it))
         {
             match lives.last_mut().filter(|it| it.goes_on_with(write)) {
                 Some(life) => life.push(write),
@@ -210,13 +216,13 @@ impl Chain {
             }
         }
         if let [life] = &mut lives[..] {
-            life.follow_home(&self.rivals);
+            life.follow_home(&self.concurrent);
         }
         lives
     }
 
-    /// The steps that give an empty draft the key's value.
-    pub(super) fn draft(&self, key: &Bytes, unix_millis: u64) -> Vec<Step> {
+    /// The steps that give an empty overlay the key's value.
+    pub(super) fn overlay(&self, key: &Bytes, unix_millis: u64) -> Vec<Step> {
         let copy = Step::Copy(key.clone());
         let Some((life, is_on_home)) = self.last_life() else {
             return vec![copy];
@@ -258,6 +264,8 @@ pub(super) struct Life<'a> {
     /// Never empty.
     writes: Vec<&'a LocalWrite>,
     until: Expiry,
+    /// The same by its writes alone, without later news from the home.
+    seen: Expiry,
     expiry_set_at: Option<u64>,
     last_rescue: WriteId,
 }
@@ -272,6 +280,7 @@ impl<'a> Life<'a> {
         let mut life = Self {
             writes: Vec::new(),
             until,
+            seen: until,
             expiry_set_at: None,
             last_rescue: WriteId::default(),
         };
@@ -296,25 +305,28 @@ impl<'a> Life<'a> {
         } else if self.expiry_set_at.is_none() && write.after != Expiry::ABSENT {
             self.until = write.after;
         }
+        self.seen = self.until;
         if write.kind == WriteKind::Rescue {
             self.last_rescue = write.id;
         }
     }
 
     /// Takes an expiry time that another datacenter has set.
-    fn follow_home(&mut self, rivals: &Rivals) {
-        if rivals.touched_at == 0
-            || rivals.expiry == Expiry::ABSENT
-            || rivals.has_expired && !self.is_own()
+    fn follow_home(&mut self, concurrent: &ConcurrentWrites) {
+        if concurrent.touched_at == 0
+            || concurrent.expiry == Expiry::ABSENT
+            || concurrent.has_expired && !self.is_own()
         {
             return;
         }
         match self.expiry_set_at {
-            None => self.until = rivals.expiry,
+            None => self.until = concurrent.expiry,
             Some(time)
-                if rivals.touched_at > time && rivals.expiry != Expiry::NEVER && !self.is_own() =>
+                if concurrent.touched_at > time
+                    && concurrent.expiry != Expiry::NEVER
+                    && !self.is_own() =>
             {
-                self.until = self.until.max(rivals.expiry);
+                self.until = self.until.max(concurrent.expiry);
             }
             Some(_) => {}
         }
@@ -324,8 +336,21 @@ impl<'a> Life<'a> {
         self.writes[0]
     }
 
-    pub(super) fn until(&self) -> Expiry {
-        self.until
+    /// The expiry time with which one of its writes is delivered.
+    ///
+    /// The home uses that of a change only if it has lost the key, and the log does not show when a pop has
+    /// emptied a key. So the times that other datacenters have set do not count, unless a client saw them.
+    pub(super) fn until_for(&self, write: &LocalWrite) -> Expiry {
+        if write.kind != WriteKind::Change || self.expiry_set_at.is_some() {
+            self.until
+        } else if self.is_own() {
+            // The home drops a new life that is over, even if its key lives on there.
+            self.until.max(self.seen)
+        } else if self.seen == Expiry::NEVER && write.after != Expiry::ABSENT {
+            write.after
+        } else {
+            self.seen
+        }
     }
 
     /// Whether a pending write has begun it.

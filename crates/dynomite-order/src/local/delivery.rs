@@ -4,45 +4,56 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::ledger::Ledger;
-use super::rivals::Rivals;
+use super::concurrent::ConcurrentWrites;
+use super::store::{Expiry, Step, WriteKind};
+use super::versions::VersionVector;
 use super::write::{Author, LocalWrite, WriteId};
-use crate::{Cursor, Expiry, Step, WriteKind};
+use crate::log::Cursor;
 
 /// A key with less time left may expire between the home's question and its transaction: probably, and at worst.
 const EXPIRES_NOW_MS: u64 = 50;
 const EXPIRES_SOON_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Delivery {
-    pub(crate) sender: Author,
-    /// The sender's last entry, and its ledger there.
-    pub(crate) seen: Cursor,
-    pub(crate) ledger: Ledger,
+pub(super) struct Delivery {
+    pub sender: Author,
+    /// The sender's last entry, and its version vector there.
+    pub seen: Cursor,
+    pub versions: VersionVector,
     /// The writes of its earlier deliveries, which the home must have first.
-    pub(crate) after: Ledger,
-    pub(crate) items: Vec<Item>,
+    pub after: VersionVector,
+    pub items: Vec<Item>,
 }
 
 /// A write, with what the sender knows of its key. See [`Life`](super::chain::Life).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Item {
-    pub(crate) write: Arc<LocalWrite>,
-    pub(crate) rivals: Rivals,
-    pub(crate) until: Expiry,
+pub(super) struct Item {
+    pub write: Arc<LocalWrite>,
+    pub concurrent: ConcurrentWrites,
+    pub until: Expiry,
     /// The pending write that has begun its life, if one has.
-    pub(crate) birth: Option<WriteId>,
+    pub birth: Option<WriteId>,
     /// A later rescue has the result of this write, or a later value makes this extension needless.
-    pub(crate) is_rescued: bool,
+    pub is_rescued: bool,
     /// An extension that gets a rescue unless it arrives before this time.
-    pub(crate) deadline: Expiry,
-    pub(crate) missed: Vec<Bytes>,
+    pub deadline: Expiry,
+    pub missed: Vec<Bytes>,
 }
 
 impl Item {
     /// Converts its expiry times to a clock that is `ahead_ms` ahead of the sender's.
     pub(super) fn shift(&mut self, ahead_ms: i64) {
-        for time in [&mut self.until, &mut self.deadline, &mut self.rivals.expiry] {
+        if ahead_ms == 0 {
+            return;
+        }
+        let write = Arc::make_mut(&mut self.write);
+        for time in [
+            &mut write.before,
+            &mut write.after,
+            &mut self.until,
+            &mut self.deadline,
+            &mut self.concurrent.expiry,
+        ] {
             if ![Expiry::ABSENT, Expiry::NEVER].contains(time) {
                 time.0 = time.0.saturating_add_signed(ahead_ms);
             }
@@ -64,8 +75,8 @@ impl Item {
     /// The steps that execute the write at the home, where its key has this `expiry`. That changes with them.
     pub(super) fn steps(
         &self,
-        rivals: &Rivals,
-        executed: &Ledger,
+        concurrent: &ConcurrentWrites,
+        executed: &VersionVector,
         expiry: &mut Expiry,
         unix_millis: u64,
     ) -> Vec<Step> {
@@ -83,8 +94,8 @@ impl Item {
         let set = |time| Step::SetExpiry(write.key.clone(), time);
         // A key that is gone before its time was emptied, as by a pop, and must stay away.
         let soon = unix_millis + EXPIRES_NOW_MS;
-        let is_ending =
-            expiry.has_passed(soon) && (rivals.has_expired || rivals.expiry.has_passed(soon));
+        let is_ending = expiry.has_passed(soon)
+            && (concurrent.has_expired || concurrent.expiry.has_passed(soon));
         let creates = match write.kind {
             WriteKind::Replace if is_over => {
                 *expiry = Expiry::ABSENT;
@@ -95,13 +106,13 @@ impl Item {
             WriteKind::Rescue => return Vec::new(),
             _ if self.is_rescued && is_ending && !is_new_life => return Vec::new(),
             // Otherwise the key lives on at the home, because another datacenter has extended its life.
-            _ if is_over && (is_absent || is_new_life || rivals.has_expired) => {
+            _ if is_over && (is_absent || is_new_life || concurrent.has_expired) => {
                 return Vec::new();
             }
             WriteKind::Expire if is_absent => return Vec::new(),
             WriteKind::Expire => {
                 let is_outdated =
-                    rivals.touched_at > write.time && (is_over || *expiry != Expiry::NEVER);
+                    concurrent.touched_at > write.time && (is_over || *expiry != Expiry::NEVER);
                 let time = if write.is_extension() || is_outdated {
                     until.max(*expiry)
                 } else {
@@ -124,11 +135,50 @@ impl Item {
         // If the key has expired since the question, the change has created a key that would stay for ever.
         if creates && until != Expiry::NEVER || expiry.has_passed(unix_millis + EXPIRES_SOON_MS) {
             steps.push(set(*expiry));
+        } else if *expiry != Expiry::NEVER && until != Expiry::NEVER {
+            // The key may be gone all the same: evicted, emptied by an earlier write, or rescued in vain.
+            steps.push(Step::SetMissingExpiry(write.key.clone(), until));
         }
         // The change has emptied the key, so the next one must not bring the old expiry time back.
         if write.after == Expiry::ABSENT {
             *expiry = Expiry::NEVER;
         }
         steps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_keeps_its_expiry_keeps_the_homes_extension_whatever_the_clocks_say() {
+        let (seen, extended) = (Expiry(100_000), Expiry(900_000));
+        let write = Arc::new(LocalWrite {
+            id: WriteId::default(),
+            time: 0,
+            key: "k".into(),
+            kind: WriteKind::Replace,
+            command: "SET k v KEEPTTL".into(),
+            before: seen,
+            after: seen,
+            includes: VersionVector::default(),
+            reserves: 0,
+        });
+        for ahead_ms in [0, 3000, -3000] {
+            let mut item = Item {
+                write: Arc::clone(&write),
+                concurrent: ConcurrentWrites::default(),
+                until: seen,
+                birth: None,
+                is_rescued: false,
+                deadline: Expiry::NEVER,
+                missed: Vec::new(),
+            };
+            item.shift(ahead_ms);
+            let mut expiry = extended;
+            item.steps(&item.concurrent, &VersionVector::default(), &mut expiry, 0);
+            assert_eq!(expiry, extended, "{ahead_ms}");
+        }
     }
 }

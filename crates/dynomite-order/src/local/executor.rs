@@ -1,4 +1,4 @@
-//! Executes local requests and rescues on the store's drafts, and enters their writes into the journal.
+//! Executes local requests and rescues on the store's overlays, and enters their writes into the journal.
 //!
 //! A write counts only once it is in the journal. Until then it may be executed again, here or at another replica.
 
@@ -7,15 +7,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
+use dynomite_protocol::order::LogIndex;
 
 use super::chain::Chain;
-use super::drafts::Drafts;
 use super::journal::Journal;
-use super::ledger::Ledger;
+use super::overlays::Overlays;
 use super::request::Request;
+use super::store::{Expiry, Step, Transaction, WriteKind};
+use super::versions::VersionVector;
 use super::write::{LocalWrite, OVERHEAD, WriteId};
+use crate::driver::Feed;
+use crate::interface::{NodeId, Now};
 use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_AHEAD_MS};
-use crate::{Expiry, Now, Outcome, Outcomes, Step, Transaction, WriteKind};
+use crate::store::{Outcome, Outcomes};
 
 /// What some steps of a transaction are for.
 #[derive(Debug, Clone)]
@@ -24,12 +28,8 @@ enum Purpose {
     Upkeep,
     Build(Bytes),
     Request(Request),
-    /// See [`LocalWrite`] for the fields.
-    Rescue {
-        key: Bytes,
-        time: u64,
-        includes: Ledger,
-    },
+    /// The key, and the [`time`](LocalWrite::time) and [`includes`](LocalWrite::includes) of its rescue.
+    Rescue(Bytes, u64, VersionVector),
 }
 
 impl Purpose {
@@ -38,7 +38,7 @@ impl Purpose {
         match self {
             Self::Upkeep | Self::Build(_) => true,
             Self::Request(request) => request.operation().write,
-            Self::Reset | Self::Rescue { .. } => false,
+            Self::Reset | Self::Rescue(..) => false,
         }
     }
 }
@@ -50,39 +50,29 @@ struct Part {
     start: Option<usize>,
 }
 
-/// How far the store is with the log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Feed {
-    #[default]
-    Level,
-    /// It has executed all that it was sent, and further entries wait.
-    Due,
-    Busy,
-}
-
 #[derive(Debug, Clone, Default)]
 pub(super) struct Executor {
-    /// Whether the store allows drafts.
+    /// Whether the store allows overlays.
     is_open: bool,
-    drafts: Drafts,
+    overlays: Overlays,
     unsent: Vec<Transaction>,
     open: VecDeque<Part>,
     /// The room that the open requests need in the journal.
     open_bytes: u64,
-    /// The store has failed to prepare the drafts, so all open transactions fail with this error.
+    /// The store has failed to prepare the overlays, so all open transactions fail with this error.
     failure: Option<Bytes>,
     obstacle: Option<Bytes>,
     last_rejection: Option<Gist>,
     rescues: BTreeSet<Bytes>,
-    /// A draft must be built from known entries, so builds and the feed take turns.
+    /// An overlay must be built from known entries, so builds and the feed take turns.
     builds: usize,
     may_build: bool,
     awaits_feed: bool,
 }
 
 impl Executor {
-    pub(super) fn drafts_mut(&mut self) -> &mut Drafts {
-        &mut self.drafts
+    pub(super) fn overlays_mut(&mut self) -> &mut Overlays {
+        &mut self.overlays
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -109,13 +99,13 @@ impl Executor {
         std::mem::take(&mut self.unsent)
     }
 
-    /// The work of one turn on the drafts shares a transaction, which saves four commands for each part.
+    /// The work of one turn on the overlays shares a transaction, which saves four commands for each part.
     fn send(&mut self, transaction: Transaction, purpose: Purpose) {
         let shares =
             purpose.may_share() && self.open.back().is_some_and(|it| it.purpose.may_share());
         let mut start = None;
         match (self.unsent.last_mut(), transaction) {
-            (Some(Transaction::Drafts(earlier)), Transaction::Drafts(steps)) if shares => {
+            (Some(Transaction::Overlays(earlier)), Transaction::Overlays(steps)) if shares => {
                 start = Some(earlier.len());
                 earlier.extend(steps);
             }
@@ -124,11 +114,11 @@ impl Executor {
         self.open.push_back(Part { purpose, start });
     }
 
-    /// Begins or ends the use of drafts. A copy or a restart may have brought old ones.
+    /// Begins or ends the use of overlays. A copy or a restart may have brought old ones.
     pub(super) fn set_open(&mut self, allows: bool) {
         if self.is_open != allows && self.is_idle() {
-            (self.is_open, self.drafts, self.awaits_feed) = (allows, Drafts::default(), false);
-            self.send(Transaction::ResetDrafts { allows }, Purpose::Reset);
+            (self.is_open, self.overlays, self.awaits_feed) = (allows, Overlays::default(), false);
+            self.send(Transaction::ResetOverlays { allows }, Purpose::Reset);
         }
     }
 
@@ -145,14 +135,14 @@ impl Executor {
 
     /// Must come before the other work of a turn.
     pub(super) fn begin_turn(&mut self, feed: Feed) {
-        self.may_build = feed == Feed::Level || feed == Feed::Due && self.awaits_feed;
+        self.may_build = feed == Feed::InSync || feed == Feed::Due && self.awaits_feed;
         self.awaits_feed = false;
     }
 
     pub(super) fn send_upkeep(&mut self) {
-        let upkeep = self.drafts.take_upkeep();
+        let upkeep = self.overlays.take_upkeep();
         if !upkeep.is_empty() {
-            self.send(Transaction::Drafts(upkeep), Purpose::Upkeep);
+            self.send(Transaction::Overlays(upkeep), Purpose::Upkeep);
         }
     }
 
@@ -160,41 +150,41 @@ impl Executor {
         self.is_open && self.failure.is_none() && self.open.len() < LOCAL_TRANSACTIONS
     }
 
-    /// Returns whether the key's draft is right for the next transaction.
+    /// Returns whether the key's overlay is right for the next transaction.
     fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
         let chain = journal.chain(key);
-        let is_right = self.drafts.try_use(now, key, chain);
+        let is_right = self.overlays.try_use(now, key, chain);
         self.send_upkeep();
         if is_right {
             return true;
         }
-        if self.drafts.has_open_write(key) {
+        if self.overlays.has_open_write(key) {
             return false;
         }
         if !self.may_build {
             self.awaits_feed = self.builds == 0;
             return false;
         }
-        let steps = self.drafts.build(now, key, chain);
+        let steps = self.overlays.build(now, key, chain);
         self.builds += 1;
-        self.send(Transaction::Drafts(steps), Purpose::Build(key.clone()));
+        self.send(Transaction::Overlays(steps), Purpose::Build(key.clone()));
         true
     }
 
-    fn uses_drafts(&self, request: &Request, journal: &Journal) -> bool {
+    fn uses_overlays(&self, request: &Request, journal: &Journal) -> bool {
         if request.operation().write {
             return request.plain.blind.is_none();
         }
         request
             .keys
             .iter()
-            .any(|it| journal.chain(it).is_some() || self.drafts.has_open_write(it))
+            .any(|it| journal.chain(it).is_some() || self.overlays.has_open_write(it))
     }
 
-    /// Builds the drafts that a request needs. Returns whether it may be executed now.
+    /// Builds the overlays that a request needs. Returns whether it may be executed now.
     pub(super) fn prepare(&mut self, now: Now, request: &Request, journal: &Journal) -> bool {
         self.has_room()
-            && (!self.uses_drafts(request, journal)
+            && (!self.uses_overlays(request, journal)
                 || request
                     .keys
                     .iter()
@@ -204,13 +194,13 @@ impl Executor {
     pub(super) fn execute(&mut self, now: Now, request: Request, journal: &Journal) {
         for write in &request.plain.writes {
             if let Some((_, expiry)) = request.plain.blind {
-                self.drafts.note_blind_write(now, write, expiry);
+                self.overlays.note_blind_write(now, write, expiry);
             }
-            self.drafts.begin_write(&write.key);
+            self.overlays.begin_write(&write.key);
         }
         self.open_bytes += request.bytes();
-        let kind = if self.uses_drafts(&request, journal) {
-            Transaction::Drafts
+        let kind = if self.uses_overlays(&request, journal) {
+            Transaction::Overlays
         } else {
             Transaction::Read
         };
@@ -222,13 +212,13 @@ impl Executor {
     }
 
     /// Reads the values of the keys that wait for a rescue, if the journal has room for them.
-    pub(super) fn rescue(&mut self, now: Now, applied: u64, journal: &Journal) {
+    pub(super) fn rescue(&mut self, now: Now, applied: LogIndex, journal: &Journal) {
         // Clients keep the other half of the store's transactions.
         let most = (LOCAL_TRANSACTIONS / 2).saturating_sub(self.open.len());
         let mut taken = 0;
         for key in self.rescues.iter().take(most).cloned().collect::<Vec<_>>() {
             let is_ready = self.has_room() && self.prepare_key(now, &key, journal);
-            let Some(bytes) = self.drafts.bytes_of(&key).filter(|_| is_ready) else {
+            let Some(bytes) = self.overlays.bytes_of(&key).filter(|_| is_ready) else {
                 continue;
             };
             self.rescues.remove(&key);
@@ -245,17 +235,13 @@ impl Executor {
             includes.add(WriteId::of_entry(applied));
             let steps = vec![Step::ReadValue(key.clone()), Step::ReadExpiry(key.clone())];
             self.send(
-                Transaction::Drafts(steps),
-                Purpose::Rescue {
-                    key,
-                    time,
-                    includes,
-                },
+                Transaction::Overlays(steps),
+                Purpose::Rescue(key, time, includes),
             );
         }
     }
 
-    /// Takes the outcomes of the oldest transaction. Each of its requests goes to `executed`, with its answer and the id of its first write.
+    /// Handles the outcomes of the oldest transaction. Each of its requests goes to `executed`, with its answer and the id of its first write.
     pub(super) fn finish(
         &mut self,
         outcomes: &Outcomes,
@@ -281,7 +267,7 @@ impl Executor {
         }
     }
 
-    /// A draft is built again and again, so only a new cause is logged.
+    /// An overlay is built again and again, so only a new cause is logged.
     fn log_rejection(&mut self, outcomes: &[Outcome]) {
         for error in outcomes.iter().filter_map(Outcome::error) {
             let error = Gist::of_answer(error);
@@ -307,45 +293,30 @@ impl Executor {
                 answered = Some((request, answer));
             }
             (Purpose::Build(key), Ok(outcomes)) => self
-                .drafts
+                .overlays
                 .note_bytes(&key, outcomes.last().map_or(0, Outcome::number)),
-            (
-                Purpose::Rescue {
-                    key,
-                    time,
-                    includes,
-                },
-                Ok(outcomes),
-            ) => {
+            (Purpose::Rescue(key, time, includes), Ok(outcomes)) => {
                 if let [Outcome::Answer(command), Outcome::Number(expiry @ 1..)] = outcomes {
-                    let (id, kind, command, expiry) = (
-                        next_id(journal),
-                        WriteKind::Rescue,
-                        command.clone(),
-                        Expiry(*expiry),
-                    );
-                    journal.insert(
-                        &Arc::new(LocalWrite {
-                            id,
-                            time,
-                            key,
-                            kind,
-                            command,
-                            before: expiry,
-                            after: expiry,
-                            includes,
-                            reserves: 0,
-                        }),
-                        0,
-                    );
+                    let rescue = LocalWrite {
+                        id: next_id(journal),
+                        time,
+                        key,
+                        kind: WriteKind::Rescue,
+                        command: command.clone(),
+                        before: Expiry(*expiry),
+                        after: Expiry(*expiry),
+                        includes,
+                        reserves: 0,
+                    };
+                    journal.insert(&Arc::new(rescue), NodeId::NONE);
                 }
             }
             (Purpose::Reset | Purpose::Upkeep, Ok(_)) => self.obstacle = None,
             (_, Err(error)) => self.failure = Some(error),
         }
         if self.is_idle() && self.failure.is_some() {
-            (self.obstacle, self.is_open, self.drafts) =
-                (self.failure.take(), false, Drafts::default());
+            (self.obstacle, self.is_open, self.overlays) =
+                (self.failure.take(), false, Overlays::default());
         }
         answered
     }
@@ -359,11 +330,11 @@ impl Executor {
     ) -> Bytes {
         self.open_bytes -= request.bytes();
         for write in &request.plain.writes {
-            self.drafts.end_write(&write.key);
+            self.overlays.end_write(&write.key);
         }
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
-            // Later requests have counted on the drafts of this write.
+            // Later requests have counted on the overlays of this write.
             Err(error) if request.operation().write => return self.failure.insert(error).clone(),
             Err(error) => return error,
         };
@@ -372,11 +343,11 @@ impl Executor {
             for index in 0..request.plain.writes.len() {
                 if let Some(mut write) = request.write(index, next_id(journal), outcomes, journal) {
                     if write.is_extension() {
-                        write.reserves = self.drafts.bytes_of(&write.key).unwrap_or(0) + OVERHEAD;
+                        write.reserves = self.overlays.bytes_of(&write.key).unwrap_or(0) + OVERHEAD;
                     }
                     let write = Arc::new(write);
-                    journal.insert(&write, 0);
-                    // By the next tick the key may have expired, and its draft could not be built again.
+                    journal.insert(&write, NodeId::NONE);
+                    // By the next tick the key may have expired, and its overlay could not be built again.
                     let soon = write.id.unix_millis() + RESCUE_AHEAD_MS / 4;
                     if write.is_extension()
                         && write.before.has_passed(soon)

@@ -6,31 +6,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynomite_protocol::order::JOURNAL_PREFIX;
 
-use super::journal::Journal;
-use super::ledger::Ledger;
-use super::write::LocalWrite;
-use crate::Files;
+use super::journal::{Journal, JournalRecord};
+use super::versions::VersionVector;
+use crate::backlog::{FileJob, Files, Job};
+use crate::interface::{AnyValue, NodeId, Opaque};
 use crate::output::Outbox;
-use crate::volume::{Job, give, record};
+use crate::record;
 
 const FILE_BYTES: u64 = 4 << 20;
 /// A volume that is so many files behind gets no more appends, which would wait in memory without a limit.
 const MOST_UNWRITTEN_FILES: u32 = 4;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) writes: Vec<Arc<LocalWrite>>,
-    /// See [`Journal::remembered`]; empty if it has not changed.
-    pub(crate) delivered: Ledger,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum JournalJob {
+pub(super) enum JournalJob {
     Load,
     Append {
         serial: u64,
         place: u64,
-        record: Record,
+        record: JournalRecord,
     },
     Remove(u64),
     /// Shows that all earlier jobs are done.
@@ -38,9 +31,9 @@ pub(crate) enum JournalJob {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum JournalEvent {
+pub(super) enum JournalEvent {
     /// The serial of each file, and its content if it can be read.
-    Loaded(Vec<(u64, Option<Record>)>),
+    Loaded(Vec<(u64, Option<JournalRecord>)>),
     /// The writes from this place on may not be on the volume.
     Failed(u64),
     Confirmed,
@@ -50,9 +43,19 @@ fn name(serial: u64) -> String {
     format!("{JOURNAL_PREFIX}{serial:010}")
 }
 
+impl FileJob for JournalJob {
+    fn carry_out(&self, files: &mut dyn Files) -> Option<Arc<AnyValue>> {
+        Some(Arc::new(self.run(files)?))
+    }
+}
+
 impl JournalJob {
-    pub(crate) fn carry_out(self, files: &mut impl Files) -> Option<JournalEvent> {
-        match self {
+    fn give(self, out: &mut Outbox) {
+        out.give(Job::Extension(Opaque(Arc::new(self))));
+    }
+
+    fn run(&self, files: &mut dyn Files) -> Option<JournalEvent> {
+        match *self {
             Self::Load => {
                 let names = files.list().into_iter();
                 let mut found: Vec<(u64, u64)> = names
@@ -71,8 +74,8 @@ impl JournalJob {
             Self::Append {
                 serial,
                 place,
-                record,
-            } => (!files.append(&name(serial), &record::seal(&record)))
+                ref record,
+            } => (!files.append(&name(serial), &record::seal(record)))
                 .then_some(JournalEvent::Failed(place)),
             Self::Confirm => Some(JournalEvent::Confirmed),
             Self::Remove(serial) => {
@@ -84,11 +87,11 @@ impl JournalJob {
 }
 
 /// All intact records of a file, also those behind a damaged one.
-fn parse(mut content: Bytes, name: &str) -> Record {
-    let (mut whole, mut damaged) = (Record::default(), 0_u64);
+fn parse(mut content: Bytes, name: &str) -> JournalRecord {
+    let (mut whole, mut damaged) = (JournalRecord::default(), 0_u64);
     while !content.is_empty() {
         let mut rest = content.clone();
-        if let Some(record) = record::unseal::<Record>(&mut rest) {
+        if let Some(record) = record::unseal::<JournalRecord>(&mut rest) {
             whole.writes.extend(record.writes);
             whole.delivered.merge(&record.delivered);
             content = rest;
@@ -126,7 +129,7 @@ pub(super) struct JournalFiles {
     serial: u64,
     bytes: u64,
     saved: u64,
-    saved_ledger: Ledger,
+    saved_versions: VersionVector,
     unwritten_files: u32,
     /// A file that could not be read. It stays for the next start.
     unreadable: Option<u64>,
@@ -146,7 +149,7 @@ impl JournalFiles {
         }
         let name = name(self.unreadable?);
         Some(format!(
-            "the journal file {name} cannot be read, so only other racks have its writes: repair or delete it, and restart the pod"
+            "the journal file {name} cannot be read, so only other racks have its writes: repair it, and restart the pod. Deleting it loses the writes that no other rack has"
         ))
     }
 
@@ -158,11 +161,11 @@ impl JournalFiles {
     pub(super) fn load(&mut self, out: &mut Outbox) {
         if self.stage == Stage::Unread {
             self.stage = Stage::Loading;
-            give(Job::Journal(JournalJob::Load), out);
+            JournalJob::Load.give(out);
         }
     }
 
-    pub(super) fn take_event(&mut self, event: JournalEvent, journal: &mut Journal) {
+    pub(super) fn handle_event(&mut self, event: JournalEvent, journal: &mut Journal) {
         match event {
             JournalEvent::Loaded(files) => {
                 for (serial, record) in files {
@@ -173,7 +176,7 @@ impl JournalFiles {
                     };
                     journal.settle_without_receipts(&record.delivered);
                     for write in &record.writes {
-                        journal.insert(write, 0);
+                        journal.insert(write, NodeId::NONE);
                     }
                     self.ends.push_back((serial, journal.end()));
                 }
@@ -188,8 +191,8 @@ impl JournalFiles {
     }
 
     fn begin_file(&mut self) {
-        (self.serial, self.bytes, self.saved_ledger) =
-            (self.serial.saturating_add(1), 0, Ledger::default());
+        (self.serial, self.bytes, self.saved_versions) =
+            (self.serial.saturating_add(1), 0, VersionVector::default());
     }
 
     pub(super) fn note_second(&mut self) {
@@ -205,37 +208,31 @@ impl JournalFiles {
         while matches!(self.stage, Stage::Open | Stage::Retrying)
             && !journal.is_empty()
             && self.unwritten_files < MOST_UNWRITTEN_FILES
-            && (self.saved < journal.end() || self.saved_ledger != *journal.remembered())
+            && (self.saved < journal.end() || self.saved_versions != *journal.remembered())
         {
             if self.bytes >= FILE_BYTES {
                 self.unwritten_files += 1;
-                give(Job::Journal(JournalJob::Confirm), out);
+                JournalJob::Confirm.give(out);
                 self.begin_file();
             }
-            let (writes, end) = journal.piece(self.saved, None);
-            let mut record = Record {
-                writes,
-                ..Record::default()
-            };
-            if self.saved_ledger != *journal.remembered() {
-                self.saved_ledger = journal.remembered().clone();
-                record.delivered = self.saved_ledger.clone();
+            let (mut record, end) = journal.piece(self.saved, None);
+            if self.saved_versions != *journal.remembered() {
+                self.saved_versions = journal.remembered().clone();
+                record.delivered = self.saved_versions.clone();
             }
             self.bytes += record.writes.iter().map(|it| it.bytes()).sum::<u64>();
             let (serial, place) = (self.serial, std::mem::replace(&mut self.saved, end));
             self.ends.pop_back_if(|(it, _)| *it == serial);
             self.ends.push_back((serial, end));
-            give(
-                Job::Journal(JournalJob::Append {
-                    serial,
-                    place,
-                    record,
-                }),
-                out,
-            );
+            JournalJob::Append {
+                serial,
+                place,
+                record,
+            }
+            .give(out);
         }
         while let Some((serial, _)) = self.ends.pop_front_if(|(_, end)| *end <= journal.first()) {
-            give(Job::Journal(JournalJob::Remove(serial)), out);
+            JournalJob::Remove(serial).give(out);
             if serial == self.serial {
                 self.begin_file();
             }
@@ -247,14 +244,14 @@ impl JournalFiles {
 mod tests {
 
     use super::*;
-    use crate::local::{Author, WriteId};
-    use crate::{Expiry, WriteKind};
+    use crate::local::store::{Expiry, WriteKind};
+    use crate::local::write::{Author, LocalWrite, WriteId};
 
     const RECORDED: &[u8] = include_bytes!("../tests/recorded/pending-0000000001");
 
     fn writes() -> Vec<Arc<LocalWrite>> {
-        let id = |stamp| WriteId {
-            stamp,
+        let id = |timestamp| WriteId {
+            timestamp,
             author: Author { number: 7 },
         };
         let kinds = [
@@ -263,16 +260,16 @@ mod tests {
             WriteKind::Expire,
             WriteKind::Rescue,
         ];
-        let write = |(kind, stamp)| LocalWrite {
-            id: id(stamp),
+        let write = |(kind, timestamp)| LocalWrite {
+            id: id(timestamp),
             time: 50,
             key: "key".into(),
             kind,
-            command: format!("write {stamp}").into(),
+            command: format!("write {timestamp}").into(),
             before: Expiry(60),
             after: Expiry::NEVER,
             reserves: 9,
-            includes: std::iter::once(id(stamp - 1)).collect(),
+            includes: std::iter::once(id(timestamp - 1)).collect(),
         };
         kinds
             .into_iter()
@@ -293,19 +290,19 @@ mod tests {
             Journal::default(),
             Outbox::default(),
         );
-        files.take_event(JournalEvent::Loaded(Vec::new()), &mut journal);
+        files.handle_event(JournalEvent::Loaded(Vec::new()), &mut journal);
         let mut write = LocalWrite {
             command: vec![0; 1 << 20].into(),
             ..(*writes()[0]).clone()
         };
         for _ in 0..24 {
-            write.id.stamp += 1;
-            journal.insert(&Arc::new(write.clone()), 0);
+            write.id.timestamp += 1;
+            journal.insert(&Arc::new(write.clone()), NodeId::NONE);
         }
         files.save(&journal, &mut out);
         assert!(files.has_failed() && files.saved == 17);
         for _ in 0..MOST_UNWRITTEN_FILES {
-            files.take_event(JournalEvent::Confirmed, &mut journal);
+            files.handle_event(JournalEvent::Confirmed, &mut journal);
         }
         files.save(&journal, &mut out);
         assert!(!files.has_failed() && files.saved == 24);

@@ -4,19 +4,28 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
 use super::chain::Chain;
-use super::ledger::Ledger;
-use super::rivals::Rivals;
+use super::concurrent::ConcurrentWrites;
+use super::store::{KeyWrite, WriteKind};
+use super::versions::VersionVector;
 use super::write::{Author, LocalWrite, WriteId};
+use crate::interface::NodeId;
 use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_AHEAD_MS, UNSAVED_SECONDS};
-use crate::{KeyWrite, WriteKind};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct JournalRecord {
+    pub writes: Vec<Arc<LocalWrite>>,
+    /// See [`Journal::remembered`]; empty if it has not changed.
+    pub delivered: VersionVector,
+}
 
 #[derive(Debug, Clone)]
 struct Slot {
     write: Arc<LocalWrite>,
     /// The incarnation of the peer that has sent it, or 0.
-    from: u64,
+    from: NodeId,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -27,16 +36,16 @@ pub(super) struct Journal {
     ids: BTreeSet<WriteId>,
     newest: WriteId,
     bytes: u64,
-    /// The ledger in each of the last seconds in which the home served.
-    delivered: VecDeque<Ledger>,
+    /// The version vector in each of the last seconds in which the home served.
+    delivered: VecDeque<VersionVector>,
     /// The writes that the own store has, and all that any store is known to have had.
-    ledger: Ledger,
-    remembered: Ledger,
+    versions: VersionVector,
+    remembered: VersionVector,
     pending: BTreeMap<Author, BTreeMap<u64, Arc<LocalWrite>>>,
     pending_bytes: u64,
     /// The room that is kept for rescues, so that clients get an error before a key is lost.
     reserved: u64,
-    /// The last limit that was wished, which still holds for requests that are on their way.
+    /// The last limit that was desired, which still holds for requests that are on their way.
     limit: Option<u64>,
     chains: HashMap<Bytes, Chain>,
     /// The extensions that are pending or that the home may not have saved, by the expiry time that they replace.
@@ -59,14 +68,14 @@ impl Journal {
     pub(super) fn next_id(&self, author: Author, unix_millis: u64) -> WriteId {
         // A clock that has gone back must not make a write that counts as delivered.
         let delivered = WriteId {
-            stamp: self.remembered.last_of(author),
+            timestamp: self.remembered.last_of(author),
             author,
         };
         WriteId::after(self.newest.max(delivered), author, unix_millis)
     }
 
     /// Returns whether the write is new and pending.
-    pub(super) fn insert(&mut self, write: &Arc<LocalWrite>, from: u64) -> bool {
+    pub(super) fn insert(&mut self, write: &Arc<LocalWrite>, from: NodeId) -> bool {
         if !self.ids.insert(write.id) {
             return false;
         }
@@ -80,22 +89,18 @@ impl Journal {
     }
 
     fn add_if_pending(&mut self, write: &Arc<LocalWrite>) -> bool {
-        if self.ledger.has(write.id) {
+        if self.versions.has(write.id) {
             return false;
         }
         self.pending
             .entry(write.id.author)
             .or_default()
-            .insert(write.id.stamp, Arc::clone(write));
+            .insert(write.id.timestamp, Arc::clone(write));
         self.pending_bytes += write.bytes();
-        let rivals = Rivals {
-            expiry: write.before,
-            ..Rivals::default()
-        };
         let chain = self
             .chains
             .entry(write.key.clone())
-            .or_insert_with(|| Chain::new(rivals));
+            .or_insert_with(|| Chain::new(write.before));
         self.reserved -= chain.reserved();
         chain.insert(Arc::clone(write));
         self.reserved += chain.reserved();
@@ -110,7 +115,7 @@ impl Journal {
         let Some(write) = self
             .pending
             .get_mut(&id.author)
-            .and_then(|it| it.remove(&id.stamp))
+            .and_then(|it| it.remove(&id.timestamp))
         else {
             return;
         };
@@ -138,8 +143,9 @@ impl Journal {
     }
 
     /// The writes from a place on that fill one message, without those that this peer has sent, and the place after them.
-    pub(super) fn piece(&self, place: u64, peer: Option<u64>) -> (Vec<Arc<LocalWrite>>, u64) {
-        let (mut writes, mut bytes, mut end) = (Vec::new(), 0, place.clamp(self.first, self.end()));
+    pub(super) fn piece(&self, place: u64, peer: Option<NodeId>) -> (JournalRecord, u64) {
+        let mut record = JournalRecord::default();
+        let (mut bytes, mut end) = (0, place.clamp(self.first, self.end()));
         for slot in self.slots_from(place) {
             if bytes >= MESSAGE_BYTES as u64 {
                 break;
@@ -147,59 +153,59 @@ impl Journal {
             end += 1;
             if peer != Some(slot.from) {
                 bytes += slot.write.bytes();
-                writes.push(Arc::clone(&slot.write));
+                record.writes.push(Arc::clone(&slot.write));
             }
         }
-        (writes, end)
+        (record, end)
     }
 
-    pub(super) fn ledger(&self) -> &Ledger {
-        &self.ledger
+    pub(super) fn versions(&self) -> &VersionVector {
+        &self.versions
     }
 
-    pub(super) fn remembered(&self) -> &Ledger {
+    pub(super) fn remembered(&self) -> &VersionVector {
         &self.remembered
     }
 
-    pub(super) fn remember(&mut self, ledger: &Ledger) {
-        self.remembered.merge(ledger);
+    pub(super) fn remember(&mut self, versions: &VersionVector) {
+        self.remembered.merge(versions);
     }
 
-    /// The pending writes that a ledger has, oldest first. A chain gives up its first write most cheaply.
-    fn pending_in(&self, ledger: &Ledger) -> Vec<Arc<LocalWrite>> {
+    /// The pending writes that a version vector has, oldest first. A chain gives up its first write most cheaply.
+    fn pending_in(&self, versions: &VersionVector) -> Vec<Arc<LocalWrite>> {
         let found = self
             .pending
             .iter()
-            .flat_map(|(author, it)| it.range(..=ledger.last_of(*author)));
+            .flat_map(|(author, it)| it.range(..=versions.last_of(*author)));
         let mut writes: Vec<_> = found.map(|(_, it)| Arc::clone(it)).collect();
         writes.sort_unstable_by_key(|it| it.id);
         writes
     }
 
     /// The own store has these writes now.
-    pub(super) fn settle(&mut self, ledger: &Ledger) {
-        self.ledger.merge(ledger);
-        self.remember(ledger);
-        for write in self.pending_in(ledger) {
+    pub(super) fn settle(&mut self, versions: &VersionVector) {
+        self.versions.merge(versions);
+        self.remember(versions);
+        for write in self.pending_in(versions) {
             self.remove_pending(write.id);
         }
     }
 
-    /// The same after a copy or a restart, where no receipt says which expiry times they have left at the home.
-    pub(super) fn settle_without_receipts(&mut self, ledger: &Ledger) {
-        for write in self.pending_in(ledger) {
+    /// The same after a copy or a restart, where no delivery record says which expiry times they have left at the home.
+    pub(super) fn settle_without_receipts(&mut self, versions: &VersionVector) {
+        for write in self.pending_in(versions) {
             if write.after != write.before
-                && let Some(rivals) = self.rivals_mut(&write.key)
+                && let Some(concurrent) = self.concurrent_mut(&write.key)
             {
-                rivals.expiry = rivals.expiry.min(write.after);
+                concurrent.expiry = concurrent.expiry.min(write.after);
             }
         }
-        self.settle(ledger);
+        self.settle(versions);
     }
 
     /// The own store has other data, so delivered writes may be pending again.
-    pub(super) fn start_from(&mut self, ledger: &Ledger) {
-        let former = std::mem::replace(&mut self.ledger, ledger.clone());
+    pub(super) fn start_from(&mut self, versions: &VersionVector) {
+        let former = std::mem::replace(&mut self.versions, versions.clone());
         let delivered = self.slots.iter().filter(|it| former.has(it.write.id));
         for write in delivered
             .map(|it| Arc::clone(&it.write))
@@ -207,9 +213,9 @@ impl Journal {
         {
             if self.add_if_pending(&write)
                 && write.is_extension()
-                && let Some(rivals) = self.rivals_mut(&write.key)
+                && let Some(concurrent) = self.concurrent_mut(&write.key)
             {
-                rivals.expiry = rivals.expiry.min(write.before);
+                concurrent.expiry = concurrent.expiry.min(write.before);
             }
         }
         self.delivered.clear();
@@ -218,13 +224,13 @@ impl Journal {
             .values_mut()
             .map(Chain::forget_changes)
             .sum::<u64>();
-        self.settle_without_receipts(ledger);
+        self.settle_without_receipts(versions);
     }
 
     /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
     pub(super) fn age(&mut self, kept: usize) {
         self.chains.shrink_to(4 * self.chains.len());
-        self.delivered.push_back(self.ledger.clone());
+        self.delivered.push_back(self.versions.clone());
         if let Some(saved) = self.delivered.iter().nth_back(UNSAVED_SECONDS) {
             self.extensions.retain(|(_, id), _| !saved.has(*id));
         }
@@ -239,15 +245,15 @@ impl Journal {
         self.limit.unwrap_or(LOG_BYTES)
     }
 
-    pub(super) fn set_limit(&mut self, wished: Option<u64>) {
-        self.limit = wished.or(self.limit);
+    pub(super) fn set_limit(&mut self, desired: Option<u64>) {
+        self.limit = desired.or(self.limit);
     }
 
     /// Forgets delivered writes early. A replica whose own store has fallen far behind trusts its peers.
     pub(super) fn make_room(&mut self) {
         let limit = self.limit();
         self.forget_while(|it, id| {
-            it.bytes > limit && it.ledger.has(id)
+            it.bytes > limit && it.versions.has(id)
                 || it.bytes > with_reserve(limit) && it.remembered.has(id)
         });
     }
@@ -269,7 +275,7 @@ impl Journal {
     pub(super) fn pending(&self, id: WriteId) -> Option<&LocalWrite> {
         self.pending
             .get(&id.author)?
-            .get(&id.stamp)
+            .get(&id.timestamp)
             .map(Arc::as_ref)
     }
 
@@ -309,13 +315,13 @@ impl Journal {
             .map(|it| it.id)
     }
 
-    /// All writes that the drafts have.
-    pub(super) fn known(&self) -> Ledger {
-        self.ledger.ids().chain(self.last_pending()).collect()
+    /// All writes that the overlays have.
+    pub(super) fn known(&self) -> VersionVector {
+        self.versions.ids().chain(self.last_pending()).collect()
     }
 
     /// The oldest pending writes that were not `sent`.
-    pub(super) fn next_pending(&self, sent: &Ledger, most: usize) -> Vec<&Arc<LocalWrite>> {
+    pub(super) fn next_pending(&self, sent: &VersionVector, most: usize) -> Vec<&Arc<LocalWrite>> {
         let unsent = self.pending.iter().flat_map(|(author, it)| {
             it.range(sent.last_of(*author).saturating_add(1)..)
                 .take(most)
@@ -334,12 +340,12 @@ impl Journal {
         self.chains.len()
     }
 
-    pub(super) fn rivals_mut(&mut self, key: &[u8]) -> Option<&mut Rivals> {
-        self.chains.get_mut(key).map(Chain::rivals_mut)
+    pub(super) fn concurrent_mut(&mut self, key: &[u8]) -> Option<&mut ConcurrentWrites> {
+        self.chains.get_mut(key).map(Chain::concurrent_mut)
     }
 
-    /// Takes a rival's write in this entry, for the pending rescues of its key.
-    pub(super) fn keep_change(&mut self, entry: u64, write: &KeyWrite) {
+    /// Handles a concurrent write in this entry, for the pending rescues of its key.
+    pub(super) fn keep_change(&mut self, entry: LogIndex, write: &KeyWrite) {
         let room = with_reserve(self.limit()).saturating_sub(self.pending_bytes());
         if let Some(command) = write.change()
             && let Some(chain) = self.chains.get_mut(&write.key)
@@ -349,7 +355,7 @@ impl Journal {
     }
 
     /// Returns whether the key takes the changes after this entry again.
-    pub(super) fn rewind_changes(&mut self, key: &[u8], entry: u64) -> bool {
+    pub(super) fn rewind_changes(&mut self, key: &[u8], entry: LogIndex) -> bool {
         let freed = self
             .chains
             .get_mut(key)
@@ -360,7 +366,7 @@ impl Journal {
 
     pub(super) fn note_flush(&mut self, time: Option<u64>) {
         for chain in self.chains.values_mut() {
-            chain.rivals_mut().note_flush(time);
+            chain.concurrent_mut().note_flush(time);
         }
     }
 
@@ -380,7 +386,7 @@ impl Journal {
         };
         self.extensions
             .extract_if(near, |at, write| {
-                is_due(at) && !(hears_home && self.ledger.has(write.id))
+                is_due(at) && !(hears_home && self.versions.has(write.id))
             })
             .filter(|(_, it)| {
                 self.chains
@@ -399,27 +405,28 @@ fn with_reserve(limit: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::Expiry;
+    use crate::local::store::Expiry;
     use crate::local::write::OVERHEAD;
 
-    fn id(stamp: u64) -> WriteId {
+    fn id(timestamp: u64) -> WriteId {
         WriteId {
-            stamp,
+            timestamp,
             author: Author { number: 7 },
         }
     }
 
-    fn change_of_expiry(stamp: u64, before: Expiry, after: Expiry) -> LocalWrite {
+    fn change_of_expiry(timestamp: u64, before: Expiry, after: Expiry) -> LocalWrite {
         LocalWrite {
-            id: id(stamp),
+            id: id(timestamp),
             time: 0,
             key: "k".into(),
             kind: WriteKind::Expire,
             command: Bytes::new(),
             before,
             after,
-            includes: Ledger::default(),
+            includes: VersionVector::default(),
             reserves: 0,
         }
     }
@@ -428,10 +435,16 @@ mod tests {
     #[test]
     fn a_shortening_that_comes_back_in_a_copy_is_the_expiry_time_at_the_home() {
         let mut journal = Journal::default();
-        journal.insert(&Arc::new(change_of_expiry(1, Expiry::NEVER, Expiry(10))), 0);
-        journal.insert(&Arc::new(change_of_expiry(2, Expiry(10), Expiry(900))), 0);
+        journal.insert(
+            &Arc::new(change_of_expiry(1, Expiry::NEVER, Expiry(10))),
+            NodeId::NONE,
+        );
+        journal.insert(
+            &Arc::new(change_of_expiry(2, Expiry(10), Expiry(900))),
+            NodeId::NONE,
+        );
         journal.start_from(&std::iter::once(id(1)).collect());
-        assert_eq!(journal.chain(b"k").unwrap().rivals().expiry, Expiry(10));
+        assert_eq!(journal.chain(b"k").unwrap().concurrent().expiry, Expiry(10));
     }
 
     #[test]
@@ -443,14 +456,17 @@ mod tests {
             (WriteKind::Rescue, 0),
             (WriteKind::Expire, 3000),
         ];
-        for (stamp, (kind, reserves)) in (1..).zip(steps) {
+        for (timestamp, (kind, reserves)) in (1..).zip(steps) {
             let write = LocalWrite {
                 kind,
                 reserves,
-                ..change_of_expiry(stamp, Expiry(stamp), Expiry(stamp + 1))
+                ..change_of_expiry(timestamp, Expiry(timestamp), Expiry(timestamp + 1))
             };
-            journal.insert(&Arc::new(write), 0);
-            assert_eq!(journal.pending_bytes(), stamp * (1 + OVERHEAD) + reserves);
+            journal.insert(&Arc::new(write), NodeId::NONE);
+            assert_eq!(
+                journal.pending_bytes(),
+                timestamp * (1 + OVERHEAD) + reserves
+            );
         }
         journal.settle(&std::iter::once(id(4)).collect());
         assert_eq!((journal.pending_bytes(), journal.key_count()), (0, 0));
@@ -465,7 +481,7 @@ mod tests {
             ..change_of_expiry(1, Expiry(1), Expiry(2))
         };
         let free = 10_000 - write.bytes();
-        journal.insert(&Arc::new(write), 0);
+        journal.insert(&Arc::new(write), NodeId::NONE);
         assert_eq!(journal.room_for_rescue(b"k"), free);
         assert_eq!(journal.room_for_rescue(b"other"), free - 5000);
     }
@@ -477,14 +493,17 @@ mod tests {
             kind: WriteKind::Rescue,
             ..change_of_expiry(2, Expiry(9), Expiry(9))
         });
-        journal.insert(&Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))), 0);
-        journal.insert(&rescue, 0);
+        journal.insert(
+            &Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))),
+            NodeId::NONE,
+        );
+        journal.insert(&rescue, NodeId::NONE);
         let sizes = [2, 0, 1].map(|start| {
-            assert!(journal.rewind_changes(b"k", start));
+            assert!(journal.rewind_changes(b"k", LogIndex(start)));
             for entry in start + 1..=3 {
                 let (key, kind, command) =
                     ("k".into(), WriteKind::Change, entry.to_string().into());
-                journal.keep_change(entry, &KeyWrite { key, kind, command });
+                journal.keep_change(LogIndex(entry), &KeyWrite { key, kind, command });
             }
             journal.pending_bytes()
         });
@@ -501,11 +520,14 @@ mod tests {
             kind: WriteKind::Rescue,
             ..change_of_expiry(2, Expiry(9), Expiry(9))
         });
-        journal.insert(&Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))), 0);
-        journal.insert(&rescue, 0);
+        journal.insert(
+            &Arc::new(change_of_expiry(1, Expiry(5), Expiry(9))),
+            NodeId::NONE,
+        );
+        journal.insert(&rescue, NodeId::NONE);
         for (entry, command) in (1..).zip(["first".into(), vec![0; 10_000].into(), "last".into()]) {
             let (key, kind) = ("k".into(), WriteKind::Change);
-            journal.keep_change(entry, &KeyWrite { key, kind, command });
+            journal.keep_change(LogIndex(entry), &KeyWrite { key, kind, command });
         }
         let chain = journal.chain(b"k").unwrap();
         assert_eq!(chain.missed_by(&rescue, &chain.lives()[0]), ["first"]);

@@ -1,15 +1,19 @@
-//! Reads the entries that the own store has executed, for what they mean to the pending writes and the drafts.
+//! Reads the entries that the own store has executed, for what they mean to the pending writes and the overlays.
 
 use std::collections::BTreeMap;
 
-use super::drafts::Drafts;
+use dynomite_protocol::order::LogIndex;
+
+use super::concurrent::{DeliveryRecord, ForeignEntry, written_at};
 use super::journal::Journal;
-use super::ledger::Ledger;
-use super::rivals::{Receipt, RivalEntry, written_at};
+use super::overlays::Overlays;
+use super::store::{Effect, LocalFormat, WriteKind};
+use super::versions::VersionVector;
 use super::write::{Author, LocalWrite};
+use crate::interface::Now;
 use crate::log::Log;
+use crate::store::Outcomes;
 use crate::view::View;
-use crate::{Effect, LocalFormat, Now, Outcomes, WriteKind};
 
 /// Entries that are read again for a rescue. It takes one request to the store and one message to arrive.
 const MOST_READ_AGAIN: u64 = 4096;
@@ -19,9 +23,9 @@ enum Stage {
     /// It is not known which local writes the store has.
     #[default]
     Unknown,
-    /// The store, which has the entries up to this one, is asked for its ledger.
-    Asking(u64),
-    At(u64),
+    /// The store, which has the entries up to this one, is asked for its version vector.
+    Asking(LogIndex),
+    At(LogIndex),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -29,13 +33,13 @@ pub(super) struct Observer {
     stage: Stage,
     /// The rescues before this place in the journal have their changes.
     place: u64,
-    lacks_ledger: bool,
+    lacks_versions: bool,
     overwritten: u64,
 }
 
 impl Observer {
     /// The entry up to which the journal knows the log.
-    pub(super) fn position(&self) -> Option<u64> {
+    pub(super) fn position(&self) -> Option<LogIndex> {
         match self.stage {
             Stage::At(number) => Some(number),
             Stage::Unknown | Stage::Asking(_) => None,
@@ -43,15 +47,15 @@ impl Observer {
     }
 
     /// The entry after which the log must keep its entries.
-    pub(super) fn needed(&self) -> u64 {
+    pub(super) fn needed(&self) -> LogIndex {
         match self.stage {
             Stage::Asking(number) | Stage::At(number) => number,
-            Stage::Unknown => u64::MAX,
+            Stage::Unknown => LogIndex::MAX,
         }
     }
 
-    pub(super) fn lacks_ledger(&self) -> bool {
-        self.lacks_ledger
+    pub(super) fn lacks_versions(&self) -> bool {
+        self.lacks_versions
     }
 
     pub(super) fn overwritten(&self) -> u64 {
@@ -62,8 +66,8 @@ impl Observer {
         self.stage = Stage::Unknown;
     }
 
-    /// Returns whether the store must be asked for its ledger now.
-    pub(super) fn start(&mut self, applied: u64) -> bool {
+    /// Returns whether the store must be asked for its version vector now.
+    pub(super) fn start(&mut self, applied: LogIndex) -> bool {
         let starts = self.stage == Stage::Unknown;
         if starts {
             self.stage = Stage::Asking(applied);
@@ -71,12 +75,12 @@ impl Observer {
         starts
     }
 
-    pub(super) fn take_ledger(&mut self, outcomes: &Outcomes, journal: &mut Journal) {
+    pub(super) fn handle_versions(&mut self, outcomes: &Outcomes, journal: &mut Journal) {
         let (Stage::Asking(number), Ok([text])) = (self.stage, outcomes.as_deref()) else {
             return self.stop();
         };
-        let stored = Ledger::parse(&text.bytes());
-        (self.stage, self.lacks_ledger) = (Stage::At(number), stored.is_none());
+        let stored = VersionVector::parse(&text.bytes());
+        (self.stage, self.lacks_versions) = (Stage::At(number), stored.is_none());
         self.place = journal.end();
         // After a flush or a restore, the delivered writes must not come back.
         journal.start_from(&stored.unwrap_or_else(|| journal.remembered().clone()));
@@ -87,24 +91,21 @@ impl Observer {
         view: &View,
         format: &dyn LocalFormat,
         journal: &mut Journal,
-        drafts: &mut Drafts,
+        overlays: &mut Overlays,
     ) {
         let (Stage::At(number), Some(log)) = (self.stage, view.life.log()) else {
             return;
         };
         let own = super::author(view);
         self.complete_rescues((log, number), format, own, journal);
-        for entry in log
-            .after(number)
-            .take_while(|it| it.id.number <= view.applied)
-        {
-            let (number, entry) = (entry.id.number, RivalEntry::read(entry, format, own));
+        for entry in log.between(number, view.applied) {
+            let (number, entry) = (entry.id.number, ForeignEntry::read(entry, format, own));
             for write in entry.new_writes() {
                 journal.keep_change(number, write);
             }
-            self.read_effects(view.now, &entry, written_at(log, number), journal, drafts);
-            if let Some(receipt) = entry.receipt {
-                self.read_receipt(view.now, own, &receipt, journal, drafts);
+            self.read_effects(view.now, &entry, written_at(log, number), journal, overlays);
+            if let Some(record) = entry.record {
+                self.read_record(view.now, own, &record, journal, overlays);
             }
         }
         self.stage = Stage::At(view.applied);
@@ -113,12 +114,12 @@ impl Observer {
     /// A rescue enters a journal after its value was read. It gets the changes that the log has shown in between.
     fn complete_rescues(
         &mut self,
-        (log, position): (&Log, u64),
+        (log, position): (&Log, LogIndex),
         format: &dyn LocalFormat,
         own: Author,
         journal: &mut Journal,
     ) {
-        let recent = log.first().max(position.saturating_sub(MOST_READ_AGAIN))..position;
+        let recent = log.first().max(position.back(MOST_READ_AGAIN))..position;
         let mut starts = BTreeMap::new();
         for rescue in journal.rescues_from(std::mem::replace(&mut self.place, journal.end())) {
             let seen = rescue.last_seen_entry();
@@ -129,9 +130,9 @@ impl Observer {
         }
         starts.retain(|key, start| journal.rewind_changes(key, *start));
         let first = starts.values().copied().min().unwrap_or(position);
-        for entry in log.after(first).take_while(|it| it.id.number <= position) {
+        for entry in log.between(first, position) {
             let number = entry.id.number;
-            for write in RivalEntry::read(entry, format, own).new_writes() {
+            for write in ForeignEntry::read(entry, format, own).new_writes() {
                 if starts.get(&write.key).is_some_and(|start| *start < number) {
                     journal.keep_change(number, write);
                 }
@@ -139,59 +140,67 @@ impl Observer {
         }
     }
 
-    /// The effects of a delivery are no rivals, because its receipt has their true times.
+    /// A delivery counts by its record and not by its effects, because only the record has the true times.
     fn read_effects(
         &mut self,
         now: Now,
-        entry: &RivalEntry,
+        entry: &ForeignEntry,
         time: Option<u64>,
         journal: &mut Journal,
-        drafts: &mut Drafts,
+        overlays: &mut Overlays,
     ) {
         for effect in &entry.effects {
             match *effect {
                 Effect::Write(ref write, expiry) => {
-                    let rivals = journal
-                        .rivals_mut(&write.key)
-                        .filter(|_| entry.receipt.is_none());
-                    // A draft with pending writes has its own expiry time, and may have the only value for a rescue.
-                    if rivals.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
+                    let concurrent = journal
+                        .concurrent_mut(&write.key)
+                        .filter(|_| entry.record.is_none());
+                    // An overlay with pending writes has its own expiry time, and may have the only value for a rescue.
+                    if concurrent.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
                         let step = super::step_for(&write.key, write.kind, &write.command, expiry);
-                        drafts.note_missing(now, &write.key, journal.chain(&write.key), step);
+                        overlays.note_missing(now, &write.key, journal.chain(&write.key), step);
                     }
                 }
                 Effect::Flush => {
                     journal.note_flush(time);
-                    drafts.make_all_stale();
-                    self.lacks_ledger = true;
+                    overlays.make_all_stale();
+                    self.lacks_versions = true;
                 }
-                Effect::LedgerLost => self.lacks_ledger = true,
+                Effect::VersionsLost => self.lacks_versions = true,
             }
         }
     }
 
-    fn read_receipt(
+    fn read_record(
         &mut self,
         now: Now,
         own: Author,
-        receipt: &Receipt,
+        record: &DeliveryRecord,
         journal: &mut Journal,
-        drafts: &mut Drafts,
+        overlays: &mut Overlays,
     ) {
-        for row in &receipt.rows {
-            if let Some(rivals) = journal.rivals_mut(&row.key) {
-                rivals.note_row(row, own);
+        for row in &record.rows {
+            let mut is_recreated = false;
+            if let Some(concurrent) = journal.concurrent_mut(&row.key) {
+                // The overlay may have taken the expiry time of a key that the home had emptied.
+                is_recreated = row.kind == WriteKind::Change
+                    && concurrent.touched_at > 0
+                    && concurrent.expiry != row.expiry;
+                concurrent.note_row(row, own);
             }
             if row.id.author.datacenter() == own.datacenter() {
                 self.overwritten += u64::from(row.is_loss());
                 let may_differ =
                     |it: &LocalWrite| it.kind == WriteKind::Rescue || it.keeps_expiry();
-                if row.is_overwritten || journal.pending(row.id).is_none_or(may_differ) {
-                    drafts.note_missing(now, &row.key, None, None);
+                if row.is_overwritten
+                    || is_recreated
+                    || journal.pending(row.id).is_none_or(may_differ)
+                {
+                    overlays.note_missing(now, &row.key, None, None);
                 }
             }
         }
-        journal.settle(&receipt.ledger);
-        self.lacks_ledger = false;
+        journal.settle(&record.versions);
+        self.lacks_versions = false;
     }
 }

@@ -7,14 +7,17 @@ use bytes::Bytes;
 
 use super::executor::Executor;
 use super::journal::Journal;
-use super::request::{Request, Submission};
+use super::request::Request;
 use super::sharing::Sharing;
+use super::store::{LocalFormat, WriteKind};
 use super::write::WriteId;
 use crate::group::Group;
+use crate::interface::{Protection, Reply, Waiter, streak};
 use crate::limits::SILENT;
-use crate::output::Outbox;
+use crate::output::{Outbox, Output};
+use crate::request::Submission;
+use crate::store::{Dialect, Failure};
 use crate::view::View;
-use crate::{Dialect, Failure, LocalFormat, Output, Protection, Reply, Waiter, WriteKind};
 
 /// An operation for the home.
 #[derive(Debug, Clone)]
@@ -67,7 +70,7 @@ impl Queues {
         self.unexecuted.push_back(request);
     }
 
-    pub(super) fn take_back(&mut self, executor: &mut Executor) {
+    pub(super) fn reclaim(&mut self, executor: &mut Executor) {
         for request in executor.give_up().rev() {
             self.unexecuted.push_front(request);
         }
@@ -109,12 +112,7 @@ impl Queues {
         // The home does not need this datacenter's majority, so its requests go on without one.
         let is_alone = self.lacks_majority(view.group);
         let unknown = self.held.partition_point(|it| it.awaited.is_some());
-        let is_ready = |it: &&mut Held| {
-            is_alone
-                || it
-                    .round
-                    .is_none_or(|it| sharing.is_confirmed(it, view.group))
-        };
+        let is_ready = |it: &&mut Held| is_alone || sharing.has_confirmed(it.round, view.group);
         for held in self.held.range_mut(unknown..).take_while(is_ready) {
             held.awaited = Some(match format.keys(&held.submission.operation.payload) {
                 Some(keys) => keys
@@ -158,9 +156,7 @@ impl Queues {
             {
                 self.refused += 1;
                 self.answer(&request, D::error(Failure::JournalFull));
-            } else if request
-                .round
-                .is_none_or(|it| sharing.is_confirmed(it, view.group))
+            } else if sharing.has_confirmed(request.round, view.group)
                 && executor.prepare(view.now, &request, journal)
             {
                 executor.execute(view.now, request, journal);
@@ -170,7 +166,7 @@ impl Queues {
         }
     }
 
-    /// Takes a request that the store has executed. Its writes have the ids from `first` on.
+    /// Handles a request that the store has executed. Its writes have the ids from `first` on.
     pub(super) fn note_executed(
         &mut self,
         view: &View,
@@ -207,24 +203,17 @@ impl Queues {
         sharing: &Sharing,
         out: &mut Outbox,
     ) {
-        let is_confirmed = |request: &Request| {
-            request
-                .round
-                .is_none_or(|it| sharing.is_confirmed(it, group))
-        };
+        let is_confirmed = |request: &Request| sharing.has_confirmed(request.round, group);
         let is_hopeless = self.lacks_majority(group);
         while let Some((request, answer, _)) = self
             .unconfirmed
             .pop_front_if(|(it, ..)| is_hopeless || is_confirmed(it))
         {
-            self.answer(
-                &request,
-                if is_confirmed(&request) {
-                    answer
-                } else {
-                    D::error(Failure::NoQuorum)
-                },
-            );
+            if is_confirmed(&request) {
+                self.answer(&request, answer);
+            } else {
+                self.answer(&request, D::error(Failure::NoQuorum));
+            }
         }
         for (waiter, answers) in self.answers.drain(..) {
             out.push(Output::Reply(waiter, Reply::Answers(answers)));
@@ -233,11 +222,7 @@ impl Queues {
 
     /// Drops the operations from before `timed_out`, which their coordinators have given up.
     pub(super) fn tick(&mut self, group: &Group, timed_out: Duration) {
-        self.ticks_without_majority = if hears_majority(group) {
-            0
-        } else {
-            self.ticks_without_majority.saturating_add(1)
-        };
+        self.ticks_without_majority = streak(self.ticks_without_majority, !hears_majority(group));
         let is_awaited = |it: &Submission| it.at.since_start >= timed_out;
         self.unexecuted.retain(|it| is_awaited(&it.submission));
         self.unconfirmed

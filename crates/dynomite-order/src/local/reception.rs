@@ -1,7 +1,7 @@
-//! The home's leader executes deliveries, one at a time.
+//! An idempotent receiver: the home's leader executes deliveries one at a time, and skips the writes that it has.
 //!
 //! ```text
-//!   Idle ─ the store is idle ─▶ Asking ─ the ledger and the keys' expiry times ─▶ Ready ─▶ Writing ─ its entry ─▶ Idle
+//!   Idle ─ the store is idle ─▶ Asking ─ the version vector and the keys' expiry times ─▶ Ready ─▶ Writing ─ its entry ─▶ Idle
 //! ```
 //!
 //! The store gets no other write between the question and the transaction.
@@ -13,18 +13,17 @@ use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::LEDGER_KEY;
 
+use super::concurrent::{ConcurrentWrites, DeliveryRecord, ForeignEntry, Row, written_at};
 use super::delivery::{Delivery, Item};
-use super::ledger::Ledger;
 use super::replacements::Replacements;
 use super::rescued_writes::RescuedWrites;
-use super::rivals::{Receipt, RivalEntry, Rivals, Row, written_at};
+use super::store::{Effect, Expiry, LocalFormat, Step, Transaction, WriteKind};
+use super::versions::VersionVector;
 use super::write::WriteId;
+use crate::interface::{Protection, Recipient};
 use crate::log::Log;
+use crate::store::{Outcome, Outcomes};
 use crate::view::View;
-use crate::volume::Recipient;
-use crate::{
-    Effect, Expiry, LocalFormat, Outcome, Outcomes, Protection, Step, Transaction, WriteKind,
-};
 
 /// Further deliveries are dropped, and their senders repeat them.
 const MOST_WAITING: usize = 64;
@@ -36,13 +35,13 @@ enum Stage {
     Asking(Recipient, Delivery),
     Ready(Recipient, Delivery, Vec<Outcome>),
     /// With the indexes of each row's steps.
-    Writing(Recipient, Receipt, Vec<Range<usize>>),
-    /// The next entry has this receipt.
-    Written(Receipt),
+    Writing(Recipient, DeliveryRecord, Vec<Range<usize>>),
+    /// The next entry has this delivery record.
+    Written(DeliveryRecord),
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reception {
+pub(super) struct Reception {
     waiting: VecDeque<(Recipient, Delivery)>,
     stage: Stage,
     replacements: Replacements,
@@ -50,10 +49,11 @@ pub(crate) struct Reception {
 }
 
 impl Reception {
-    pub(crate) fn push(&mut self, from: Recipient, mut delivery: Delivery, clock_shift: i64) {
+    pub(super) fn push(&mut self, from: Recipient, mut delivery: Delivery, clock_shift: i64) {
         for item in &mut delivery.items {
             item.shift(clock_shift);
-            self.replacements.complete(&item.write, &mut item.rivals);
+            self.replacements
+                .complete(&item.write, &mut item.concurrent);
         }
         if self.waiting.len() < MOST_WAITING {
             self.waiting.push_back((from, delivery));
@@ -61,21 +61,21 @@ impl Reception {
     }
 
     /// Every replica reads its log, because it may lead next.
-    pub(crate) fn read_log(&mut self, log: &Log, format: &dyn LocalFormat, is_wished: bool) {
-        self.replacements.read(log, format, is_wished);
+    pub(super) fn read_log(&mut self, log: &Log, format: &dyn LocalFormat, is_desired: bool) {
+        self.replacements.read(log, format, is_desired);
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && matches!(self.stage, Stage::Idle)
     }
 
     /// Whether the leader must give its store no other request now. Those follow each delivery's transaction.
-    pub(crate) fn needs_store(&self) -> bool {
+    pub(super) fn needs_store(&self) -> bool {
         !self.is_idle() && !matches!(self.stage, Stage::Writing(..) | Stage::Written(_))
     }
 
     /// The replica does not lead. A transaction that its store has still becomes an entry.
-    pub(crate) fn close(&mut self) {
+    pub(super) fn close(&mut self) {
         (self.waiting, self.rescued) = Default::default();
         if matches!(self.stage, Stage::Ready(..)) {
             self.stage = Stage::Idle;
@@ -83,13 +83,13 @@ impl Reception {
     }
 
     /// The store's open transactions do not count. What the log has shown of keys stays true.
-    pub(crate) fn forget_store(&mut self) {
+    pub(super) fn forget_store(&mut self) {
         (self.waiting, self.stage, self.rescued) = Default::default();
         self.replacements.rewind();
     }
 
     /// The next transaction for an idle store whose effects are all in the log.
-    pub(crate) fn next(
+    pub(super) fn next(
         &mut self,
         view: &View,
         log: &Log,
@@ -109,7 +109,7 @@ impl Reception {
                 Some(Transaction::Read(steps))
             }
             Stage::Ready(from, mut delivery, mut outcomes) => {
-                if !self.rescued.take_answer(&outcomes.pop()?) {
+                if !self.rescued.handle_answer(&outcomes.pop()?) {
                     self.waiting.push_front((from, delivery));
                     return self.next(view, log, format);
                 }
@@ -133,48 +133,48 @@ impl Reception {
         outcomes: &[Outcome],
     ) -> Option<Transaction> {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
-        let stored = Ledger::parse(&outcomes.last()?.bytes());
-        let (mut ledger, rivals) = catch_up(delivery, log, format)?;
-        // A store's salvaged values keep delivered writes without their receipt.
-        let lacks_receipt = |it: &Item| {
-            !ledger.has(it.write.id) && stored.as_ref().is_some_and(|all| all.has(it.write.id))
+        let stored = VersionVector::parse(&outcomes.last()?.bytes());
+        let (mut versions, concurrent) = catch_up(delivery, log, format)?;
+        // A store's salvaged values keep delivered writes without their delivery record.
+        let lacks_record = |it: &Item| {
+            !versions.has(it.write.id) && stored.as_ref().is_some_and(|all| all.has(it.write.id))
         };
-        let owes_receipt = stored.is_none() || delivery.items.iter().any(lacks_receipt);
+        let owes_record = stored.is_none() || delivery.items.iter().any(lacks_record);
         if let Some(stored) = &stored {
-            ledger.merge(stored);
+            versions.merge(stored);
         }
-        if !ledger.has_all(&delivery.after) && has(Protection::Sequence) {
+        if !versions.has_all(&delivery.after) && has(Protection::Sequence) {
             return None;
         }
-        let executed = ledger.clone();
+        let executed = versions.clone();
         let (mut steps, mut rows, mut ranges) = (Vec::new(), Vec::new(), Vec::new());
         let (mut expiries, mut emptied) = (BTreeMap::new(), BTreeSet::new());
         for (item, found) in delivery.items.iter().zip(outcomes) {
             let write = &*item.write;
-            if ledger.has(write.id) && has(Protection::Ledger) {
+            if versions.has(write.id) && has(Protection::VersionVector) {
                 continue;
             }
             if item.is_late(now) {
                 break;
             }
-            let (rivals, start) = (&rivals[&write.key], steps.len());
+            let (concurrent, start) = (&concurrent[&write.key], steps.len());
             let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
-            let is_outdated = rivals.overwrite(write)
+            let is_outdated = concurrent.overwrite(write)
                 || self
                     .replacements
                     .have_overtaken(&write.key, write.id, &executed);
-            let is_overwritten =
-                is_outdated && has(Protection::Rivals) || item.is_lost_extension(*expiry, now);
+            let is_overwritten = is_outdated && has(Protection::ConcurrentWrites)
+                || item.is_lost_extension(*expiry, now);
             let is_restored =
                 write.kind != WriteKind::Expire && self.rescued.has(&write.key, write.id);
             if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten && !is_restored {
-                steps.extend(item.steps(rivals, &executed, expiry, now));
+                steps.extend(item.steps(concurrent, &executed, expiry, now));
             }
             let is_executed = steps.len() > start;
             if write.kind == WriteKind::Rescue && is_executed {
-                self.rescued.insert(&write.key, &write.includes, &ledger);
+                self.rescued.insert(&write.key, &write.includes, &versions);
             }
             if write.kind == WriteKind::Change && write.after == Expiry::ABSENT {
                 emptied.insert(&write.key);
@@ -183,7 +183,7 @@ impl Reception {
             if *expiry == Expiry::NEVER && emptied.contains(&write.key) {
                 steps.push(Step::ReadExpiry(write.key.clone()));
             }
-            ledger.add(write.id);
+            versions.add(write.id);
             ranges.push(start..steps.len());
             let (id, key, kind) = (write.id, write.key.clone(), write.kind);
             rows.push(Row {
@@ -195,40 +195,39 @@ impl Reception {
                 is_overwritten,
             });
         }
-        if rows.is_empty() && !owes_receipt {
+        if rows.is_empty() && !owes_record {
             return None;
         }
-        steps.extend(expiries_after_rescues(&rows));
-        ledger.fold_old_authors(delivery.sender.datacenter());
-        steps.push(Step::WriteRecord(LEDGER_KEY, ledger.text()));
-        steps.extend(self.rescued.save(&ledger));
-        self.stage = Stage::Writing(from, Receipt { ledger, rows }, ranges);
+        versions.fold_old_authors(delivery.sender.datacenter());
+        steps.push(Step::WriteRecord(LEDGER_KEY, versions.text()));
+        steps.extend(self.rescued.save(&versions));
+        self.stage = Stage::Writing(from, DeliveryRecord { versions, rows }, ranges);
         Some(Transaction::Batch(steps))
     }
 
     /// Returns the sender of a delivery that the store has refused, with the error.
-    pub(crate) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
+    pub(super) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
         self.stage = match (std::mem::take(&mut self.stage), outcomes) {
             (Stage::Asking(from, _) | Stage::Writing(from, ..), Err(error)) => {
                 self.rescued = RescuedWrites::default();
                 return Some((from, error));
             }
             (Stage::Asking(from, delivery), Ok(outcomes)) => Stage::Ready(from, delivery, outcomes),
-            (Stage::Writing(_, mut receipt, ranges), Ok(outcomes)) => {
+            (Stage::Writing(_, mut record, ranges), Ok(outcomes)) => {
                 log_rejections(&outcomes);
-                for (row, range) in receipt.rows.iter_mut().zip(ranges) {
-                    row.take_outcomes(&outcomes[range]);
+                for (row, range) in record.rows.iter_mut().zip(ranges) {
+                    row.handle_outcomes(&outcomes[range]);
                 }
-                Stage::Written(receipt)
+                Stage::Written(record)
             }
             (stage, _) => stage,
         };
         None
     }
 
-    pub(crate) fn take_receipt(&mut self) -> Option<Receipt> {
+    pub(super) fn take_record(&mut self) -> Option<DeliveryRecord> {
         match std::mem::take(&mut self.stage) {
-            Stage::Written(receipt) => return Some(receipt),
+            Stage::Written(record) => return Some(record),
             stage => self.stage = stage,
         }
         None
@@ -252,39 +251,23 @@ fn log_rejections(outcomes: &[Outcome]) {
     }
 }
 
-/// If the store rejects a rescue, the changes behind it create a key that would never expire.
-fn expiries_after_rescues(rows: &[Row]) -> impl Iterator<Item = Step> {
-    let mut changed = BTreeMap::new();
-    for row in rows.iter().filter(|it| it.is_executed) {
-        if row.kind == WriteKind::Rescue {
-            changed.insert(&row.key, Expiry::NEVER);
-        } else if let Some(expiry) = changed.get_mut(&row.key) {
-            *expiry = row.expiry;
-        }
-    }
-    changed.retain(|_, it| ![Expiry::ABSENT, Expiry::NEVER].contains(it));
-    changed
-        .into_iter()
-        .map(|(key, expiry)| Step::SetExpiry(key.clone(), expiry))
-}
-
-/// The sender's ledger and rivals, with the entries that it has not seen; `None` if the log lacks some of those.
+/// The sender's version vector and concurrent writes, with the entries that it has not seen; `None` if the log lacks some of those.
 /// The rescues get the changes in those entries.
 fn catch_up(
     delivery: &mut Delivery,
     log: &Log,
     format: &dyn LocalFormat,
-) -> Option<(Ledger, BTreeMap<Bytes, Rivals>)> {
+) -> Option<(VersionVector, BTreeMap<Bytes, ConcurrentWrites>)> {
     if delivery.seen.history != log.history() || !log.reaches(delivery.seen.entry) {
         return None;
     }
-    let mut ledger = delivery.ledger.clone();
-    // The oldest write of a key has the most rivals.
-    let mut rivals: BTreeMap<_, _> = delivery
+    let mut versions = delivery.versions.clone();
+    // The oldest write of a key has the most concurrent writes.
+    let mut concurrent: BTreeMap<_, _> = delivery
         .items
         .iter()
         .rev()
-        .map(|it| (it.write.key.clone(), it.rivals))
+        .map(|it| (it.write.key.clone(), it.concurrent))
         .collect();
     let mut rescues: Vec<_> = delivery
         .items
@@ -293,11 +276,14 @@ fn catch_up(
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
         let id = WriteId::of_entry(entry.id.number);
-        // Only a rescue needs more of another delivery than its receipt.
-        let seen = RivalEntry::read_unless(entry, format, |it| {
+        // Only a rescue needs more of another delivery than its record.
+        let seen = ForeignEntry::read_unless(entry, format, |it| {
             rescues.is_empty() || it.is_for(delivery.sender)
         });
-        for write in seen.new_writes().filter(|it| rivals.contains_key(&it.key)) {
+        for write in seen
+            .new_writes()
+            .filter(|it| concurrent.contains_key(&it.key))
+        {
             for rescue in rescues
                 .iter_mut()
                 .filter(|it| it.write.key == write.key && !it.write.has_seen(id))
@@ -305,11 +291,11 @@ fn catch_up(
                 rescue.missed.extend(write.change().cloned());
             }
         }
-        if let Some(receipt) = seen.receipt {
-            ledger.merge(&receipt.ledger);
-            for row in &receipt.rows {
-                if let Some(rivals) = rivals.get_mut(&row.key) {
-                    rivals.note_row(row, delivery.sender);
+        if let Some(record) = seen.record {
+            versions.merge(&record.versions);
+            for row in &record.rows {
+                if let Some(concurrent) = concurrent.get_mut(&row.key) {
+                    concurrent.note_row(row, delivery.sender);
                 }
             }
             continue;
@@ -318,14 +304,14 @@ fn catch_up(
         for effect in seen.effects {
             match effect {
                 Effect::Write(write, expiry) => {
-                    if let Some(rivals) = rivals.get_mut(&write.key) {
-                        rivals.note_effect(write.kind, expiry, time);
+                    if let Some(concurrent) = concurrent.get_mut(&write.key) {
+                        concurrent.note_effect(write.kind, expiry, time);
                     }
                 }
-                Effect::Flush => rivals.values_mut().for_each(|it| it.note_flush(time)),
-                Effect::LedgerLost => {}
+                Effect::Flush => concurrent.values_mut().for_each(|it| it.note_flush(time)),
+                Effect::VersionsLost => {}
             }
         }
     }
-    Some((ledger, rivals))
+    Some((versions, concurrent))
 }

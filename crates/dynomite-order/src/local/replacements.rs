@@ -1,22 +1,25 @@
-//! When keys were last replaced or deleted. A sender that has copied the home has not read those entries,
-//! and its older writes would otherwise bring a deleted key back.
+//! Tombstones: when keys were last replaced or deleted. A sender that has copied the home has not read those
+//! entries, and its older writes would otherwise bring a deleted key back.
 
 use std::collections::BTreeMap;
 
-use super::ledger::Ledger;
-use super::rivals::{Rivals, written_at};
+use dynomite_protocol::order::LogIndex;
+
+use super::concurrent::{ConcurrentWrites, DeliveryRecord, written_at};
+use super::store::{Effect, Expiry, LocalFormat, WriteKind};
+use super::versions::VersionVector;
 use super::write::{LocalWrite, WriteId};
+use crate::interface::identify_bytes;
 use crate::log::Log;
-use crate::{Effect, Expiry, LocalFormat, WriteKind, identify_bytes};
 
 /// The table has at least the last so many keys, and at most twice as many.
 const KEYS: usize = 100_000;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Replacements {
+pub(super) struct Replacements {
     /// Rings without local writes do not pay for the table.
     is_needed: bool,
-    read: u64,
+    read: LogIndex,
     /// By the hash of the key: the time, and the id of a delivered write.
     newer: BTreeMap<u64, (u64, WriteId)>,
     older: BTreeMap<u64, (u64, WriteId)>,
@@ -25,14 +28,11 @@ pub(crate) struct Replacements {
 
 impl Replacements {
     /// Reads the entries that have committed since the last call.
-    pub(crate) fn read(&mut self, log: &Log, format: &dyn LocalFormat, is_wished: bool) {
+    pub(super) fn read(&mut self, log: &Log, format: &dyn LocalFormat, is_desired: bool) {
         let after = std::mem::replace(&mut self.read, log.committed());
-        for entry in log
-            .after(after)
-            .take_while(|it| it.id.number <= log.committed())
-        {
-            let receipt = entry.receipt();
-            self.is_needed |= is_wished || receipt.is_some();
+        for entry in log.between(after, log.committed()) {
+            let record = entry.attachment::<DeliveryRecord>();
+            self.is_needed |= is_desired || record.is_some();
             let Some(time) = self
                 .is_needed
                 .then(|| written_at(log, entry.id.number))
@@ -40,8 +40,8 @@ impl Replacements {
             else {
                 continue;
             };
-            if let Some(receipt) = receipt {
-                for row in receipt
+            if let Some(record) = record {
+                for row in record
                     .rows
                     .iter()
                     .filter(|it| it.is_executed && it.kind == WriteKind::Replace)
@@ -58,7 +58,7 @@ impl Replacements {
                     {
                         self.note(&write.key, time, WriteId::default());
                     }
-                    Effect::Write(..) | Effect::LedgerLost => {}
+                    Effect::Write(..) | Effect::VersionsLost => {}
                     Effect::Flush => self.flushed_at = time,
                 }
             }
@@ -67,7 +67,7 @@ impl Replacements {
 
     /// The next log may have other entries under the same numbers.
     pub(super) fn rewind(&mut self) {
-        self.read = 0;
+        self.read = LogIndex::ZERO;
     }
 
     fn note(&mut self, key: &[u8], time: u64, id: WriteId) {
@@ -86,40 +86,47 @@ impl Replacements {
     }
 
     /// Whether a later write of its own datacenter has replaced the key. At `DC_ONE`, a rack that was cut off brings such old writes.
-    pub(super) fn have_overtaken(&self, key: &[u8], write: WriteId, executed: &Ledger) -> bool {
+    pub(super) fn have_overtaken(
+        &self,
+        key: &[u8],
+        write: WriteId,
+        executed: &VersionVector,
+    ) -> bool {
         self.last_of(key).is_some_and(|(_, id)| {
             id.author.datacenter() == write.author.datacenter() && id > write && executed.has(id)
         })
     }
 
     /// Adds what the sender of a write may have missed.
-    pub(super) fn complete(&self, write: &LocalWrite, rivals: &mut Rivals) {
+    pub(super) fn complete(&self, write: &LocalWrite, concurrent: &mut ConcurrentWrites) {
         let mut latest = self.flushed_at;
         match self.last_of(&write.key) {
             Some((_, id)) if id.author.datacenter() == write.id.author.datacenter() => {
-                rivals.note_own_end(id);
+                concurrent.note_own_end(id);
             }
             Some((time, _)) => latest = latest.max(time),
             None => {}
         }
         if latest > write.id.unix_millis() {
-            rivals.note(WriteKind::Replace, latest);
+            concurrent.note(WriteKind::Replace, latest);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use dynomite_protocol::home::DatacenterId;
 
     use super::*;
-    use crate::local::Author;
+    use crate::interface::NodeId;
+    use crate::local::write::Author;
 
     #[test]
     fn a_replacement_overtakes_the_older_writes_of_other_racks_unless_the_home_has_lost_it() {
-        let id = |start, stamp| WriteId {
-            stamp,
-            author: Author::new(DatacenterId::of("west"), start),
+        let id = |start, timestamp| WriteId {
+            timestamp,
+            author: Author::new(DatacenterId::of("west"), NodeId(start)),
         };
         let (mut table, executed) = (
             Replacements::default(),
@@ -129,6 +136,6 @@ mod tests {
         assert!(table.have_overtaken(b"key", id(2, 49), &executed));
         assert!(!table.have_overtaken(b"key", id(2, 51), &executed));
         assert!(!table.have_overtaken(b"other", id(2, 49), &executed));
-        assert!(!table.have_overtaken(b"key", id(2, 49), &Ledger::default()));
+        assert!(!table.have_overtaken(b"key", id(2, 49), &VersionVector::default()));
     }
 }

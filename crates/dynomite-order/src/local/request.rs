@@ -4,19 +4,12 @@ use bytes::Bytes;
 
 use super::chain::Chain;
 use super::journal::Journal;
-use super::ledger::Ledger;
+use super::store::{Expiry, KeyWrite, LocalFormat, PlainWrite, Step, WriteKind};
+use super::versions::VersionVector;
 use super::write::{LocalWrite, OVERHEAD, WriteId};
-use crate::{
-    Expiry, KeyWrite, LocalFormat, Now, Operation, Outcome, PlainWrite, Step, Waiter, WriteKind,
-};
-
-/// An operation as a coordinator has submitted it.
-#[derive(Debug, Clone)]
-pub(crate) struct Submission {
-    pub(crate) waiter: Waiter,
-    pub(crate) operation: Operation,
-    pub(crate) at: Now,
-}
+use crate::interface::Operation;
+use crate::request::Submission;
+use crate::store::Outcome;
 
 #[derive(Debug, Clone)]
 pub(super) struct Request {
@@ -64,12 +57,8 @@ impl Request {
 
     /// The request, between the questions for the expiry times of the keys that it writes. A blind write needs only the first questions.
     pub(super) fn steps(&self) -> Vec<Step> {
-        let questions = || {
-            self.plain
-                .writes
-                .iter()
-                .map(|it| Step::ReadExpiry(it.key.clone()))
-        };
+        let writes = &self.plain.writes;
+        let questions = || writes.iter().map(|it| Step::ReadExpiry(it.key.clone()));
         if self.plain.blind.is_some() {
             return questions().collect();
         }
@@ -122,7 +111,7 @@ impl Request {
             command,
             before,
             after,
-            includes: Ledger::default(),
+            includes: VersionVector::default(),
             reserves: 0,
         })
     }

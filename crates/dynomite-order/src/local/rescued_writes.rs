@@ -1,26 +1,27 @@
 //! The writes that the home has lost, and that the rescue of a key has brought back before their own datacenter does.
 //!
-//! The store keeps them beside the ledger, because another leader may get their second delivery.
+//! The store keeps them beside the version vector, because another leader may get their second delivery.
 //! A leader reads the record once and then appends to it, so a delivery costs the same at any size of the record.
 
 use std::collections::BTreeMap;
 
 use dynomite_protocol::order::RESCUED_KEY;
 
-use super::ledger::Ledger;
-use super::write::WriteId;
-use crate::{Outcome, Step};
+use super::store::Step;
+use super::versions::VersionVector;
+use super::write::{Author, WriteId};
+use crate::store::Outcome;
 
-/// The first line of format 1. Each further line has an escaped key, a tab and a ledger, and the last line of a key counts.
+/// The first line of format 1. Each further line has an escaped key, a tab and a version vector, and the last line of a key counts.
 /// `tests/recorded/` has a sample.
 const HEADER: &str = "1\n";
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RescuedWrites {
     /// By the escaped key.
-    by_key: BTreeMap<String, Ledger>,
+    by_key: BTreeMap<String, VersionVector>,
     /// The record is needless once these writes are delivered.
-    awaited: Ledger,
+    awaited: VersionVector,
     /// The lines that the store lacks.
     unsaved: Vec<u8>,
     /// The length of the store's record; `None` if the record must be read.
@@ -39,7 +40,7 @@ impl RescuedWrites {
     }
 
     /// Returns false if the store has another record, as after a flush, and needs a further question.
-    pub(super) fn take_answer(&mut self, answer: &Outcome) -> bool {
+    pub(super) fn handle_answer(&mut self, answer: &Outcome) -> bool {
         match answer {
             Outcome::Number(bytes) if self.stored_bytes == Some(*bytes) => {}
             Outcome::Number(_) => *self = Self::default(),
@@ -57,7 +58,7 @@ impl RescuedWrites {
         let text = String::from_utf8_lossy(text);
         for line in text.strip_prefix(HEADER).unwrap_or_default().lines() {
             if let Some((key, writes)) = line.split_once('\t')
-                && let Some(writes) = Ledger::parse(writes.as_bytes())
+                && let Some(writes) = VersionVector::parse(writes.as_bytes())
             {
                 rescued.add_line(key.to_owned(), writes);
             }
@@ -65,7 +66,7 @@ impl RescuedWrites {
         rescued
     }
 
-    fn add_line(&mut self, key: String, writes: Ledger) {
+    fn add_line(&mut self, key: String, writes: VersionVector) {
         self.unsaved
             .extend([key.as_bytes(), b"\t", &writes.text(), b"\n"].concat());
         self.awaited.merge(&writes);
@@ -81,17 +82,22 @@ impl RescuedWrites {
     }
 
     /// The key now has the value of a rescue that `includes` these writes and entries.
-    pub(super) fn insert(&mut self, key: &[u8], includes: &Ledger, delivered: &Ledger) {
-        let is_lost = |id: &WriteId| *id != WriteId::of_entry(id.stamp) && !delivered.has(*id);
-        let lost: Ledger = includes.ids().filter(is_lost).collect();
+    pub(super) fn insert(
+        &mut self,
+        key: &[u8],
+        includes: &VersionVector,
+        delivered: &VersionVector,
+    ) {
+        let is_lost = |id: &WriteId| id.author != Author::default() && !delivered.has(*id);
+        let lost: VersionVector = includes.ids().filter(is_lost).collect();
         let key = key.escape_ascii().to_string();
-        if lost != Ledger::default() || self.by_key.contains_key(&key) {
+        if lost != VersionVector::default() || self.by_key.contains_key(&key) {
             self.add_line(key, lost);
         }
     }
 
     /// The step that brings the store's record up to date. The store has none unless the home has lost writes.
-    pub(super) fn save(&mut self, delivered: &Ledger) -> Option<Step> {
+    pub(super) fn save(&mut self, delivered: &VersionVector) -> Option<Step> {
         let stored = self.stored_bytes?;
         if delivered.has_all(&self.awaited) {
             *self = Self::parse(b"");
@@ -110,15 +116,17 @@ impl RescuedWrites {
 
 #[cfg(test)]
 mod tests {
+
+    use dynomite_protocol::order::LogIndex;
+
     use super::*;
-    use crate::local::Author;
 
     const RECORDED: &[u8] = include_bytes!("../tests/recorded/rescued");
     const ODD_KEY: &[u8] = b"a\tb\n\xff";
 
-    fn id(stamp: u64) -> WriteId {
+    fn id(timestamp: u64) -> WriteId {
         WriteId {
-            stamp,
+            timestamp,
             author: Author {
                 number: (1 << 48) + 7,
             },
@@ -152,13 +160,15 @@ mod tests {
             Outcome::Answer(text)
         }
 
-        /// A rescue with the writes up to `stamp` arrives while the ledger has those up to `delivered`.
-        fn rescue(&mut self, key: &[u8], stamp: u64, delivered: u64) {
+        /// A rescue with the writes up to `timestamp` arrives while the version vector has those up to `delivered`.
+        fn rescue(&mut self, key: &[u8], timestamp: u64, delivered: u64) {
             assert!((0..2).any(|_| {
                 let answer = self.execute(self.rescued.question());
-                self.rescued.take_answer(&answer)
+                self.rescued.handle_answer(&answer)
             }));
-            let includes = [id(stamp), WriteId::of_entry(5)].into_iter().collect();
+            let includes = [id(timestamp), WriteId::of_entry(LogIndex(5))]
+                .into_iter()
+                .collect();
             let delivered = std::iter::once(id(delivered)).collect();
             self.rescued.insert(key, &includes, &delivered);
             if let Some(step) = self.rescued.save(&delivered) {
@@ -170,8 +180,8 @@ mod tests {
     #[test]
     fn the_record_keeps_writes_until_they_are_delivered() {
         let mut home = Home::default();
-        for (key, stamp) in [(ODD_KEY, 900), (b"session", 950), (b"old", 800)] {
-            home.rescue(key, stamp, 800);
+        for (key, timestamp) in [(ODD_KEY, 900), (b"session", 950), (b"old", 800)] {
+            home.rescue(key, timestamp, 800);
         }
         assert_eq!(home.record, RECORDED);
 

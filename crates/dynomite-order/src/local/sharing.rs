@@ -1,38 +1,37 @@
-//! Passes the journal on to the other replicas of the datacenter, in its order and without gaps.
+//! FIFO reliable broadcast: passes the journal on to the other replicas of the datacenter, in its order and without gaps.
 //!
 //! A request that needs a quorum begins a *round*. A peer confirms a round when each of the two has all that the other had.
 //! All peers get each write at once, but only the quickest majority is asked to confirm. Each tick finds that majority anew.
 
 use std::collections::BTreeMap;
 
-use super::files::Record;
-use super::journal::Journal;
-use crate::PeerId;
+use super::journal::{Journal, JournalRecord};
+use super::message::LocalMessage;
 use crate::group::Group;
-use crate::message::Body;
+use crate::interface::{NodeId, PeerId};
 use crate::output::Outbox;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Share {
+pub(super) struct Share {
     /// The incarnations of the sender, and of the receiver that `wants` and `confirms` are meant for.
-    pub(crate) from: u64,
-    pub(crate) to: u64,
+    pub from: NodeId,
+    pub to: NodeId,
     /// The places in the sender's journal before and after the record.
-    pub(crate) after: u64,
-    pub(crate) end: u64,
-    pub(crate) record: Record,
+    pub after: u64,
+    pub end: u64,
+    pub record: JournalRecord,
     /// The sender has more, and waits until it is asked. Its rounds do not count yet.
-    pub(crate) has_more: bool,
-    pub(crate) round: u64,
-    pub(crate) confirms: u64,
+    pub has_more: bool,
+    pub round: u64,
+    pub confirms: u64,
     /// The place in the receiver's journal from which it is to send.
-    pub(crate) wants: Option<u64>,
+    pub wants: Option<u64>,
 }
 
 /// The exchange with one peer.
 #[derive(Debug, Clone, Default)]
 struct Exchange {
-    incarnation: Option<u64>,
+    incarnation: Option<NodeId>,
     sent: u64,
     awaits_demand: bool,
     /// The last round that it was asked to confirm, and the last that it has confirmed.
@@ -45,7 +44,7 @@ struct Exchange {
     wants: Option<u64>,
     its_round: u64,
     is_owed: bool,
-    has_ledger: bool,
+    has_versions: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -66,7 +65,12 @@ impl Sharing {
         self.round
     }
 
-    pub(super) fn is_confirmed(&self, round: u64, group: &Group) -> bool {
+    /// A request without a round waits for nobody.
+    pub(super) fn has_confirmed(&self, round: Option<u64>, group: &Group) -> bool {
+        round.is_none_or(|it| self.is_confirmed(it, group))
+    }
+
+    fn is_confirmed(&self, round: u64, group: &Group) -> bool {
         group.is_majority(|peer| {
             self.exchanges
                 .get(&peer.id())
@@ -101,12 +105,18 @@ impl Sharing {
         self.exchanges.retain(|id, _| group.index_of(*id).is_some());
         self.spare_nobody();
         for it in self.exchanges.values_mut() {
-            (it.is_owed, it.has_ledger, it.awaits_demand, it.demanded) = (true, false, false, None);
+            (it.is_owed, it.has_versions, it.awaits_demand, it.demanded) =
+                (true, false, false, None);
         }
     }
 
     /// Returns the record if it continues the earlier ones. The caller must put it into the journal.
-    pub(super) fn take(&mut self, peer: PeerId, share: Share, own: u64) -> Option<Record> {
+    pub(super) fn receive(
+        &mut self,
+        peer: PeerId,
+        share: Share,
+        own: NodeId,
+    ) -> Option<JournalRecord> {
         let it = self.exchanges.entry(peer).or_default();
         if it.incarnation != Some(share.from) {
             *it = Exchange {
@@ -116,7 +126,7 @@ impl Sharing {
             };
         }
         if let Some(place) = share.wants.filter(|_| share.to == own) {
-            (it.sent, it.awaits_demand, it.is_owed, it.has_ledger) = (place, false, true, false);
+            (it.sent, it.awaits_demand, it.is_owed, it.has_versions) = (place, false, true, false);
         }
         let continues = share.after <= it.received;
         if continues {
@@ -136,7 +146,7 @@ impl Sharing {
     /// Sends what peers wait for, and with `flushes` all other new writes too.
     pub(super) fn send(
         &mut self,
-        own: u64,
+        own: NodeId,
         group: &Group,
         journal: &Journal,
         flushes: bool,
@@ -155,22 +165,18 @@ impl Sharing {
             if !is_due || peer.heard().is_none() {
                 continue;
             }
-            let (writes, end) = if it.awaits_demand {
-                (Vec::new(), it.sent)
+            let (mut record, end) = if it.awaits_demand {
+                (JournalRecord::default(), it.sent)
             } else {
                 journal.piece(it.sent, it.incarnation)
             };
-            let mut record = Record {
-                writes,
-                ..Record::default()
-            };
-            if !std::mem::replace(&mut it.has_ledger, true) {
+            if !std::mem::replace(&mut it.has_versions, true) {
                 record.delivered = journal.remembered().clone();
             }
             (it.is_owed, it.awaits_demand) = (false, end < journal.end());
             let share = Share {
                 from: own,
-                to: it.incarnation.unwrap_or(0),
+                to: it.incarnation.unwrap_or(NodeId::NONE),
                 after: std::mem::replace(&mut it.sent, end),
                 end,
                 record,
@@ -179,17 +185,18 @@ impl Sharing {
                 confirms: it.its_round,
                 wants: it.wants.take(),
             };
-            out.send(peer.id(), Body::Share(Box::new(share)));
+            out.send(peer.id(), LocalMessage::Share(share).into());
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use dynomite_protocol::home::DatacenterId;
 
     use super::*;
-    use crate::{Member, Membership};
+    use crate::interface::{Member, Membership};
 
     #[test]
     fn a_slow_peer_is_spared_until_the_next_tick_and_then_stands_in_for_a_stopped_one() {
@@ -210,18 +217,18 @@ mod tests {
             preference: 0,
         });
         let confirm = |sharing: &mut Sharing, peer: usize, confirms| {
-            sharing.take(
+            sharing.receive(
                 ids[peer],
                 Share {
                     confirms,
                     ..Share::default()
                 },
-                0,
+                NodeId::NONE,
             )
         };
         let asked = |sharing: &mut Sharing| {
             sharing.send(
-                0,
+                NodeId::NONE,
                 &group,
                 &Journal::default(),
                 false,

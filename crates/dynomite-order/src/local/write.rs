@@ -1,12 +1,17 @@
-//! A local write, as its author has executed it.
+//! A local write, and its timestamp from a hybrid logical clock.
+//!
+//! The *author* is the start of the replica that has answered the write. If its clock says 100 ms and it knows
+//! a write of 105 ms, its next write gets 105 ms and a higher counter.
 
 use bytes::Bytes;
 use dynomite_protocol::home::DatacenterId;
+use dynomite_protocol::order::LogIndex;
 
-use super::ledger::Ledger;
-use crate::{Expiry, WriteKind};
+use super::store::{Expiry, WriteKind};
+use super::versions::VersionVector;
+use crate::interface::NodeId;
 
-/// The lower bits of a stamp count the writes of one millisecond.
+/// The lower bits of a timestamp count the writes of one millisecond.
 const COUNTER_BITS: u32 = 12;
 /// The lower bits of an author name the start of a replica, and the upper bits its datacenter.
 const START_BITS: u32 = 48;
@@ -14,13 +19,13 @@ const START_BITS: u32 = 48;
 pub(super) const OVERHEAD: u64 = 384;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Author {
-    pub(crate) number: u64,
+pub(super) struct Author {
+    pub number: u64,
 }
 
 impl Author {
-    pub(crate) fn new(datacenter: DatacenterId, incarnation: u64) -> Self {
-        let start = (incarnation % (1 << START_BITS)).max(1);
+    pub(super) fn new(datacenter: DatacenterId, incarnation: NodeId) -> Self {
+        let start = (incarnation.0 % (1 << START_BITS)).max(1);
         Self {
             number: u64::from(datacenter.number()) << START_BITS | start,
         }
@@ -34,19 +39,19 @@ impl Author {
     }
 }
 
-/// Writes are ordered by their stamps.
+/// Writes are ordered by their timestamps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WriteId {
-    pub(crate) stamp: u64,
-    pub(crate) author: Author,
+pub(super) struct WriteId {
+    pub timestamp: u64,
+    pub author: Author,
 }
 
 impl WriteId {
     /// The id of a write at this time that follows the write `newest`.
     pub(super) fn after(newest: Self, author: Author, unix_millis: u64) -> Self {
         Self {
-            stamp: newest
-                .stamp
+            timestamp: newest
+                .timestamp
                 .saturating_add(1)
                 .max(unix_millis << COUNTER_BITS),
             author,
@@ -54,34 +59,34 @@ impl WriteId {
     }
 
     /// Stands for an entry of the home's log in [`LocalWrite::includes`]. No datacenter has its author.
-    pub(super) fn of_entry(number: u64) -> Self {
+    pub(super) fn of_entry(number: LogIndex) -> Self {
         Self {
-            stamp: number,
+            timestamp: number.0,
             author: Author::default(),
         }
     }
 
     pub(super) fn unix_millis(self) -> u64 {
-        self.stamp >> COUNTER_BITS
+        self.timestamp >> COUNTER_BITS
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LocalWrite {
-    pub(crate) id: WriteId,
-    /// The time that counts against rivals. That of a rescue is the beginning of its key's life.
-    pub(crate) time: u64,
+pub(super) struct LocalWrite {
+    pub id: WriteId,
+    /// The time that counts against concurrent writes. That of a rescue is the beginning of its key's life.
+    pub time: u64,
     /// See [`KeyWrite`](crate::KeyWrite) for these three.
-    pub(crate) key: Bytes,
-    pub(crate) kind: WriteKind,
-    pub(crate) command: Bytes,
-    /// The key's expiry time in the author's draft.
-    pub(crate) before: Expiry,
-    pub(crate) after: Expiry,
+    pub key: Bytes,
+    pub kind: WriteKind,
+    pub command: Bytes,
+    /// The key's expiry time in the author's overlay.
+    pub before: Expiry,
+    pub after: Expiry,
     /// Of a rescue: the writes of other authors, and the entries of the log, that its value has.
-    pub(crate) includes: Ledger,
+    pub includes: VersionVector,
     /// Of an extension: the room that the journal keeps for a rescue of the key.
-    pub(crate) reserves: u64,
+    pub reserves: u64,
 }
 
 impl LocalWrite {
@@ -95,8 +100,8 @@ impl LocalWrite {
     }
 
     /// Of a rescue: the last entry of the log that its value has.
-    pub(super) fn last_seen_entry(&self) -> u64 {
-        self.includes.last_of(Author::default())
+    pub(super) fn last_seen_entry(&self) -> LogIndex {
+        LogIndex(self.includes.last_of(Author::default()))
     }
 
     /// Whether it replaces the value and leaves the expiry time, so that an extension elsewhere still holds.
@@ -111,7 +116,7 @@ impl LocalWrite {
     }
 
     /// The write in memory of its own. A slice would keep its whole message or file.
-    pub(crate) fn detached(self) -> Self {
+    pub(super) fn detached(self) -> Self {
         Self {
             key: Bytes::copy_from_slice(&self.key),
             command: Bytes::copy_from_slice(&self.command),

@@ -2,18 +2,17 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::home::Tally;
-use dynomite_protocol::order::EntryId;
+use dynomite_protocol::order::{EntryId, LogIndex};
 
 use super::Span;
-use crate::EffectFormat;
 use crate::limits::MESSAGE_BYTES;
-use crate::local::Receipt;
-use crate::wire::Field;
+use crate::store::EffectFormat;
+use crate::wire::{Field, fields};
 
 /// The coordinator under which an entry has its tally, as its first answer. No request has the id 0.
 const TALLY: (u64, u64) = (u64::MAX, 0);
-/// The same for the receipt of a delivery, which is the only other answer of its entry.
-const RECEIPT: (u64, u64) = (u64::MAX - 1, 0);
+/// The same for the attachment of the [extension](crate::extension), which is the only other answer of its entry.
+const ATTACHMENT: (u64, u64) = (u64::MAX - 1, 0);
 /// The same for the keys of its requests, which are its last answer.
 const REQUEST_KEYS: (u64, u64) = (u64::MAX - 2, 0);
 /// The same for the mark of a repair entry, which stands in place of the tally.
@@ -22,13 +21,13 @@ const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
 /// The effects and answers of the leader's store for some requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
-    pub(crate) id: EntryId,
+    pub id: EntryId,
     /// The last entry: after it, coordinators distribute their writes again.
-    pub(crate) ends: bool,
+    pub ends: bool,
     /// Commands that repeat the change. Their expiry times are by the clock of the log's owner.
-    pub(crate) effects: Bytes,
+    pub effects: Bytes,
     /// See [`answers_in`].
-    pub(crate) answers: Bytes,
+    pub answers: Bytes,
 }
 
 impl Entry {
@@ -38,7 +37,7 @@ impl Entry {
     }
 
     /// An entry whose `effects` give all keys of the entries after `after` their values.
-    pub(crate) fn repairing(after: u64, effects: Bytes, answers: Bytes) -> Self {
+    pub(crate) fn repairing(after: LogIndex, effects: Bytes, answers: Bytes) -> Self {
         let mut entry = Self {
             effects,
             answers,
@@ -52,7 +51,7 @@ impl Entry {
     pub(crate) fn repairs(&self) -> Option<Span> {
         Some(Span {
             after: self.first_answer(REPAIR)?,
-            last: self.id.number.checked_sub(1)?,
+            last: LogIndex(self.id.number.0.checked_sub(1)?),
         })
     }
 
@@ -80,15 +79,15 @@ impl Entry {
         self.prepend(TALLY, &tally);
     }
 
-    pub(crate) fn receipt(&self) -> Option<Receipt> {
-        let (.., mut receipt) = answers_in(&self.answers)
+    pub(crate) fn attachment<T: Field>(&self) -> Option<T> {
+        let (.., mut attachment) = answers_in(&self.answers)
             .take(2)
-            .find(|it| (it.0, it.1) == RECEIPT)?;
-        Receipt::take(&mut receipt)
+            .find(|it| (it.0, it.1) == ATTACHMENT)?;
+        T::take(&mut attachment)
     }
 
-    pub(crate) fn set_receipt(&mut self, receipt: &Receipt) {
-        self.prepend(RECEIPT, receipt);
+    pub(crate) fn set_attachment(&mut self, attachment: &impl Field) {
+        self.prepend(ATTACHMENT, attachment);
     }
 
     fn prepend(&mut self, name: (u64, u64), content: &impl Field) {
@@ -134,4 +133,8 @@ pub(crate) fn answers_in(answers: &Bytes) -> impl Iterator<Item = (u64, u64, Byt
     std::iter::from_fn(move || {
         Field::take(&mut rest).map(|(origin, (id, reply))| (origin, id, reply))
     })
+}
+
+fields! {
+    Entry { id ends effects answers }
 }

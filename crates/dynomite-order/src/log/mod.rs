@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use dynomite_protocol::home::Tally;
-use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
 pub(crate) use self::entry::{Entry, answers_in, put_answer};
+pub(crate) use self::reader::Run;
 pub use self::reader::{Cursor, LogReader, ReadError};
 use crate::limits::{ENTRY_KEPT, LARGE_BYTES, MESSAGE_BYTES, ORIGIN_KEPT, SPARE_LOG_BYTES};
 
@@ -17,12 +18,14 @@ use crate::limits::{ENTRY_KEPT, LARGE_BYTES, MESSAGE_BYTES, ORIGIN_KEPT, SPARE_L
 const OVERHEAD: u64 = 200;
 /// The same in a backlog.
 const SAVED_OVERHEAD: u64 = 41;
+/// Terms that a status lists. A replica that has missed more elections is copied.
+const MAX_TERMS: usize = 64;
 
 /// The entries after `after`, up to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
-    pub(crate) after: u64,
-    pub(crate) last: u64,
+    pub after: LogIndex,
+    pub last: LogIndex,
 }
 
 impl Span {
@@ -55,12 +58,12 @@ pub(crate) struct Log {
     /// See [`OrderPosition`] for these three.
     history: u64,
     base: u64,
-    committed: u64,
+    committed: LogIndex,
 
     /// Ticks since the entry that ends the order.
     ended_ticks: u32,
     /// The number before the first entry.
-    first: u64,
+    first: LogIndex,
     entries: VecDeque<Kept>,
     /// The last entry of each term, from the term of `first` on.
     terms: Vec<EntryId>,
@@ -68,11 +71,11 @@ pub(crate) struct Log {
     first_elected: EntryId,
     first_total: LogTotals,
     /// Number and bytes of each large entry.
-    large: Vec<(u64, u64)>,
+    large: Vec<(LogIndex, u64)>,
     /// The entries for which each repair entry stands. It follows the last of them.
     repairs: VecDeque<Span>,
     /// The newest acknowledged entry that was dropped uncommitted, and how many were.
-    dropped_unconfirmed: (u64, u64),
+    dropped_unconfirmed: (LogIndex, u64),
     /// The last request id of each coordinator in the whole log.
     last_ids: BTreeMap<u64, u64>,
     /// The same for the dropped entries, with the time of dropping.
@@ -119,12 +122,12 @@ impl Log {
         self.base != 0
     }
 
-    pub(crate) fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> LogIndex {
         self.committed
     }
 
     /// A follower may hear of commits before it has their entries; those do not count yet.
-    pub(crate) fn commit(&mut self, number: u64) {
+    pub(crate) fn commit(&mut self, number: LogIndex) {
         self.committed = self.committed.max(number.min(self.last()));
     }
 
@@ -136,52 +139,55 @@ impl Log {
         self.ended_ticks
     }
 
-    pub(crate) fn first(&self) -> u64 {
+    pub(crate) fn first(&self) -> LogIndex {
         self.first
     }
 
-    pub(crate) fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> LogIndex {
         self.first + self.entries.len() as u64
     }
 
+    /// The last entry of each recent term.
     pub(crate) fn terms(&self) -> &[EntryId] {
-        &self.terms
+        &self.terms[self.terms.len().saturating_sub(MAX_TERMS)..]
     }
 
     /// How many kept entries have this number or a lower one.
-    fn index_after(&self, number: u64) -> usize {
-        let count = usize::try_from(number.saturating_sub(self.first)).unwrap_or(usize::MAX);
+    fn index_after(&self, number: LogIndex) -> usize {
+        let count = usize::try_from(number.since(self.first)).unwrap_or(usize::MAX);
         count.min(self.entries.len())
     }
 
-    pub(crate) fn after(&self, number: u64) -> impl DoubleEndedIterator<Item = &Entry> {
+    pub(crate) fn after(&self, number: LogIndex) -> impl DoubleEndedIterator<Item = &Entry> {
         let kept = self.entries.range(self.index_after(number)..);
         kept.map(|kept| &kept.entry)
     }
 
-    pub(crate) fn within(&self, span: Span) -> impl Iterator<Item = &Entry> {
-        self.after(span.after)
-            .take_while(move |it| it.id.number <= span.last)
+    /// The entries after `after`, up to `last`.
+    pub(crate) fn between(&self, after: LogIndex, last: LogIndex) -> impl Iterator<Item = &Entry> {
+        self.after(after).take_while(move |it| it.id.number <= last)
     }
 
-    pub(crate) fn has_effects_after(&self, number: u64) -> bool {
+    pub(crate) fn within(&self, span: Span) -> impl Iterator<Item = &Entry> {
+        self.between(span.after, span.last)
+    }
+
+    pub(crate) fn has_effects_after(&self, number: LogIndex) -> bool {
         self.after(number).any(|it| !it.effects.is_empty())
     }
 
     /// The entries for which the repair entries after `number` stand.
-    pub(crate) fn repairs_after(&self, number: u64) -> impl Iterator<Item = &Span> {
+    pub(crate) fn repairs_after(&self, number: LogIndex) -> impl Iterator<Item = &Span> {
         self.repairs
             .range(self.repairs.partition_point(|it| it.last < number)..)
     }
 
     /// The number of the first later repair entry that stands for all these entries.
-    pub(crate) fn repair_of(&self, span: Span) -> Option<u64> {
-        Some(
-            self.repairs_after(span.last)
-                .find(|it| it.after <= span.after)?
-                .last
-                + 1,
-        )
+    pub(crate) fn repair_of(&self, span: Span) -> Option<LogIndex> {
+        let mut later = self.repairs_after(span.last);
+        later
+            .find(|it| it.after <= span.after)
+            .map(|it| it.last + 1)
     }
 
     /// Whether the last entry has the salvaged values of a store that had rejected an effect.
@@ -192,7 +198,7 @@ impl Log {
     }
 
     /// The next entries, as many as fill one message.
-    pub(crate) fn piece_after(&self, number: u64) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn piece_after(&self, number: LogIndex) -> impl Iterator<Item = &Entry> {
         let mut bytes = 0;
         self.after(number).take_while(move |entry| {
             let before = bytes;
@@ -201,28 +207,18 @@ impl Log {
         })
     }
 
-    pub(crate) fn acknowledged_after(&self, number: u64) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn acknowledged_after(&self, number: LogIndex) -> impl Iterator<Item = &Entry> {
         let kept = self.entries.range(self.index_after(number)..);
         kept.filter(|kept| kept.acknowledged)
             .map(|kept| &kept.entry)
     }
 
-    /// The last request id of each coordinator in these entries.
-    pub(crate) fn acknowledged_ids_after(&self, number: u64) -> Vec<(u64, u64)> {
-        last_ids(self.acknowledged_after(number))
-    }
-
-    /// The same for the entries of a span.
-    pub(crate) fn ids_within(&self, span: Span) -> Vec<(u64, u64)> {
-        last_ids(self.within(span))
-    }
-
-    pub(crate) fn bytes_after(&self, number: u64) -> u64 {
+    pub(crate) fn bytes_after(&self, number: LogIndex) -> u64 {
         self.total_at(self.last()).entries - self.total_at(number).entries
     }
 
     /// Bytes of the later entries, and of the direct answers that wait for them.
-    pub(crate) fn traffic_after(&self, number: u64) -> u64 {
+    pub(crate) fn traffic_after(&self, number: LogIndex) -> u64 {
         self.bytes_after(number) + self.total_at(self.last()).direct - self.total_at(number).direct
     }
 
@@ -237,16 +233,16 @@ impl Log {
         }
     }
 
-    pub(crate) fn tally_at(&self, number: u64) -> Tally {
+    pub(crate) fn tally_at(&self, number: LogIndex) -> Tally {
         self.total_at(number).tally
     }
 
-    fn total_at(&self, number: u64) -> LogTotals {
+    fn total_at(&self, number: LogIndex) -> LogTotals {
         let index = self.index_after(number).checked_sub(1);
         index.map_or(self.first_total, |index| self.entries[index].total)
     }
 
-    pub(crate) fn term_at(&self, number: u64) -> Term {
+    pub(crate) fn term_at(&self, number: LogIndex) -> Term {
         let run = self.terms.iter().find(|run| run.number >= number);
         run.map(|run| run.term).unwrap_or_default()
     }
@@ -264,7 +260,7 @@ impl Log {
         self.elected_at(self.last())
     }
 
-    fn elected_at(&self, number: u64) -> EntryId {
+    fn elected_at(&self, number: LogIndex) -> EntryId {
         let mut elected = self.first_elected;
         for run in &self.terms {
             if run.term.is_elected() {
@@ -281,7 +277,7 @@ impl Log {
     }
 
     /// The position after an entry, without [`OrderPosition::unconfirmed`], which takes a search.
-    pub(crate) fn position_at(&self, number: u64) -> OrderPosition {
+    pub(crate) fn position_at(&self, number: LogIndex) -> OrderPosition {
         OrderPosition {
             history: self.history,
             base: self.base,
@@ -306,7 +302,7 @@ impl Log {
         dropped + self.acknowledged_after(self.committed).count() as u64
     }
 
-    pub(crate) fn acknowledge(&mut self, number: u64) {
+    pub(crate) fn acknowledge(&mut self, number: LogIndex) {
         if let Some(index) = self.index_after(number).checked_sub(1) {
             // The answers beside salvaged values are errors, so no leader must repeat those values.
             let kept = &mut self.entries[index];
@@ -318,7 +314,7 @@ impl Log {
     /// The leader's log has grown since it was described, but only in the term `leads`.
     pub(crate) fn common_with(
         &self,
-        first: u64,
+        first: LogIndex,
         terms: &[EntryId],
         leads: Term,
     ) -> Option<EntryId> {
@@ -338,18 +334,16 @@ impl Log {
             _ => self.terms.push(entry.id),
         }
         note_ids(&entry, |origin, id| raise(&mut self.last_ids, origin, id));
+        let bytes = entry.bytes() as u64;
         let mut total = self.total_at(self.last());
-        total.entries += entry.bytes() as u64 + OVERHEAD;
+        total.entries += bytes + OVERHEAD;
         total.answers += entry.answers.len() as u64;
         total.tally = entry.tally().unwrap_or(total.tally);
         if !total.tally.is_empty() {
-            total.tally.bytes = total
-                .tally
-                .bytes
-                .saturating_add(entry.bytes() as u64 + SAVED_OVERHEAD);
+            total.tally.bytes = total.tally.bytes.saturating_add(bytes + SAVED_OVERHEAD);
         }
         if entry.bytes() >= LARGE_BYTES {
-            self.large.push((entry.id.number, entry.bytes() as u64));
+            self.large.push((entry.id.number, bytes));
         }
         self.repairs.extend(entry.repairs());
         self.entries.push_back(Kept {
@@ -375,7 +369,7 @@ impl Log {
         self.last_ids.get(&origin).copied().unwrap_or(0)
     }
 
-    pub(crate) fn ids_up_to(&self, number: u64) -> BTreeMap<u64, u64> {
+    pub(crate) fn ids_up_to(&self, number: LogIndex) -> BTreeMap<u64, u64> {
         let dropped = self.dropped_ids.iter();
         let mut ids: BTreeMap<_, _> = dropped.map(|(origin, (id, _))| (*origin, *id)).collect();
         for kept in self.entries.range(..self.index_after(number)) {
@@ -395,10 +389,16 @@ impl Log {
 
     /// Drops entries that no replica and no reader needs, and the oldest entries of a full log. The
     /// entries after `needed` always stay. All peers and readers have committed up to `at_peers`.
-    pub(crate) fn compact(&mut self, now: Duration, needed: u64, at_peers: u64, capacity: u64) {
+    pub(crate) fn compact(
+        &mut self,
+        now: Duration,
+        needed: LogIndex,
+        at_peers: LogIndex,
+        capacity: u64,
+    ) {
         let everywhere = at_peers.min(self.committed);
         // The last entry stays, because it may be the end of the order.
-        let needed = needed.min(self.last().saturating_sub(u64::from(self.has_ended())));
+        let needed = needed.min(self.last().back(u64::from(self.has_ended())));
         // One request alone must not push out the entries that a replica lacks, whatever its effects.
         let largest = self.large.iter().map(|(_, bytes)| *bytes).max();
         let capacity = capacity.saturating_add(largest.unwrap_or(0));
@@ -409,7 +409,7 @@ impl Log {
     }
 
     /// Drops the oldest entries while `may_go(number, age, bytes of the log)` holds.
-    fn trim(&mut self, now: Duration, may_go: impl Fn(u64, Duration, u64) -> bool) {
+    fn trim(&mut self, now: Duration, may_go: impl Fn(LogIndex, Duration, u64) -> bool) {
         while let Some(kept) = self.entries.front() {
             let number = self.first + 1;
             let age = now.saturating_sub(kept.at);
@@ -446,7 +446,8 @@ impl Log {
     }
 }
 
-fn last_ids<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<(u64, u64)> {
+/// The last request id of each coordinator in these entries.
+pub(crate) fn last_ids<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<(u64, u64)> {
     let mut ids = BTreeMap::new();
     for entry in entries {
         note_ids(entry, |origin, id| raise(&mut ids, origin, id));
@@ -467,11 +468,15 @@ fn note_ids(entry: &Entry, mut note: impl FnMut(u64, u64)) {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     pub(super) fn id(counter: u64, number: u64) -> EntryId {
         let term = Term { counter, leader: 1 };
-        EntryId { term, number }
+        EntryId {
+            term,
+            number: LogIndex(number),
+        }
     }
 
     pub(super) fn log(counters: &[u64]) -> Log {
@@ -491,9 +496,9 @@ mod tests {
         let (own, mut leader) = (log(&[1, 1, 1, 1]), log(&[1, 1, 2, 2, 2]));
         let common = |leader: &Log| own.common_with(leader.first(), leader.terms(), id(2, 0).term);
         assert_eq!(common(&leader), Some(id(1, 2)));
-        leader.trim(Duration::ZERO, |number, _, _| number <= 2);
+        leader.trim(Duration::ZERO, |number, _, _| number <= LogIndex(2));
         assert_eq!(common(&leader), Some(id(1, 2)));
-        leader.trim(Duration::ZERO, |number, _, _| number <= 3);
+        leader.trim(Duration::ZERO, |number, _, _| number <= LogIndex(3));
         assert_eq!(common(&leader), None);
     }
 
@@ -501,8 +506,11 @@ mod tests {
     fn unelected_entries_do_not_raise_a_position() {
         let mut own = log(&[1, 1, 0, 0]);
         assert_eq!(own.position().elected, id(1, 2));
-        assert_eq!(own.position_at(1).elected, id(1, 1));
-        own.trim(Duration::ZERO, |number, _, _| number <= 3);
-        assert_eq!((own.position().elected, own.last()), (id(1, 2), 4));
+        assert_eq!(own.position_at(LogIndex(1)).elected, id(1, 1));
+        own.trim(Duration::ZERO, |number, _, _| number <= LogIndex(3));
+        assert_eq!(
+            (own.position().elected, own.last()),
+            (id(1, 2), LogIndex(4))
+        );
     }
 }

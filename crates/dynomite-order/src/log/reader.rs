@@ -5,9 +5,11 @@
 //! replica of the group.
 
 use bytes::Bytes;
-use dynomite_protocol::order::{EntryId, OrderPosition};
+use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition};
 
 use super::Log;
+use super::entry::Entry;
+use crate::wire::fields;
 
 /// The last entry that a reader has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,11 +48,11 @@ pub struct LogReader<'a>(&'a Log);
 impl<'a> LogReader<'a> {
     /// `None` before the first commit, because the history may still change until then.
     pub(crate) fn of(log: &'a Log) -> Option<Self> {
-        (log.committed > 0).then_some(Self(log))
+        (log.committed > LogIndex::ZERO).then_some(Self(log))
     }
 
     /// The number of the last entry that this replica knows to be committed.
-    pub fn committed(self) -> u64 {
+    pub fn committed(self) -> LogIndex {
         self.0.committed
     }
 
@@ -77,28 +79,53 @@ impl<'a> LogReader<'a> {
     ) -> Result<impl Iterator<Item = (Cursor, &'a Bytes)>, ReadError> {
         let (log, Cursor { history, entry }) = (self.0, cursor);
         self.check(cursor)?;
-        let committed = log
-            .after(entry.number)
-            .take_while(|it| it.id.number <= log.committed);
-        Ok(committed.map(move |it| {
-            (
-                Cursor {
-                    history,
-                    entry: it.id,
-                },
-                &it.effects,
-            )
-        }))
+        let committed = log.between(entry.number, log.committed);
+        let cursor_at = move |entry| Cursor { history, entry };
+        Ok(committed.map(move |it| (cursor_at(it.id), &it.effects)))
     }
+}
+
+/// Consecutive committed entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub after: Cursor,
+    pub entries: Vec<Entry>,
+}
+
+impl Run {
+    pub(crate) fn end(&self) -> Cursor {
+        let entry = self.entries.last().map_or(self.after.entry, |it| it.id);
+        Cursor {
+            entry,
+            ..self.after
+        }
+    }
+
+    /// Takes the entries of `other` that continue this run.
+    pub(crate) fn extend(&mut self, other: Self) {
+        let end = self.end();
+        let mut ids =
+            std::iter::once(other.after.entry).chain(other.entries.iter().map(|it| it.id));
+        if let Some(known) =
+            ids.position(|id| id == end.entry && other.after.history == end.history)
+        {
+            self.entries.extend(other.entries.into_iter().skip(known));
+        }
+    }
+}
+
+fields! {
+    Cursor { history entry }
+    Run { after entries }
 }
 
 #[cfg(test)]
 mod tests {
+
     use std::time::Duration;
 
     use super::*;
     use crate::limits::{ENTRY_KEPT, LOG_BYTES};
-    use crate::log::Entry;
     use crate::log::tests::{id, log};
 
     fn read(log: &Log, entry: EntryId) -> Result<Vec<EntryId>, ReadError> {
@@ -112,7 +139,7 @@ mod tests {
     fn a_reader_sees_only_committed_entries() {
         let mut log = log(&[1, 1, 2, 2]);
         assert!(LogReader::of(&log).is_none());
-        log.commit(3);
+        log.commit(LogIndex(3));
         assert_eq!(read(&log, id(1, 1)), Ok(vec![id(1, 2), id(2, 3)]));
         assert_eq!(read(&log, id(2, 3)), Ok(vec![]));
         assert_eq!(read(&log, id(2, 4)), Err(ReadError::Ahead));
@@ -121,7 +148,7 @@ mod tests {
     #[test]
     fn a_copy_of_a_deposed_leader_or_of_another_history_is_refused() {
         let mut log = log(&[1, 1, 2]);
-        log.commit(3);
+        log.commit(LogIndex(3));
         assert_eq!(read(&log, id(1, 3)), Err(ReadError::Diverged));
         log.set_history(7);
         assert_eq!(read(&log, id(1, 2)), Err(ReadError::Diverged));
@@ -130,22 +157,22 @@ mod tests {
     #[test]
     fn entries_are_kept_for_a_reader_until_the_log_is_full() {
         let mut log = log(&[1, 1, 1]);
-        log.commit(3);
+        log.commit(LogIndex(3));
 
-        log.compact(ENTRY_KEPT, u64::MAX, 2, LOG_BYTES);
+        log.compact(ENTRY_KEPT, LogIndex::MAX, LogIndex(2), LOG_BYTES);
         assert_eq!(read(&log, id(1, 1)), Err(ReadError::Trimmed));
         assert_eq!(read(&log, id(1, 2)), Ok(vec![id(1, 3)]));
 
         let effects = Bytes::from(vec![0; 1 << 20]);
         for _ in 0..LOG_BYTES >> 20 {
             let entry = Entry {
-                id: id(1, log.last() + 1),
+                id: id(1, log.last().0 + 1),
                 effects: effects.clone(),
                 ..Entry::default()
             };
             log.append(Duration::ZERO, entry);
         }
-        log.compact(ENTRY_KEPT, u64::MAX, 2, LOG_BYTES);
+        log.compact(ENTRY_KEPT, LogIndex::MAX, LogIndex(2), LOG_BYTES);
         assert_eq!(read(&log, id(1, 2)), Err(ReadError::Trimmed));
     }
 }

@@ -1,162 +1,150 @@
-//! The layout of each message and saved record. All releases share it, so fields are only added at the end.
+//! The layout of each message. All releases share it, so fields are only added at the end.
 
-use std::sync::Arc;
+use bytes::Bytes;
 
-use bytes::{Buf, Bytes};
-use dynomite_protocol::home::Tally;
-use dynomite_protocol::order::{EntryId, OrderPosition, Term};
-
-use super::wire::{Field, Sink, Truncated};
-use super::{Beacon, Body, DirectAnswer, Join, Message, Piece, Stance, Status, Subscribe, Welcome};
-use crate::admission::Debt;
-use crate::local::{
-    Author, Delivery, Item, Ledger, LocalWrite, Receipt, Record, Rivals, Row, Share, WriteId,
+use super::peer_state::{Availability, Majority, PeerRole, Voting};
+use super::{
+    Append, Beacon, Body, DirectAnswer, Join, Message, Piece, RepairRequest, Status, Subscribe,
+    Welcome,
 };
-use crate::log::Entry;
-use crate::rejection::RepairRequest;
-use crate::volume::{Ballot, Run};
-use crate::{Cursor, Expiry, Operation, WriteKind};
-
-/// A struct is its fields, in this order. The fields behind `+` are unknown to earlier releases, so
-/// they stand at the end of the message.
-macro_rules! fields {
-    ($($name:ident { $($field:ident)* $(+ $later:ident)* })*) => {$(
-        impl Field for $name {
-            fn put(&self, to: &mut impl Sink) {
-                $(self.$field.put(to);)*
-            }
-            fn take(from: &mut Bytes) -> Option<Self> {
-                Some(Self { $($field: Field::take(from)?,)* $($later: Default::default(),)* })
-            }
-        }
-    )*};
-}
+use crate::interface::{Delays, Operation};
+use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Term { counter leader }
-    EntryId { term number }
-    OrderPosition { history base term last elected committed unconfirmed level + tally }
-    Entry { id ends effects answers }
-    Operation { origin id quorum write payload + repeatable + local }
+    Operation { origin id quorum write payload } (apart repeatable local)
     DirectAnswer { origin id reply }
-    Cursor { history entry }
-    Run { after entries }
-    Debt { history up_to }
-    Ballot { promised debt lineage }
-    Stance {
-        id away active promised stands admitted began fit copied orphaned overrun preference
-        leads majority just_elected follows successor
-        + works + serial + saves + has_backlog + farewell + files_of + ready_to_inherit + level
-    }
-    Status {
-        stance position first terms joined admits stamp wall echo echo_of echo_age
-        + takes_direct_answers + earlier_serial + unapplied + repairs_rejections
-    }
-    Join { term attempt common has_suffix keys acknowledged copied_at + origins }
+    Join { term attempt common has_suffix keys acknowledged copied_at } [later origins]
     Welcome { attempt history too_large origins entries values }
-    Tally { writes bytes written_at fork fork_writes }
+    Append { attempt committed entries } [later is_unawaited]
     Beacon { serves asks reads hears tally }
     Subscribe { attempt after copied_at }
     Piece { attempt run origins }
     RepairRequest { after last }
-    Author { number }
-    WriteId { stamp author }
-    LocalWrite { id time key kind command before after includes reserves }
-    Record { writes delivered }
-    Share { from to after end record has_more round confirms wants }
-    Rivals { replaced_at changed_at touched_at expiry has_expired ended_by }
-    Item { write rivals until birth is_rescued deadline missed }
-    Delivery { sender seen ledger after items }
-    Row { id key kind expiry is_executed is_overwritten }
-    Receipt { ledger rows }
+    Delays { engine store network }
 }
 
-impl Field for Expiry {
-    fn put(&self, to: &mut impl Sink) {
-        self.0.put(to);
-    }
-    fn take(from: &mut Bytes) -> Option<Self> {
-        Field::take(from).map(Self)
-    }
-}
+/// A message is its letter, and then its fields.
+macro_rules! letters {
+    ($($letter:literal $kind:ident($($field:ident),*))*) => {
+        impl Message {
+            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjwBEFLNPRS`;
+            /// the extension and the host may use others.
+            pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
+                match &self.0 {
+                    $(Body::$kind($($field),*) => to.letter($letter)$(.field($field))*,)*
+                    Body::Forward(attempt, operations) => {
+                        Operation::write_list(operations, to.letter(b'f').field(attempt))
+                    }
+                    Body::Extension(payload) => {
+                        payload.0.write(to);
+                        to
+                    }
+                }
+            }
 
-impl Field for WriteKind {
-    fn put(&self, to: &mut impl Sink) {
-        to.letter(match self {
-            Self::Replace => b'r',
-            Self::Change => b'c',
-            Self::Expire => b'e',
-            Self::Rescue => b's',
-        });
-    }
-    fn take(from: &mut Bytes) -> Option<Self> {
-        match from.try_get_u8().ok()? {
-            b'r' => Some(Self::Replace),
-            b'c' => Some(Self::Change),
-            b'e' => Some(Self::Expire),
-            b's' => Some(Self::Rescue),
-            _ => None,
+            /// Decodes the bytes after a message's letter. `Ok(None)` is no message of this consensus.
+            pub(crate) fn read(letter: u8, from: &mut Bytes) -> Result<Option<Self>, Truncated> {
+                Ok(Some(Self(match letter {
+                    $($letter => {
+                        $(let $field = Field::take(from).ok_or(Truncated)?;)*
+                        Body::$kind($($field),*)
+                    })*
+                    b'f' => {
+                        let attempt = Field::take(from).ok_or(Truncated)?;
+                        Body::Forward(attempt, Operation::read_list(from).ok_or(Truncated)?)
+                    }
+                    _ => return Ok(None),
+                })))
+            }
         }
-    }
+    };
 }
 
-impl Field for Ledger {
+letters! {
+    b'b' Status(status)
+    b'j' Join(join)
+    b'w' Welcome(welcome)
+    b'e' Append(append)
+    b'd' Direct(attempt, number, answers)
+    b'c' Confirm(attempt, applied, echo)
+    b'F' Fetch(after)
+    b'E' Fetched(run)
+    b'R' Repair(request)
+    b'N' RepairRefused(request)
+    b'B' Beacon(heartbeat)
+    b'S' Subscribe(request)
+    b'P' Piece(piece)
+    b'L' Lacks(after)
+}
+
+/// On the wire, the states of a peer are flags, in the order in which releases have added them.
+impl Field for Status {
     fn put(&self, to: &mut impl Sink) {
-        self.ids().collect::<Vec<_>>().put(to);
+        let (state, store, volume) = (&self.state, &self.state.store, &self.state.volume);
+        to.field(&state.id)
+            .field(&(state.is_away(), state.is_active()))
+            .field(&(state.promised, state.is_candidate()))
+            .field(&(state.admitted, state.has_own_data))
+            .field(&(store.fit, state.keeps_leader))
+            .field(&(state.majority == Majority::Missing, store.overrun))
+            .field(&(state.preference, state.leads()))
+            .field(&(state.has_majority(), state.is_just_elected()))
+            .field(&(state.follows(), state.successor))
+            .field(&self.position)
+            .field(&self.first)
+            .field(&self.terms)
+            .field(&(self.joined, self.admits))
+            .field(&(self.sent_at, self.wall))
+            .field(&(self.echo, self.echo_of))
+            .field(&self.echo_age)
+            .field(&(self.takes_direct_answers, store.busy))
+            .field(&(volume.saving, volume.has_backlog))
+            .field(&(state.voting == Voting::ShutDown))
+            .field(&(volume.serial, self.earlier_serial))
+            .field(&volume.files_of)
+            .field(&(state.may_inherit(), state.reads_in_sync()))
+            .field(&(self.unapplied, self.repairs_rejections))
+            .field(&self.delays);
     }
+
     fn take(from: &mut Bytes) -> Option<Self> {
-        Vec::<WriteId>::take(from).map(Self::from_iter)
+        let mut status = Self::default();
+        let state = &mut status.state;
+        let (store, volume) = (&mut state.store, &mut state.volume);
+        let (is_candidate, lacks_majority, leads, follows);
+        state.id = Field::take(from)?;
+        state.availability = Availability::of(Field::take(from)?, Field::take(from)?);
+        (state.promised, is_candidate) = Field::take(from)?;
+        (state.admitted, state.has_own_data) = Field::take(from)?;
+        (store.fit, state.keeps_leader) = Field::take(from)?;
+        (lacks_majority, store.overrun) = Field::take(from)?;
+        (state.preference, leads) = Field::take(from)?;
+        state.majority = Majority::of(lacks_majority, Field::take(from)?, Field::take(from)?);
+        (follows, state.successor) = Field::take(from)?;
+        status.position = Field::take(from)?;
+        (status.first, status.terms) = Field::take(from)?;
+        (status.joined, status.admits) = Field::take(from)?;
+        (status.sent_at, status.wall) = Field::take(from)?;
+        (status.echo, status.echo_of) = Field::take(from)?;
+        status.echo_age = Field::take(from)?;
+        (status.takes_direct_answers, store.busy) = (later(from), later(from));
+        (volume.saving, volume.has_backlog) = (later(from), later(from));
+        state.voting = Voting::of(is_candidate, later(from));
+        (volume.serial, status.earlier_serial) = later(from);
+        volume.files_of = later(from);
+        let outside = PeerRole::Outside {
+            may_inherit: later(from),
+            in_sync: later(from),
+        };
+        state.role = match (leads, follows) {
+            (Some(term), _) => PeerRole::Leader(term),
+            (None, Some(term)) => PeerRole::Follower(term),
+            (None, None) => outside,
+        };
+        (status.unapplied, status.repairs_rejections) = (later(from), later(from));
+        status.delays = later(from);
+        Some(status)
     }
-}
-
-impl Field for Arc<LocalWrite> {
-    fn put(&self, to: &mut impl Sink) {
-        (**self).put(to);
-    }
-    fn take(from: &mut Bytes) -> Option<Self> {
-        Some(Self::new(LocalWrite::take(from)?.detached()))
-    }
-}
-
-fn later_flag(from: &mut Bytes) -> bool {
-    bool::take(from) == Some(true)
-}
-
-fn take_join(from: &mut Bytes) -> Option<Box<Join>> {
-    let mut join = Join::take(from)?;
-    join.origins = Field::take(from).unwrap_or_default();
-    Some(Box::new(join))
-}
-
-fn put_status<'a, W: Sink>(status: &Status, to: &'a mut W) -> &'a mut W {
-    to.field(status)
-        .field(&status.takes_direct_answers)
-        .field(&status.stance.works)
-        .field(&status.stance.saves)
-        .field(&status.stance.has_backlog)
-        .field(&status.stance.farewell)
-        .field(&(status.stance.serial, status.earlier_serial))
-        .field(&status.stance.files_of)
-        .field(&status.stance.ready_to_inherit)
-        .field(&status.stance.level)
-        .field(&status.unapplied)
-        .field(&status.repairs_rejections)
-}
-
-fn take_status(from: &mut Bytes) -> Option<Box<Status>> {
-    let mut status = Status::take(from)?;
-    status.takes_direct_answers = later_flag(from);
-    status.stance.works = later_flag(from);
-    status.stance.saves = later_flag(from);
-    status.stance.has_backlog = later_flag(from);
-    status.stance.farewell = later_flag(from);
-    (status.stance.serial, status.earlier_serial) = Field::take(from).unwrap_or_default();
-    status.stance.files_of = Field::take(from).flatten();
-    status.stance.ready_to_inherit = later_flag(from);
-    status.stance.level = later_flag(from);
-    status.unapplied = Field::take(from).unwrap_or_default();
-    status.repairs_rejections = later_flag(from);
-    Some(Box::new(status))
 }
 
 impl Operation {
@@ -181,127 +169,37 @@ impl Operation {
     pub fn read_list(from: &mut Bytes) -> Option<Vec<Self>> {
         let mut operations = Vec::<Self>::take(from)?;
         for operation in &mut operations {
-            operation.repeatable = later_flag(from);
+            operation.repeatable = later(from);
         }
         for operation in &mut operations {
-            operation.local = later_flag(from);
+            operation.local = later(from);
         }
         Some(operations)
     }
 }
 
-impl Message {
-    /// Encodes the message. It begins with one of the letters `bcdefjwBDEFLNPRSUW`; the host may use others.
-    pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
-        match &self.0 {
-            Body::Status(status) => put_status(status, to.letter(b'b')),
-            Body::Beacon(it) => put_status(&it.1, to.letter(b'B').field(&it.0)),
-            Body::Subscribe(request) => to.letter(b'S').field(request),
-            Body::Piece(piece) => to.letter(b'P').field(&**piece),
-            Body::Share(share) => to.letter(b'W').field(&**share),
-            Body::Deliver(delivery) => to.letter(b'D').field(&**delivery),
-            Body::Undelivered(error) => to.letter(b'U').field(error),
-            Body::Repair(request) => to.letter(b'R').field(request),
-            Body::RepairRefused(request) => to.letter(b'N').field(request),
-            Body::Lacks(after) => to.letter(b'L').field(after),
-            Body::Fetch(after) => to.letter(b'F').field(after),
-            Body::Fetched(run) => to.letter(b'E').field(run),
-            Body::Direct {
-                attempt,
-                number,
-                answers,
-            } => to.letter(b'd').field(attempt).field(number).field(answers),
-            Body::Join(join) => to.letter(b'j').field(&**join).field(&join.origins),
-            Body::Welcome(welcome) => to.letter(b'w').field(&**welcome),
-            Body::Append {
-                attempt,
-                committed,
-                entries,
-                is_unawaited,
-            } => to
-                .letter(b'e')
-                .field(attempt)
-                .field(committed)
-                .field(entries)
-                .field(is_unawaited),
-            Body::Confirm {
-                attempt,
-                applied,
-                echo,
-            } => to.letter(b'c').field(attempt).field(applied).field(echo),
-            Body::Forward {
-                attempt,
-                operations,
-            } => Operation::write_list(operations, to.letter(b'f').field(attempt)),
-        }
-    }
-
-    /// Decodes the bytes after a message's letter. `Ok(None)` is a message of a later release.
-    pub fn read(letter: u8, from: &mut Bytes) -> Result<Option<Self>, Truncated> {
-        let body =
-            match letter {
-                b'b' => take_status(from).map(Body::Status),
-                b'd' => Field::take(from).map(|(attempt, (number, answers))| Body::Direct {
-                    attempt,
-                    number,
-                    answers,
-                }),
-                b'j' => take_join(from).map(Body::Join),
-                b'w' => Field::take(from).map(Box::new).map(Body::Welcome),
-                b'e' => Field::take(from).map(|(attempt, (committed, entries))| Body::Append {
-                    attempt,
-                    committed,
-                    entries,
-                    is_unawaited: later_flag(from),
-                }),
-                b'c' => Field::take(from).map(|(attempt, (applied, echo))| Body::Confirm {
-                    attempt,
-                    applied,
-                    echo,
-                }),
-                b'f' => Field::take(from).zip(Operation::read_list(from)).map(
-                    |(attempt, operations)| Body::Forward {
-                        attempt,
-                        operations,
-                    },
-                ),
-                b'F' => Field::take(from).map(Body::Fetch),
-                b'E' => Field::take(from).map(Body::Fetched),
-                b'B' => Field::take(from)
-                    .zip(take_status(from))
-                    .map(|(beacon, status)| Body::Beacon(Box::new((beacon, *status)))),
-                b'S' => Field::take(from).map(Body::Subscribe),
-                b'P' => Field::take(from).map(Box::new).map(Body::Piece),
-                b'R' => Field::take(from).map(Body::Repair),
-                b'N' => Field::take(from).map(Body::RepairRefused),
-                b'L' => Field::take(from).map(Body::Lacks),
-                b'W' => Field::take(from).map(Box::new).map(Body::Share),
-                b'D' => Field::take(from).map(Box::new).map(Body::Deliver),
-                b'U' => Field::take(from).map(Body::Undelivered),
-                _ => return Ok(None),
-            };
-        body.map(|body| Some(Self(body))).ok_or(Truncated)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
 
     use bytes::BytesMut;
+    use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
     use super::*;
+    use crate::interface::{Attempt, Uptime};
+    use crate::log::Entry;
 
     #[test]
     fn a_join_is_read_with_and_without_its_request_ids() {
         let join = |origins| {
             Message(Body::Join(Box::new(Join {
                 term: Term::default(),
-                attempt: 1,
+                attempt: Attempt(1),
                 common: EntryId::default(),
                 has_suffix: true,
                 keys: vec!["key".into()],
                 acknowledged: "effects".into(),
-                copied_at: 2,
+                copied_at: LogIndex(2),
                 origins,
             })))
         };
@@ -322,8 +220,12 @@ mod tests {
         };
         let status = Status {
             position: Some(OrderPosition::default()),
-            echo_age: 9,
+            echo_age: Duration::from_millis(9),
             takes_direct_answers: true,
+            delays: Some(Delays {
+                store: Duration::from_millis(7),
+                ..Delays::default()
+            }),
             ..Status::default()
         };
         let operation = |repeatable| Operation {
@@ -336,21 +238,14 @@ mod tests {
             repeatable,
         };
         for message in [
-            Body::Forward {
-                attempt: 1,
-                operations: [false, true].map(operation).into(),
-            },
-            Body::Confirm {
-                attempt: 1,
-                applied: 2,
-                echo: 3,
-            },
-            Body::Append {
-                attempt: 1,
-                committed: 2,
+            Body::Forward(Attempt(1), [false, true].map(operation).into()),
+            Body::Confirm(Attempt(1), LogIndex(2), Uptime(3)),
+            Body::Append(Append {
+                attempt: Attempt(1),
+                committed: LogIndex(2),
                 entries: vec![entry.clone(), entry],
                 is_unawaited: true,
-            },
+            }),
             Body::Status(Box::new(status)),
         ] {
             let (message, mut out) = (Message(message), BytesMut::new());

@@ -1,16 +1,16 @@
 //! A connection to one replica in another datacenter. Both ends are alike, whichever has dialled.
 
 use dynomite_protocol::home::{DatacenterId, Epoch};
-use dynomite_protocol::order::{OrderPosition, Term};
+use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
 use super::stream::Stream;
 use crate::group::Peer;
+use crate::interface::{Attempt, CallerId, NodeId, Now};
 use crate::limits::{BEACON, DEAD_CHANNEL, MESSAGE_BYTES, SILENT_CHANNEL};
-use crate::log::Log;
-use crate::message::{Beacon, Body, Stance, Status, Subscribe};
+use crate::log::{Log, Run};
+use crate::message::{Beacon, Body, PeerState, Status, Subscribe};
 use crate::output::Outbox;
-use crate::report::outline;
-use crate::{CallerId, Now};
+use crate::volume::Volume;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Channel {
@@ -20,7 +20,7 @@ pub(crate) struct Channel {
     peer: Peer,
     /// The last beacon that has arrived, and the last that was sent.
     heard: Beacon,
-    said: (Stance, Beacon),
+    said: (PeerState, Beacon),
     stream: Option<Stream>,
 }
 
@@ -42,11 +42,11 @@ impl Channel {
     }
 
     /// The name of its datacenter.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    pub(super) fn datacenter(&self) -> DatacenterId {
+    pub(crate) fn datacenter(&self) -> DatacenterId {
         self.datacenter
     }
 
@@ -63,12 +63,12 @@ impl Channel {
     }
 
     /// Whether operations can succeed through the other replica.
-    pub(super) fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         self.heard.serves && self.peer.heard().is_some()
     }
 
     /// The epoch for which its datacenter asks for a handover.
-    pub(super) fn asked_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn asked_epoch(&self) -> Option<Epoch> {
         self.peer
             .heard()
             .and(self.heard.asks)
@@ -76,7 +76,7 @@ impl Channel {
             .filter(|it| it.home == self.datacenter)
     }
 
-    pub(super) fn hears_others_than(&self, datacenters: u64) -> bool {
+    pub(crate) fn hears_others_than(&self, datacenters: u64) -> bool {
         self.heard.hears & !datacenters != 0
     }
 
@@ -96,40 +96,45 @@ impl Channel {
         }
     }
 
-    pub(crate) fn take_beacon(&mut self, now: Now, own_id: u64, beacon: Beacon, status: Status) {
+    pub(crate) fn handle_beacon(
+        &mut self,
+        now: Now,
+        own_id: NodeId,
+        beacon: Beacon,
+        status: Status,
+    ) {
         self.stream.take_if(|it| it.attempt() != beacon.reads);
         if let (Some(stream), Some(position)) = (&mut self.stream, &status.position) {
             stream.confirm(position.last);
         }
         self.heard = beacon;
-        self.peer.take_status(now, own_id, status);
+        self.peer.handle_status(now, own_id, status);
     }
 
     /// Sends a beacon if it has news, or its time has come. A reader's beacons also open the window of its stream.
     pub(crate) fn send_beacon(
         &mut self,
         now: Now,
-        (stance, beacon): (Stance, Beacon),
+        (state, beacon): (PeerState, Beacon),
         log: Option<&Log>,
-        applied: u64,
+        applied: LogIndex,
         out: &mut Outbox,
     ) {
         let tally = self.said.1.tally;
-        let has_read =
-            beacon.reads != 0 && beacon.tally.bytes.abs_diff(tally.bytes) >= MESSAGE_BYTES as u64;
-        let has_news = has_read || self.said != (stance, Beacon { tally, ..beacon });
-        let Some(stamps) = self.peer.next_status(now, has_news) else {
+        let has_read = beacon.reads != Attempt::NONE
+            && beacon.tally.bytes.abs_diff(tally.bytes) >= MESSAGE_BYTES as u64;
+        let has_news = has_read || self.said != (state, Beacon { tally, ..beacon });
+        let Some(common) = self.peer.next_status(now, has_news, log) else {
             return;
         };
-        self.said = (stance, beacon);
-        let (first, terms) = outline(log);
+        self.said = (state, beacon);
+
         let status = Status {
-            stance,
+            state,
             position: log.map(|it| it.position_at(applied)),
-            first,
-            terms,
-            joined: self.stream.as_ref().map_or(0, Stream::attempt),
-            ..stamps
+
+            joined: self.stream_attempt().unwrap_or(Attempt::NONE),
+            ..common
         };
         out.relay(self.caller, Body::Beacon(Box::new((beacon, status))));
     }
@@ -145,7 +150,31 @@ impl Channel {
         }
     }
 
-    pub(crate) fn stream_mut(&mut self) -> Option<&mut Stream> {
-        self.stream.as_mut()
+    pub(crate) fn stream_attempt(&self) -> Option<Attempt> {
+        self.stream.as_ref().map(Stream::attempt)
+    }
+
+    pub(super) fn hurry(&mut self) {
+        self.stream.iter_mut().for_each(Stream::hurry);
+    }
+
+    /// Without a log to send from, the stream ends.
+    pub(crate) fn send_entries(
+        &mut self,
+        log: Option<&Log>,
+        applied: LogIndex,
+        volume: Option<&mut Volume>,
+        out: &mut Outbox,
+    ) {
+        match log.zip(self.stream.as_mut()) {
+            Some((log, stream)) => stream.send(log, applied, volume, out),
+            None => self.end_stream(),
+        }
+    }
+
+    pub(crate) fn handle_backlog(&mut self, run: Run, out: &mut Outbox) {
+        if let Some(stream) = &mut self.stream {
+            stream.handle_backlog(run, out);
+        }
     }
 }

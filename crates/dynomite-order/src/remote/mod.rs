@@ -11,17 +11,14 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `epoch` | which datacenter may elect a leader; safety rests on this file |
 //! | `reader`, `stream` | the two ends of the path above |
 //! | `channel` | a connection to one remote replica, and its heartbeats |
-//! | `report` | lags, and writes that were not delivered |
 //!
+//! [`epoch`](crate::rules::epoch) decides which datacenter may elect a leader, and
 //! `docs/internals/datacenters.md` has the argument.
 
 mod channel;
-pub(crate) mod epoch;
-pub(crate) mod reader;
-pub(crate) mod report;
+mod reader;
 mod stream;
 
 use std::slice;
@@ -30,10 +27,9 @@ use dynomite_protocol::home::DatacenterId;
 
 pub(crate) use self::channel::Channel;
 pub(crate) use self::reader::Reader;
-pub(crate) use self::report::Observations;
-use crate::message::Stance;
-use crate::output::Outbox;
-use crate::{CallerId, Output};
+use crate::interface::CallerId;
+use crate::message::PeerState;
+use crate::output::{Outbox, Output};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Remotes {
@@ -71,11 +67,11 @@ impl Remotes {
         self.channels.iter_mut()
     }
 
-    /// The stance of each remote replica that is heard.
-    pub(crate) fn stances(&self) -> impl Iterator<Item = &Stance> {
+    /// The state of each remote replica that is heard.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &PeerState> {
         self.channels()
             .filter_map(|it| it.peer().heard())
-            .map(|it| &it.stance)
+            .map(|it| &it.state)
     }
 
     /// See [`Beacon::hears`](crate::message::Beacon::hears).
@@ -95,12 +91,9 @@ impl Remotes {
     /// A client behind this channel waits for an entry. Its next read may go to any rack of its datacenter.
     pub(crate) fn hurry(&mut self, caller: CallerId) {
         let datacenter = self.get(caller).map(Channel::datacenter);
-        let channels = self
-            .channels_mut()
-            .filter(|it| Some(it.datacenter()) == datacenter);
-        for stream in channels.filter_map(Channel::stream_mut) {
-            stream.hurry();
-        }
+        self.channels_mut()
+            .filter(|it| Some(it.datacenter()) == datacenter)
+            .for_each(Channel::hurry);
     }
 
     /// Ends the channels that are dead, or all of them if no home is named.

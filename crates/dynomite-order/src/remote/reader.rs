@@ -3,28 +3,26 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::order::{EntryId, Term};
+use dynomite_protocol::order::LogIndex;
 
-use super::{Channel, epoch};
+use super::channel::Channel;
 use crate::follower::Lag;
+use crate::interface::{Attempt, CallerId, Now, Operation, Uptime, in_messages, streak};
 use crate::limits::DEAD_CHANNEL;
-use crate::log::Log;
+use crate::log::{Cursor, Log};
 use crate::message::{Body, Subscribe};
-use crate::now::millis;
 use crate::output::Outbox;
-use crate::view::View;
-use crate::{CallerId, Cursor, Now, Operation, in_messages};
 
 #[derive(Debug, Clone, Copy)]
 struct Subscription {
     source: CallerId,
-    attempt: u64,
-    /// Our stamp when it was asked for.
-    stamp: u64,
+    attempt: Attempt,
+    /// Our timestamp when it was asked for.
+    sent_at: Uptime,
     /// Whether the source has found the own log to be a prefix of its own.
     is_accepted: bool,
     /// The source's last commit at some moment. The store was in sync then, once it has this entry.
-    goal: Option<(u64, Duration)>,
+    goal: Option<(LogIndex, Duration)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -43,10 +41,10 @@ impl Reader {
     }
 
     /// The attempt of its subscription over this channel; 0 if it has none there.
-    pub(crate) fn attempt_at(&self, caller: CallerId) -> u64 {
+    pub(crate) fn attempt_at(&self, caller: CallerId) -> Attempt {
         self.subscription
             .filter(|it| it.source == caller)
-            .map_or(0, |it| it.attempt)
+            .map_or(Attempt::NONE, |it| it.attempt)
     }
 
     pub(crate) fn subscribe(
@@ -59,7 +57,7 @@ impl Reader {
         self.subscription = Some(Subscription {
             source: source.caller(),
             attempt: request.attempt,
-            stamp: millis(now.since_start),
+            sent_at: now.uptime(),
             is_accepted: false,
             goal: source.position().map(|it| (it.committed, now.since_start)),
         });
@@ -92,13 +90,9 @@ impl Reader {
         else {
             return;
         };
-        let has_read_request = own.is_accepted || channel.peer().echo() > own.stamp;
-        if has_read_request
-            && channel
-                .peer()
-                .status()
-                .is_none_or(|it| it.joined != own.attempt)
-        {
+        let peer = channel.peer();
+        let has_read_request = own.is_accepted || peer.echo() > own.sent_at;
+        if has_read_request && peer.status().is_none_or(|it| it.joined != own.attempt) {
             self.unsubscribe();
         } else if let Some(position) = channel.position() {
             own.goal
@@ -106,7 +100,7 @@ impl Reader {
         }
     }
 
-    pub(crate) fn note_progress(&mut self, applied: u64, lag: &mut Lag) {
+    pub(crate) fn note_progress(&mut self, applied: LogIndex, lag: &mut Lag) {
         if let Some(own) = self.subscription.as_mut().filter(|it| it.is_accepted)
             && let Some((_, at)) = own.goal.take_if(|(number, _)| applied >= *number)
         {
@@ -115,28 +109,15 @@ impl Reader {
     }
 
     pub(crate) fn forward(&self, operations: Vec<Operation>, out: &mut Outbox) {
-        if let Some(Subscription {
-            source, attempt, ..
-        }) = self.subscription
-        {
+        if let Some(own) = self.subscription {
             for operations in in_messages(operations) {
-                out.relay(
-                    source,
-                    Body::Forward {
-                        attempt,
-                        operations,
-                    },
-                );
+                out.relay(own.source, Body::Forward(own.attempt, operations));
             }
         }
     }
 
     pub(crate) fn tick(&mut self, hears_home: bool) {
-        self.without_home = if hears_home {
-            0
-        } else {
-            self.without_home.saturating_add(1)
-        };
+        self.without_home = streak(self.without_home, !hears_home);
     }
 
     /// Whether the home has been away for so long that stale reads are better than none.
@@ -144,7 +125,12 @@ impl Reader {
         self.without_home >= DEAD_CHANNEL
     }
 
-    fn can_continue(&self, channel: &Channel, log: &Log) -> bool {
+    /// The source, once it has found the own log to be a prefix of its log.
+    pub(crate) fn accepted_source(&self) -> Option<CallerId> {
+        Some(self.subscription.filter(|it| it.is_accepted)?.source)
+    }
+
+    pub(crate) fn can_continue(&self, channel: &Channel, log: &Log) -> bool {
         let has_refused = self.lacking.contains(&channel.caller())
             && self.refused_at == Some(log.position().into());
         !has_refused
@@ -152,107 +138,4 @@ impl Reader {
                 .position()
                 .is_some_and(|it| it.history == log.history())
     }
-}
-
-/// The replicas whose commits are those of the epoch in force. An heir also reads the epoch before its own,
-/// up to the seal.
-pub(super) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> + use<'a> {
-    let (known, own) = (epoch::in_force(view), view.remotes.own());
-    view.remotes.channels().filter(move |channel| {
-        channel.peer().with_log().is_some_and(|(stance, at)| {
-            let last = at.elected.term;
-            let is_valid = if known.home == own {
-                last.epoch() == known || last.heir() == Some(own)
-            } else {
-                last.epoch() == known && channel.datacenter() == known.home
-            };
-            is_valid && stance.active && at.committed > 0 && channel.peer().clock_shift().is_some()
-        })
-    })
-}
-
-/// The channel to the home's leader, and its term.
-pub(crate) fn leader(view: &View) -> Option<(CallerId, Term)> {
-    let serving = sources(view).filter(|it| it.serves());
-    serving
-        .filter_map(|it| Some((it.caller(), it.peer().heard()?.stance.leads?)))
-        .max_by_key(|(_, term)| *term)
-}
-
-pub(crate) fn hears_home(view: &View) -> bool {
-    sources(view).any(Channel::serves)
-}
-
-/// Whether the home hears a datacenter that this replica does not hear.
-pub(super) fn misses_datacenter(view: &View) -> bool {
-    let heard = view.remotes.heard();
-    sources(view).any(|it| it.hears_others_than(heard))
-}
-
-/// The source to read from now. The leader saves a hop, but a reader that catches up stays with the backlog
-/// that it has found.
-pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
-    let (reader, log) = (view.role.reader()?, view.life.log()?);
-    let rank = |channel: &&Channel| {
-        let is_present = reader.source() == Some(channel.caller());
-        let leads = channel
-            .peer()
-            .heard()
-            .and_then(|it| it.stance.leads)
-            .filter(|it| it.is_elected());
-        let has_more = channel
-            .position()
-            .is_some_and(|it| it.committed > log.committed());
-        let is_catching_up = is_present && !view.lag.is_in_sync(view.now);
-        (
-            channel.serves(),
-            channel.serves() || has_more,
-            is_catching_up,
-            leads,
-            is_present,
-        )
-    };
-    sources(view)
-        .filter(|it| reader.can_continue(it, log))
-        .max_by_key(rank)
-        .map(Channel::caller)
-}
-
-/// Whether operations can succeed: the source serves, and their entries would arrive before they time out.
-pub(crate) fn reaches_home(view: &View) -> bool {
-    let subscription = view.role.reader().and_then(|it| it.subscription);
-    subscription.is_some_and(|own| {
-        own.is_accepted
-            && view.remotes.get(own.source).is_some_and(Channel::serves)
-            && (view.lag.is_in_sync(view.now)
-                || view.lag.was_in_sync_within(view.now, view.config.timeout))
-    })
-}
-
-/// Whether a reader hears the home's leader, and no replica there has the rest of its data.
-pub(crate) fn needs_copy(view: &View) -> bool {
-    let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
-        return false;
-    };
-    sources(view).any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.stance.majority))
-        && (!sources(view).any(|it| reader.can_continue(it, log))
-            || sources(view)
-                .filter_map(Channel::position)
-                .all(|it| it.base != log.base()))
-}
-
-/// The entry after which the log has only entries that changed nothing and that the home lacks. A former
-/// home has such entries if it held an election after its seal. Without them it needs no copy.
-pub(crate) fn before_void_suffix(view: &View) -> Option<EntryId> {
-    let log = view
-        .life
-        .log()
-        .filter(|log| log.last_elected().term.epoch() < epoch::in_force(view))?;
-    sources(view).filter(|it| it.serves()).find_map(|channel| {
-        let status = channel.peer().heard()?;
-        let (at, term) = (status.position?, status.terms.last()?.term);
-        let common = log.common_with(0, &status.terms, term)?;
-        let is_void = common.number < log.last() && !log.has_effects_after(common.number);
-        (is_void && at.history == log.history()).then_some(common)
-    })
 }

@@ -1,13 +1,15 @@
-//! Sends one reader the committed entries after its position. No write waits for a stream.
+//! Asynchronous log shipping: sends one reader the committed entries after its position. No write waits for a stream.
 
 use std::collections::VecDeque;
 
+use dynomite_protocol::order::LogIndex;
+
+use crate::interface::{Attempt, CallerId, Recipient};
 use crate::limits::{SECOND, WINDOW_BYTES};
-use crate::log::{Entry, Log, Span};
+use crate::log::{Cursor, Entry, Log, LogReader, ReadError, Run, Span};
 use crate::message::{Body, Piece, Subscribe};
 use crate::output::Outbox;
-use crate::volume::{Recipient, Run, Volume};
-use crate::{CallerId, Cursor, LogReader, ReadError};
+use crate::volume::Volume;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -19,15 +21,15 @@ enum Stage {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Stream {
+pub(super) struct Stream {
     caller: CallerId,
     request: Subscribe,
     stage: Stage,
     sent: Cursor,
     /// The last entry and the bytes of each piece that the reader's store has not executed, and their sum.
-    open: VecDeque<(u64, u64)>,
+    open: VecDeque<(LogIndex, u64)>,
     open_bytes: u64,
-    applied: u64,
+    applied: LogIndex,
     /// A message for each entry and reader would slow the home's own clients. So new entries leave once in a
     /// tick, except for some ticks after the reader has forwarded an operation.
     has_sent_in_tick: bool,
@@ -49,7 +51,7 @@ impl Stream {
         }
     }
 
-    pub(crate) fn attempt(&self) -> u64 {
+    pub(super) fn attempt(&self) -> Attempt {
         self.request.attempt
     }
 
@@ -59,7 +61,7 @@ impl Stream {
     }
 
     /// A client of the reader waits for an entry.
-    pub(crate) fn hurry(&mut self) {
+    pub(super) fn hurry(&mut self) {
         self.urgent_ticks = SECOND;
     }
 
@@ -72,7 +74,7 @@ impl Stream {
         self.open_bytes < WINDOW_BYTES || log.repair_of(unconfirmed).is_some()
     }
 
-    pub(super) fn confirm(&mut self, applied: u64) {
+    pub(super) fn confirm(&mut self, applied: LogIndex) {
         self.applied = applied;
         while let Some((_, bytes)) = self.open.pop_front_if(|(last, _)| *last <= applied) {
             self.open_bytes -= bytes;
@@ -81,10 +83,10 @@ impl Stream {
 
     /// Sends what fits into the window. An entry waits until the own store has `applied` it, so that the
     /// answers which were too large for the log go first.
-    pub(crate) fn send(
+    pub(super) fn send(
         &mut self,
         log: &Log,
-        applied: u64,
+        applied: LogIndex,
         volume: Option<&mut Volume>,
         out: &mut Outbox,
     ) {
@@ -114,9 +116,9 @@ impl Stream {
         self.sent.entry.term >= log.term_at(log.committed()) || log.reaches(self.sent.entry)
     }
 
-    fn send_from_memory(&mut self, log: &Log, until: u64, out: &mut Outbox) {
+    fn send_from_memory(&mut self, log: &Log, until: LogIndex, out: &mut Outbox) {
         if std::mem::replace(&mut self.stage, Stage::Live) != Stage::Live {
-            let copied_at = Some(self.request.copied_at).filter(|it| *it > 0);
+            let copied_at = Some(self.request.copied_at).filter(|it| *it > LogIndex::ZERO);
             self.send_piece(
                 Vec::new(),
                 copied_at.map(|it| log.ids_up_to(it).into_iter().collect()),
@@ -135,7 +137,7 @@ impl Stream {
         }
     }
 
-    pub(crate) fn take_from_backlog(&mut self, run: Run, out: &mut Outbox) {
+    pub(super) fn handle_backlog(&mut self, run: Run, out: &mut Outbox) {
         if self.stage != Stage::AwaitingBacklog || run.after != self.sent {
             return;
         }

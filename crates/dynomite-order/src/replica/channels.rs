@@ -2,18 +2,22 @@
 
 use bytes::Bytes;
 use dynomite_protocol::home::Epoch;
+use dynomite_protocol::order::LogIndex;
 
 use super::Replica;
+use crate::extension::{Event, Extension};
+use crate::interface::{Attempt, CallerId, Recipient};
 use crate::log::Log;
 use crate::message::{Beacon, Body, Piece, Subscribe};
-use crate::remote::{Channel, Reader, epoch, reader};
+use crate::remote::{Channel, Reader};
 use crate::request::Sender;
+use crate::rules::{announcement, epoch, reading};
 use crate::state::Role;
-use crate::volume::{Recipient, Volume};
-use crate::{CallerId, Operation, Store, StorePhase};
+use crate::store::{Store, StorePhase};
+use crate::volume::Volume;
 
-impl<S: Store> Replica<S> {
-    /// Takes a connection to a replica of this group's token in another datacenter. Its messages arrive through
+impl<S: Store, E: Extension<S>> Replica<S, E> {
+    /// Handles a connection to a replica of this group's token in another datacenter. Its messages arrive through
     /// [`receive`](Self::receive), and leave as [`Output::Relay`](crate::Output::Relay).
     pub fn open_channel(&mut self, caller: CallerId, datacenter: &str) {
         self.remotes.open(caller, datacenter);
@@ -25,15 +29,15 @@ impl<S: Store> Replica<S> {
         self.must_review = true;
     }
 
-    pub(super) fn take_remote_message(&mut self, caller: CallerId, body: Body) {
+    pub(super) fn handle_remote_message(&mut self, caller: CallerId, body: Body) {
         let Some(channel) = self.remotes.get_mut(caller) else {
             return;
         };
         match (body, &mut self.role) {
             (Body::Beacon(heartbeat), role) => {
                 let (beacon, status) = *heartbeat;
-                let overrun = status.stance.overrun;
-                channel.take_beacon(self.now, self.incarnation.id(), beacon, status);
+                let overrun = status.state.store.overrun;
+                channel.handle_beacon(self.now, self.incarnation.id(), beacon, status);
                 if let Role::Reader(reader) = role {
                     if overrun && reader.source() == Some(caller) {
                         self.pending.give_up_heavy::<S::Dialect>();
@@ -42,83 +46,52 @@ impl<S: Store> Replica<S> {
                 }
                 self.must_review = true;
             }
-            (Body::Deliver(delivery), _) => {
-                let shift = channel.peer().clock_shift();
-                self.take_delivery(Recipient::Channel(caller), *delivery, shift);
-            }
-            (Body::Undelivered(error), _) => self.take_refusal(error),
-            (Body::Repair(request), _) => {
-                self.handle_repair_request(Recipient::Channel(caller), request);
-            }
-            (Body::RepairRefused(request), _) => self.handle_refused_repair(request),
+
             (Body::Subscribe(request), _) => channel.begin_stream(request),
-            (Body::Forward { .. }, Role::Reader(_)) => channel.end_stream(),
-            (
-                Body::Forward {
-                    attempt,
-                    operations,
-                },
-                _,
-            ) if channel
-                .stream_mut()
-                .is_some_and(|it| it.attempt() == attempt) =>
+            (Body::Forward(..), Role::Reader(_)) => channel.end_stream(),
+            (Body::Forward(attempt, operations), _)
+                if channel.stream_attempt() == Some(attempt) =>
             {
                 self.remotes.hurry(caller);
-                for operation in operations {
+                let (sender, log) = (Sender::Reader(caller, attempt), self.life.log());
+                for mut operation in operations {
                     // The reader sees only committed entries, so an earlier answer is of no use.
-                    self.pending.submit(
-                        self.now,
-                        Sender::Reader(caller, attempt),
-                        Operation {
-                            quorum: true,
-                            ..operation
-                        },
-                        self.life.log(),
-                    );
+                    operation.quorum = true;
+                    self.pending.submit(self.now, sender, operation, log);
                 }
             }
             (Body::Piece(piece), Role::Reader(reader))
                 if reader.attempt_at(caller) == piece.attempt =>
             {
                 reader.note_piece();
-                self.take_piece(caller, *piece);
+                self.handle_piece(caller, *piece);
             }
-            (
-                Body::Direct {
-                    attempt,
-                    number,
-                    answers,
-                },
-                Role::Reader(reader),
-            ) if reader.attempt_at(caller) == attempt => {
-                for answer in answers {
-                    self.pending.note_answer(number, answer);
-                }
+            (Body::Direct(attempt, number, answers), Role::Reader(reader))
+                if reader.attempt_at(caller) == attempt =>
+            {
+                self.pending.note_direct_answers(number, answers);
             }
             (Body::Lacks(after), Role::Reader(reader)) => {
                 reader.note_refusal(caller, after);
                 self.must_review = true;
             }
-            // The message is for a role or an attempt that has ended.
-            _ => {}
+            (body, _) => {
+                let shift = channel.peer().clock_shift();
+                self.handle_from_anywhere(Recipient::Channel(caller), shift, body);
+            }
         }
     }
 
-    fn take_piece(&mut self, caller: CallerId, Piece { run, origins, .. }: Piece) {
+    fn handle_piece(&mut self, caller: CallerId, Piece { run, origins, .. }: Piece) {
         let Some(source) = self.remotes.get(caller).map(Channel::peer) else {
             return;
         };
-        let (shift, is_fit) = (
-            source.clock_shift().unwrap_or(0),
-            source.status().is_some_and(|it| it.stance.fit),
-        );
-        let continues = self
-            .life
-            .log()
-            .is_some_and(|log| run.after == log.position().into());
+        let shift = source.clock_shift().unwrap_or(0);
+        let is_fit = source.status().is_some_and(|it| it.state.store.fit);
+
         // A new term may be a seal, or the beginning of an epoch.
         self.must_review |= run.entries.is_empty() || run.end().entry.term != run.after.entry.term;
-        if !continues || !self.append(run.entries, shift) {
+        if !self.life.ends_at(run.after) || !self.append(run.entries, shift) {
             return self.step_down();
         }
         let Some(log) = self.life.log_mut() else {
@@ -149,7 +122,7 @@ impl<S: Store> Replica<S> {
         }
         if self.role.reader().is_some() {
             if epoch::has_nothing_to_forget(&self.view()) {
-                self.take_admission();
+                self.note_admission();
             }
             // Until then, a former leader's store may add entries.
             if self.store().phase() == StorePhase::Following {
@@ -161,19 +134,19 @@ impl<S: Store> Replica<S> {
 
     fn drop_void_suffix(&mut self) {
         if self.driver.applied() == self.life.last()
-            && let Some(common) = reader::before_void_suffix(&self.view())
+            && let Some(common) = reading::before_void_suffix(&self.view())
             && let Some(log) = self.life.log_mut()
         {
             log.truncate(common);
-            self.forget_transactions();
             self.driver
-                .repair(common.number, Bytes::new(), Bytes::new(), common.number);
+                .repair(log, common.number, Bytes::new(), Bytes::new());
+            self.notify(Event::StoreRewound);
             self.role = Role::Reader(Reader::default());
         }
     }
 
     fn subscribe(&mut self) {
-        let best = reader::choose_source(&self.view());
+        let best = reading::choose_source(&self.view());
         let (Role::Reader(reader), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
         };
@@ -183,7 +156,7 @@ impl<S: Store> Replica<S> {
                 self.pending.forget_answers_after(log.last());
                 self.pending.forward_again();
                 let request = Subscribe {
-                    attempt: self.incarnation.unique(),
+                    attempt: Attempt(self.incarnation.unique()),
                     after: log.position().into(),
                     copied_at: self.source.unknown_ids(),
                 };
@@ -201,54 +174,50 @@ impl<S: Store> Replica<S> {
         self.remotes
             .prune(self.view().home().is_some(), &mut self.out);
         let (view, log) = (self.view(), self.life.based_log());
-        let (stance, applied) = (view.stance(), view.applied);
+        let (state, applied) = (announcement::own_state(&view), view.applied);
         let mut beacon = Beacon {
-            serves: stance.active
+            serves: state.is_active()
                 && self.role.reader().is_none()
                 && view.has_quorum()
                 && !view.health.is_stuck,
             asks: epoch::request(&view).map(Epoch::start),
-            reads: 0,
+            reads: Attempt::NONE,
             hears: self.remotes.heard(),
             tally: log.map(|it| it.tally_at(applied)).unwrap_or_default(),
         };
         for channel in self.remotes.channels_mut() {
-            match log.filter(|_| stance.active).zip(channel.stream_mut()) {
-                Some((log, stream)) => {
-                    stream.send(log, applied, self.volume.as_mut(), &mut self.out);
-                }
-                None => channel.end_stream(),
-            }
+            let served = log.filter(|_| state.is_active());
+            channel.send_entries(served, applied, self.volume.as_mut(), &mut self.out);
             beacon.reads = self
                 .role
                 .reader()
-                .map_or(0, |it| it.attempt_at(channel.caller()));
-            channel.send_beacon(self.now, (stance, beacon), log, applied, &mut self.out);
+                .map_or(Attempt::NONE, |it| it.attempt_at(channel.caller()));
+            channel.send_beacon(self.now, (state, beacon), log, applied, &mut self.out);
         }
     }
 
     /// The entry after which the log in memory keeps entries for other datacenters, as far as it has room.
-    pub(super) fn needed_by_readers(&self) -> u64 {
-        if self.config.wish.is_none_or(|it| it.home.is_none()) {
-            return u64::MAX;
+    pub(super) fn needed_by_readers(&self) -> LogIndex {
+        if self.config.desired.is_none_or(|it| it.home.is_none()) {
+            return LogIndex::MAX;
         }
         // Without a backlog on the volume, this log is the backlog.
         if self.role.reader().is_none() && self.volume.as_ref().and_then(Volume::archived).is_none()
         {
-            return 0;
+            return LogIndex::ZERO;
         }
         // A replica that is about to copy will need the entries after its cut.
         let history = self.life.log().map(Log::history);
         let needed = |it: &Channel| {
             it.position()
                 .filter(|at| Some(at.history) == history)
-                .map_or(0, |at| at.committed)
+                .map_or(LogIndex::ZERO, |at| at.committed)
         };
         self.remotes
             .channels()
             .map(needed)
             .min()
-            .unwrap_or(u64::MAX)
+            .unwrap_or(LogIndex::MAX)
     }
 
     pub(super) fn tick_channels(&mut self) {
@@ -258,7 +227,7 @@ impl<S: Store> Replica<S> {
         self.remotes
             .channels_mut()
             .for_each(|it| it.tick(self.ticks));
-        let hears_home = reader::hears_home(&self.view());
+        let hears_home = reading::hears_home(&self.view());
         if let Role::Reader(reader) = &mut self.role {
             reader.tick(hears_home);
         }

@@ -3,22 +3,23 @@
 use dynomite_protocol::order::OrderPosition;
 
 use super::Replica;
-use crate::admission::Admission;
-use crate::follower::Lag;
+use crate::extension::{Event, Extension};
+use crate::interface::{Beginning, Config, identify};
 use crate::limits::ALONE;
 use crate::log::Log;
+use crate::output::Output;
 use crate::remote::Channel;
-use crate::resume::Resume;
-use crate::state::{Life, Source};
-use crate::{Beginning, Config, Output, Store, identify};
+use crate::state::{Admission, Life, Resume, Source};
+use crate::store::Store;
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Changes the settings. Only [`begin`](Self::begin) and [`adopt`](Self::adopt) enter the order.
     pub fn configure(&mut self, config: Config) {
         let old = std::mem::replace(&mut self.config, config);
         self.must_review |= old != config;
-        if config.wish.is_some_and(|it| it.home.is_some()) {
-            self.local.get_or_insert_default();
+        if config.desired.is_some_and(|it| it.home.is_some()) {
+            self.extension.get_or_insert_default();
+            self.notify(Event::HomeNamed);
         }
         if config.serves {
             self.resume = Resume::Off;
@@ -29,10 +30,16 @@ impl<S: Store> Replica<S> {
         if self.life.is_lost() {
             if !config.serves {
                 self.life = Life::Off;
-            } else if config.wish.is_none() {
+            } else if config.desired.is_none() {
                 self.leave_order();
             }
         }
+    }
+
+    /// A pinned leader does not hand back to the preferred replica, and a follower that pins its leader
+    /// is not handed back to. All other causes of a handover or an election still apply.
+    pub fn pin_leader(&mut self, is_pinned: bool) {
+        self.is_leader_pinned = is_pinned;
     }
 
     /// Begins the order with the store's data as it is. The replica must have no log, and no other
@@ -138,10 +145,10 @@ impl<S: Store> Replica<S> {
         self.remotes.channels_mut().for_each(Channel::end_stream);
         self.group.note_loss(self.now);
         self.driver.detach(&mut self.out);
-        self.forget_transactions();
+        self.notify(Event::StoreRewound);
         self.step_down();
         self.election.end_candidacy();
-        self.lag = Lag::default();
+        (self.lag, self.backfill) = Default::default();
         Some(log)
     }
 

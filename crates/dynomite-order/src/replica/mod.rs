@@ -2,7 +2,7 @@
 
 mod channels;
 mod life;
-mod local;
+mod pace;
 mod queries;
 mod rejection;
 mod replication;
@@ -13,28 +13,64 @@ use std::time::Duration;
 
 use dynomite_protocol::order::Term;
 
-use crate::admission::Admission;
-use crate::election::{Election, rules};
-use crate::follower::Lag;
+use crate::driver::Driver;
+use crate::election::Election;
+use crate::extension::{Context, Event, Extension};
+use crate::follower::{Backfill, Lag};
 use crate::group::{Group, has_jumped};
-use crate::id::Incarnation;
+use crate::interface::{
+    Attempt, CallerId, Config, CutId, Incarnation, Membership, NodeId, Now, PeerId, Protections,
+    Recipient,
+};
+use crate::leader::{Application, Progress};
 use crate::limits::SECOND;
-use crate::local::{LocalWrites, Reception};
-use crate::message::{Body, Status};
-use crate::output::Outbox;
-use crate::protection::Protections;
-use crate::remote::{Observations, Remotes};
-use crate::report::Heartbeat;
-use crate::request::Pending;
-use crate::resume::Resume;
-use crate::state::{Life, Role, Source};
-use crate::store::Driver;
+use crate::log::Log;
+use crate::message::{Body, Message, PeerState, Status};
+use crate::output::{Outbox, Output};
+use crate::pace::{Meter, Pace};
+use crate::remote::Remotes;
+use crate::report::Observations;
+use crate::request::{Ancestry, Pending};
+use crate::rules::{announcement, election, slowness};
+use crate::state::{Admission, Life, Resume, Role, Source};
+use crate::store::{Store, StoreEvent};
 use crate::view::View;
-use crate::volume::{Recipient, Volume};
+use crate::volume::Volume;
 use crate::workload::Workload;
-use crate::{CallerId, Config, CutId, Membership, Message, Now, Output, PeerId, Store, StoreEvent};
 
-/// One replica of a group, on its store.
+/// Unlike a method, this borrows only the parts in the view, so that the others may change beside it.
+macro_rules! view {
+    ($replica:ident) => {
+        View {
+            id: $replica.incarnation.id(),
+            now: $replica.now,
+            config: &$replica.config,
+            group: &$replica.group,
+            remotes: &$replica.remotes,
+            life: &$replica.life,
+            source: &$replica.source,
+            role: &$replica.role,
+            admission: &$replica.admission,
+            election: &$replica.election,
+            lag: &$replica.lag,
+            backfill: &$replica.backfill,
+            workload: &$replica.workload,
+            pace: &$replica.pace,
+            volume: $replica.volume.as_ref(),
+            resume: $replica.resume,
+            phase: $replica.driver.store().phase(),
+            health: $replica.driver.store().health(),
+            is_leader_pinned: $replica.is_leader_pinned,
+            applied: $replica.driver.applied(),
+            deviates: $replica.driver.deviates(),
+            is_damaged: $replica.driver.damage().is_some(),
+            protections: $replica.protections,
+        }
+    };
+}
+
+/// One replica of a group, on its store `S`. `E` is the layer above the consensus, such as
+/// [`LocalWrites`](crate::LocalWrites).
 ///
 /// The host drives it in turns:
 ///
@@ -47,11 +83,12 @@ use crate::{CallerId, Config, CutId, Membership, Message, Now, Output, PeerId, S
 /// only with their connection, which the host reports by [`set_connected`](Self::set_connected) and
 /// [`set_callers`](Self::set_callers).
 #[derive(Debug, Clone)]
-pub struct Replica<S> {
+pub struct Replica<S, E> {
     incarnation: Incarnation,
     now: Now,
     ticks: u32,
     config: Config,
+    is_leader_pinned: bool,
     group: Group,
     remotes: Remotes,
     observations: Observations,
@@ -65,27 +102,30 @@ pub struct Replica<S> {
     /// Whether an input may have changed who should lead or follow.
     must_review: bool,
     lag: Lag,
+    backfill: Backfill,
     driver: Driver<S>,
     volume: Option<Volume>,
     resume: Resume,
     pending: Pending,
-    local: Option<Box<LocalWrites>>,
-    reception: Reception,
-    /// See [`Ticket`](crate::Ticket).
-    generation: u64,
+    ancestry: Ancestry,
+    extension: Option<Box<E>>,
     workload: Workload,
-    heartbeat: Heartbeat,
+    meter: Meter,
+    pace: Pace,
+    /// What the peers were last told.
+    announced: PeerState,
     out: Outbox,
     protections: Protections,
 }
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// A replica without a log. `id` must differ for each start of each replica, and must not be 0.
     pub fn new(id: u64, store: S, timeout: Duration) -> Self {
         Self {
             incarnation: Incarnation::new(id),
             now: Now::default(),
             ticks: 0,
+            is_leader_pinned: false,
             config: Config {
                 timeout,
                 ..Config::default()
@@ -101,41 +141,71 @@ impl<S: Store> Replica<S> {
             late_term: Term::default(),
             must_review: false,
             lag: Lag::default(),
+            backfill: Backfill::default(),
             driver: Driver::new(store),
             volume: None,
             resume: Resume::Off,
             pending: Pending::default(),
-            local: None,
-            reception: Reception::default(),
-            generation: 0,
+            ancestry: Ancestry::default(),
+            extension: None,
             workload: Workload::default(),
-            heartbeat: Heartbeat::default(),
+            meter: Meter::default(),
+            pace: Pace::default(),
+            announced: PeerState::default(),
             out: Outbox::default(),
             protections: Protections::default(),
         }
     }
 
     /// Does all that the last inputs have made possible.
+    ///
+    /// Each step checks its own conditions. Where a comment below says "must", correctness rests on the
+    /// order. Elsewhere the order lets a step use an earlier step's result without waiting for another turn.
     pub fn advance(&mut self) {
+        // 1. Read the store. Its events must come before its progress: a store that has rejected entry 7
+        // still reports 7 as applied, and only the event keeps this replica from confirming 7. They must
+        // also come before steps 3 and 5, whose cuts and repairs need all effects of an idle store in the log.
         while let Some(event) = self.store_mut().poll_event() {
-            self.take_store_event(event);
+            self.handle_store_event(event);
         }
         self.driver.read_progress();
+
+        // 2. Vote, win or step down. All later steps act in the resulting role, so a leader that is deposed
+        // now starts no further batch.
         self.review_roles();
+
+        // 3. Bring the store towards the log. A finished repair lets entries flow again, and a replica
+        // fetches or joins only when its store has executed its whole log.
         self.advance_repair();
         self.steer_store();
         self.fetch();
         self.join_leader();
+
+        // 4. Commit, and answer what has committed. The extension must learn how far the store is after
+        // step 3 has fed it. The operations that the extension releases are handled in this turn.
         self.confirm();
         self.commit();
-        self.advance_local_writes();
+        self.notify(Event::Turn(self.driver.feed_state(self.life.last())));
         self.answer_pending();
+
+        // 5. Start new work. Step 4 has found the answers of retries in the log, so those are not forwarded.
+        // A leader forwards to its own queue, which `execute` then empties.
         self.forward_pending();
         self.execute();
+        self.meter
+            .watch_store(self.now.since_start, self.driver.store().awaited_answer());
+
+        // 6. Send the entries. The answers of step 4 must precede their entries on a channel, or a reader
+        // would pass on the error that stands in the log for a large answer.
         self.send_entries();
         self.serve_channels();
+
+        // 7. Save, and only then trim, because a full log drops entries that the backlog still lacks.
         self.update_volume(false);
         self.compact_log();
+
+        // 8. The heartbeat describes the result of all steps. It shows a vote of step 2 only in a later
+        // turn, once the volume has saved that vote; a replica without a volume shows it now.
         self.send_statuses();
     }
 
@@ -149,111 +219,97 @@ impl<S: Store> Replica<S> {
         self.must_review || self.store().has_events()
     }
 
-    /// Takes a message. It is ignored unless `caller` is a peer's newest connection, or a channel.
+    /// Handles a message. It is ignored unless `caller` is a peer's newest connection, or a channel.
     pub fn receive(&mut self, caller: CallerId, message: Message) {
         let Some(from) = self.group.index_of_caller(caller) else {
-            self.take_remote_message(caller, message.0);
+            self.handle_remote_message(caller, message.into_body());
             return self.review_roles();
         };
+        let body = message.into_body();
+        // A follower counts its leader's volume as a holder of all entries. It asks again.
+        if matches!(body, Body::Join(_)) && self.awaits_position() {
+            return;
+        }
         let peer = &mut self.group[from];
-        match (message.0, &mut self.role) {
-            (Body::Status(status), _) => self.take_status(from, *status),
+        match (body, &mut self.role) {
+            (Body::Status(status), _) => self.handle_status(from, *status),
             (Body::Join(join), Role::Leader(leader)) => {
                 // A follower counts its leader as a holder of all entries. It asks again.
-                let applied = self.driver.applied();
-                if let Some(log) = self
-                    .life
-                    .log()
-                    .filter(|log| !log.has_effects_after(applied))
+                if let Some(log) = self.life.log()
+                    && !log.has_effects_after(self.driver.applied())
                 {
                     let format = self.driver.store().effect_format();
-                    leader.take_join(format, peer, *join, log, &mut self.out);
+                    leader.handle_join(format, peer, *join, log, &mut self.out);
                 }
             }
-            (
-                Body::Forward {
-                    attempt,
-                    operations,
-                },
-                Role::Leader(leader),
-            ) => {
-                leader.take_forwarded(self.now, peer.id(), attempt, operations);
+            (Body::Forward(attempt, operations), Role::Leader(leader))
+                if leader.serves(peer.id(), attempt) =>
+            {
+                leader.enqueue(self.now, Some(attempt), operations);
             }
-            (
-                Body::Confirm {
-                    attempt,
-                    applied,
-                    echo,
-                },
-                Role::Leader(leader),
-            ) => {
-                leader.take_confirmation(peer, attempt, applied, echo);
+            (Body::Confirm(attempt, applied, echo), Role::Leader(leader)) => {
+                leader.handle_confirmation(peer, attempt, applied, echo);
                 // The follower's next message may say that it has left.
                 self.commit();
             }
-            (Body::Welcome(welcome), Role::Follower(_)) => self.take_welcome(from, *welcome),
-            (
-                Body::Append {
-                    attempt,
-                    committed,
-                    entries,
-                    is_unawaited,
-                },
-                Role::Follower(follower),
-            ) if follower.accepts(attempt) => {
-                if !is_unawaited && let Some(last) = entries.last() {
+            (Body::Welcome(welcome), Role::Follower(_)) => self.handle_welcome(from, *welcome),
+            (Body::Append(append), Role::Follower(follower))
+                if follower.accepts(append.attempt) =>
+            {
+                if !append.is_unawaited
+                    && let Some(last) = append.entries.last()
+                {
                     follower.note_awaited(last.id.number);
                 }
-                self.take_entries(from, committed, entries);
+                self.handle_entries(from, append.committed, append.entries);
             }
             // These arrive before their entry. They are forgotten if another entry gets its number.
-            (
-                Body::Direct {
-                    attempt,
-                    number,
-                    answers,
-                },
-                Role::Follower(follower),
-            ) if follower.accepts(attempt) => {
-                for answer in answers {
-                    self.pending.note_answer(number, answer);
-                }
+            (Body::Direct(attempt, number, answers), Role::Follower(follower))
+                if follower.accepts(attempt) =>
+            {
+                self.pending.note_direct_answers(number, answers);
             }
-            (Body::Share(share), _) => {
-                let peer = peer.id();
-                self.with_local(|local, view, _, _| local.take_share(view, peer, *share));
-            }
-            (Body::Deliver(delivery), _) => {
-                let (sender, shift) = (Recipient::Peer(peer.id()), peer.clock_shift());
-                self.take_delivery(sender, *delivery, shift);
-            }
-            (Body::Undelivered(error), _) => self.take_refusal(error),
-            (Body::Repair(request), _) => {
-                let sender = Recipient::Peer(peer.id());
-                self.handle_repair_request(sender, request);
-            }
-            (Body::RepairRefused(request), _) => self.handle_refused_repair(request),
+
             (Body::Fetch(after), _) => self.read_backlog(self.group[from].id(), after),
-            (Body::Fetched(run), Role::Waiting) => self.take_fetched(from, run),
-            // The message is for a role or an attempt that has ended.
-            _ => {}
+            (Body::Fetched(run), Role::Waiting) => self.handle_fetched(from, run),
+            (body, _) => {
+                let (sender, shift) = (Recipient::Peer(peer.id()), peer.clock_shift());
+                self.handle_from_anywhere(sender, shift, body);
+            }
         }
         // A vote must take effect before the next message of a former leader.
         self.review_roles();
     }
 
-    fn take_status(&mut self, from: usize, status: Status) {
-        if status.echo_of == self.id() {
-            self.check_ballot(status.earlier_serial);
+    /// Handles the messages that may come from any datacenter.
+    fn handle_from_anywhere(&mut self, sender: Recipient, clock_shift: Option<i64>, body: Body) {
+        match body {
+            Body::Repair(request) => self.handle_repair_request(sender, request),
+            Body::RepairRefused(request) => self.handle_refused_repair(request),
+            Body::Extension(payload) => {
+                self.extension.get_or_insert_default();
+                self.notify(Event::Message(sender, clock_shift.unwrap_or(0), payload.0));
+            }
+            // The message is for a role or an attempt that has ended.
+            _ => {}
+        }
+    }
+
+    fn handle_status(&mut self, from: usize, status: Status) {
+        if status.echo_of == self.incarnation.id() {
+            self.check_hard_state(status.earlier_serial);
         }
         let has_kept = |old: &Status| {
-            old.stance.id == status.stance.id && (status.stance.admitted || !old.stance.admitted)
+            old.state.id == status.state.id && (status.state.admitted || !old.state.admitted)
         };
         if !self.group[from].status().is_some_and(has_kept) {
             self.group.note_loss(self.now);
         }
-        let (peer, overrun) = (&mut self.group[from], status.stance.overrun);
-        let has_restarted = peer.take_status(self.now, self.incarnation.id(), status);
+        if status.state.is_slow() && status.state.successor != NodeId::NONE {
+            self.pace.note_handover(self.now.since_start);
+        }
+        let (peer, overrun) = (&mut self.group[from], status.state.store.overrun);
+        let has_restarted = peer.handle_status(self.now, self.incarnation.id(), status);
         match (&mut self.role, self.life.log_mut()) {
             (Role::Leader(leader), _) if has_restarted => leader.forget(peer.id()),
             (Role::Leader(leader), _) => leader.note_status(peer),
@@ -262,7 +318,7 @@ impl<S: Store> Replica<S> {
                     self.pending.give_up_heavy::<S::Dialect>();
                 }
                 if follower.note_status(self.now, peer, log) {
-                    self.take_admission();
+                    self.note_admission();
                 }
             }
             _ => {}
@@ -270,17 +326,29 @@ impl<S: Store> Replica<S> {
         self.must_review = true;
     }
 
+    /// Sends a heartbeat to the peers that are owed one, or to all if the own state has changed.
     fn send_statuses(&mut self) {
-        let stance = self.view().stance();
+        let view = self.view();
+        let (state, delays) = (announcement::own_state(&view), slowness::own_delays(&view));
+        let has_changed = std::mem::replace(&mut self.announced, state) != state;
         let (log, leader) = (self.life.based_log(), self.role.leader());
-        self.heartbeat.send(
-            self.now,
-            stance,
-            (log, self.driver.applied()),
-            leader,
-            &mut self.group,
-            &mut self.out,
-        );
+        for peer in self.group.peers_mut() {
+            let Some(common) = peer.next_status(self.now, has_changed, leader.and(log)) else {
+                continue;
+            };
+            let follower = leader.and_then(|it| it.progress(peer.id()));
+            let status = Status {
+                state,
+                position: log.map(Log::position),
+                joined: follower.map_or(Attempt::NONE, Progress::attempt),
+                admits: follower.is_some_and(|it| it.application() == Application::Granted),
+                takes_direct_answers: true,
+                unapplied: log.map_or(0, |it| it.committed().since(self.driver.applied())),
+                delays,
+                ..common
+            };
+            self.out.send(peer.id(), Body::Status(Box::new(status)));
+        }
     }
 
     /// The store, to hand it its own input. Call [`advance`](Self::advance) afterwards.
@@ -288,16 +356,19 @@ impl<S: Store> Replica<S> {
         self.driver.store_mut()
     }
 
-    fn take_store_event(&mut self, event: StoreEvent) {
+    fn handle_store_event(&mut self, event: StoreEvent) {
         match event {
             StoreEvent::Executed(effects, answers) => self.log_batch(effects, answers),
             StoreEvent::Attached { keys } => self.note_attached(keys),
             StoreEvent::Dumped(ticket, values) => self.handle_dump(ticket, values),
-            StoreEvent::Transacted(ticket, outcomes) => self.take_outcomes(ticket, outcomes),
+            StoreEvent::Transacted(ticket, outcomes) => {
+                self.notify(Event::Transacted(ticket, outcomes));
+            }
             StoreEvent::Cut(id, cut) => self.driver.finish_cut(id, cut, &mut self.out),
             StoreEvent::NotRepeated(why) => self.driver.note_not_repeated(&why),
             StoreEvent::Deviated(why) => self.deviate(why),
-            StoreEvent::Bookmark(text) => self.take_bookmark(text.as_deref()),
+            StoreEvent::AppliedPosition(text) => self.handle_applied_position(text.as_deref()),
+            StoreEvent::PositionErased => self.driver.note_erased_position(),
             StoreEvent::Rejected => self.handle_rejection(),
             StoreEvent::Lost { why, overrun } => self.lose_store(&why, overrun),
         }
@@ -314,22 +385,22 @@ impl<S: Store> Replica<S> {
     pub fn tick(&mut self, now: Now) {
         self.set_time(now);
         self.ticks = self.ticks.wrapping_add(1);
-        let is_level = self.view().is_level();
-        self.store_mut().tick(is_level);
+        let is_in_sync = self.view().is_in_sync();
+        self.store_mut().tick(is_in_sync);
         self.watch_slow_requests();
-        self.lag.backfill_mut().tick();
-        if let Some(damage) = self.driver.damage_mut() {
-            damage.tick();
-        }
+        self.watch_pace();
+        self.backfill.tick();
+        self.driver.tick();
         self.tick_channels();
-        self.with_local(|local, view, _, _| local.tick(view));
+        self.notify(Event::Tick);
         self.watch_resume();
+        self.renew_serials();
         self.update_volume(true);
         if self.ticks.is_multiple_of(SECOND) {
-            self.driver.refresh_bookmark();
+            self.driver.refresh_position();
         }
 
-        let beats = self.config.wish.is_some() || self.life.log().is_some();
+        let beats = self.config.desired.is_some() || self.life.log().is_some();
         let is_beat = self.role.leader().is_some() || self.ticks.is_multiple_of(2);
         let patience = self.view().patience();
         for peer in self.group.peers_mut() {
@@ -338,12 +409,12 @@ impl<S: Store> Replica<S> {
                 peer.owe_status();
             }
         }
-        self.election.tick(rules::outlook(&self.view()));
+        self.election.tick(election::outlook(&self.view()));
 
-        let (works, timeout) = (self.view().works(), self.config.timeout);
-        let timed_out = self.workload.timed_out_before(now, timeout);
+        let (is_busy, timeout) = (self.view().is_busy(), self.config.timeout);
+        let timed_out = self.view().timed_out_before();
         if let Role::Leader(leader) = &mut self.role {
-            leader.tick(now, &self.group, self.life.last(), timed_out, works);
+            leader.tick(now, &self.group, self.life.last(), timed_out, is_busy);
         }
         self.pending.expire(timed_out);
         if self.source.age(now.since_start, timeout) {
@@ -367,9 +438,10 @@ impl<S: Store> Replica<S> {
 
     fn watch_slow_requests(&mut self) {
         let health = self.store().health();
-        let home_works = self.role.reader().is_some() && self.remotes.stances().any(|it| it.works);
-        if self.view().works()
-            || (home_works || self.group.stances().any(|it| it.works)) && !health.is_stuck
+        let is_home_busy =
+            self.role.reader().is_some() && self.remotes.states().any(|it| it.store.busy);
+        if self.view().is_busy()
+            || (is_home_busy || self.group.states().any(|it| it.store.busy)) && !health.is_stuck
         {
             self.workload.note_work(self.now);
         }
@@ -429,12 +501,10 @@ impl<S: Store> Replica<S> {
 
     /// Messages to or from a peer may have been lost, so the follower of the two must join again.
     fn start_over_with(&mut self, index: usize) {
-        if let Some(local) = &mut self.local {
-            local.note_lost_messages(&self.group);
-        }
+        self.notify(Event::Reconnected);
         let peer = &mut self.group[index];
         peer.owe_status();
-        self.lag.backfill_mut().ask_again(peer.id());
+        self.backfill.ask_again(peer.id());
         match &mut self.role {
             Role::Leader(leader) => leader.forget(peer.id()),
             Role::Follower(follower) if follower.leader() == peer.id() => follower.start_over(),
@@ -450,32 +520,33 @@ impl<S: Store> Replica<S> {
 
     /// Runs without one protection, so that a test can show what it prevents.
     #[cfg(any(test, feature = "mutations"))]
-    pub fn take_out(&mut self, protection: crate::Protection) {
+    pub fn take_out(&mut self, protection: crate::interface::Protection) {
         self.protections = Protections::without(protection);
     }
 
-    fn view(&self) -> View<'_> {
-        View {
-            id: self.id(),
-            now: self.now,
-            config: &self.config,
-            group: &self.group,
-            remotes: &self.remotes,
-            life: &self.life,
-            source: &self.source,
-            role: &self.role,
-            admission: &self.admission,
-            election: &self.election,
-            lag: &self.lag,
-            workload: &self.workload,
-            volume: self.volume.as_ref(),
-            resume: self.resume,
-            phase: self.store().phase(),
-            health: self.store().health(),
-            applied: self.driver.applied(),
-            deviates: self.driver.deviates(),
-            is_damaged: self.driver.damage().is_some(),
-            protections: self.protections,
+    pub(crate) fn view(&self) -> View<'_> {
+        view!(self)
+    }
+
+    pub(crate) fn extension(&self) -> Option<&E> {
+        self.extension.as_deref()
+    }
+
+    /// The extension, if it exists, with the parts that it may use.
+    fn lend(&mut self) -> Option<(&mut E, Context<'_, S>)> {
+        let extension = self.extension.as_deref_mut()?;
+        let cx = Context {
+            view: view!(self),
+            store: self.driver.store_mut(),
+            pending: &mut self.pending,
+            out: &mut self.out,
+        };
+        Some((extension, cx))
+    }
+
+    fn notify(&mut self, event: Event) {
+        if let Some((extension, mut cx)) = self.lend() {
+            extension.handle(&mut cx, event);
         }
     }
 }

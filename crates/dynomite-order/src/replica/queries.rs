@@ -4,10 +4,17 @@ use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::order::{OrderFacts, OrderPosition, Term};
 
 use super::Replica;
+use crate::extension::Extension;
+use crate::interface::{CallerId, Config, NodeId, Now, PeerId};
+use crate::log::LogReader;
+use crate::message::PeerState;
+use crate::report;
+use crate::request::Holding;
+use crate::rules::durability;
 use crate::state::{Life, Role};
-use crate::{CallerId, Config, LogReader, Now, PeerId, Store, StorePhase, report};
+use crate::store::{Store, StorePhase};
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Whether it follows a leader whose heartbeats arrive with every tick.
     pub fn expects_heartbeat(&self) -> bool {
         let leader = self
@@ -19,7 +26,7 @@ impl<S: Store> Replica<S> {
 
     /// The id that it was created with.
     pub fn id(&self) -> u64 {
-        self.incarnation.id()
+        self.incarnation.id().0
     }
 
     /// The time that it was last told.
@@ -58,6 +65,11 @@ impl<S: Store> Replica<S> {
         self.view().is_available()
     }
 
+    /// Whether operations that are not local can succeed.
+    pub fn has_quorum(&self) -> bool {
+        self.view().has_quorum()
+    }
+
     /// What coordinators need to know when they choose a replica.
     pub fn state(&self) -> OrderState {
         match self.life {
@@ -79,13 +91,16 @@ impl<S: Store> Replica<S> {
             // While the whole datacenter is cut off, every reader answers with what it has.
             Role::Reader(_) => {
                 !self.lag.is_in_sync(self.now)
-                    && self.group.stances().any(|it| it.active && it.level)
+                    && self
+                        .group
+                        .states()
+                        .any(|it| it.is_active() && it.reads_in_sync())
             }
             Role::Waiting => {
                 let is_outside = !self.lag.was_ever_in_sync() && !self.life.has_ended();
                 self.life.is_lost()
                     || self.lag.is_too_far()
-                    || is_outside && self.group.stances().any(|it| it.majority)
+                    || is_outside && self.group.states().any(PeerState::has_majority)
             }
         }
     }
@@ -107,10 +122,30 @@ impl<S: Store> Replica<S> {
 
     /// The numbers of the last entry that the store has executed, and of the last committed entry.
     pub fn executed_and_committed(&self) -> Option<(u64, u64)> {
-        let (Life::Ordered(log) | Life::Ended(log, _)) = &self.life else {
-            return None;
-        };
-        Some((self.view().applied, log.committed()))
+        Some((self.driver.applied().0, self.life.last_log()?.committed().0))
+    }
+
+    /// What the store has, with the starts of the last `terms` terms; `None` outside the order. Call it
+    /// directly after [`advance`](Self::advance) to learn which entries that turn's answers have come from.
+    pub fn holding(&self, terms: usize) -> Option<Holding> {
+        let (log, applied) = (self.life.based_log()?, self.driver.applied());
+        let committed = log.position_at(applied.min(log.committed()));
+        Some(Holding {
+            executed: log.position_at(applied).into(),
+            committed: committed.into(),
+            is_elected_leader: self.role.elected_leader().is_some(),
+            is_reader: self.is_reader(),
+            counts: self.group.votes() && self.admission.is_granted(),
+            is_synced: self.config.is_durable()
+                && durability::is_whole(&self.view())
+                && !self.awaits_position(),
+            terms: self.ancestry.last(terms),
+        })
+    }
+
+    /// Whether it reads the log of another datacenter.
+    pub fn is_reader(&self) -> bool {
+        self.role.reader().is_some()
     }
 
     /// How many cuts wait for the store to become idle.
@@ -136,23 +171,19 @@ impl<S: Store> Replica<S> {
     pub fn is_at_rest(&self) -> bool {
         let view = self.view();
         let is_done = self.life.log().is_none_or(|log| view.applied == log.last());
-        let is_marked = view.lineage().is_none() || self.driver.has_current_bookmark();
-        let is_replaced =
-            self.role.leader().is_none() && (self.election.successor() == 0 || view.hears_leader());
-        let has_answered = self.local.as_ref().is_none_or(|it| it.is_at_rest());
-        is_replaced && is_done && has_answered && is_marked && view.has_saved_ballot()
+        let is_marked = view.lineage().is_none() || self.driver.has_saved_position();
+        let is_replaced = self.role.leader().is_none()
+            && (self.election.successor() == NodeId::NONE || view.hears_leader());
+        let has_answered = self.extension().is_none_or(E::is_at_rest);
+        is_replaced && is_done && has_answered && is_marked && view.has_saved_state()
             || view.health.is_stuck
     }
 
     /// The report of this replica, which is in `rack`. The host fills in `obstacle` and `dropped`.
     pub fn facts(&self, rack: &str) -> OrderFacts {
         let mut facts = report::facts(&self.view(), &self.driver, &self.observations, rack);
-        if let Some(home) = facts
-            .home
-            .as_mut()
-            .filter(|_| self.store().local_format().is_some())
-        {
-            home.local_writes = self.local.as_ref().map(|it| it.facts(&self.view()));
+        if let (Some(home), Some(extension)) = (&mut facts.home, self.extension()) {
+            extension.report(&self.view(), self.store(), home);
         }
         facts
     }

@@ -3,16 +3,17 @@
 use bytes::Bytes;
 
 use super::Replica;
-use crate::leader::answers;
-use crate::log::{Entry, Log};
-use crate::message::{Body, Stance, Status};
-use crate::rejection::{Damage, RepairRequest, Stage};
-use crate::remote::{epoch, reader};
+use crate::driver::{Damage, Stage};
+use crate::extension::{Event, Extension};
+use crate::interface::{Protection, Recipient};
+use crate::log::{Entry, Log, last_ids};
+use crate::message::{Body, PeerState, RepairRequest, Status};
+use crate::request::answers;
+use crate::rules::{epoch, reading};
 use crate::state::Role;
-use crate::volume::Recipient;
-use crate::{Dialect as _, Protection, Store, StorePhase};
+use crate::store::{Dialect as _, Store, StorePhase};
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Whether this request names a key that may be wrong in the store.
     pub fn doubts(&self, payload: &Bytes) -> bool {
         self.driver.damage().is_some_and(|damage| {
@@ -22,7 +23,7 @@ impl<S: Store> Replica<S> {
     }
 
     pub(super) fn handle_rejection(&mut self) {
-        // The bookmark has passed the rejected effect.
+        // The applied position has passed the rejected effect.
         self.change_lineage(0);
         let Some(log) = self.life.log() else { return };
         match self.store().phase() {
@@ -43,7 +44,7 @@ impl<S: Store> Replica<S> {
     }
 
     fn note_failed_repair(&mut self) {
-        let remote = self.remotes.stances().map(Stance::store_rank).max();
+        let remote = self.remotes.states().map(PeerState::store_rank).max();
         self.driver
             .note_failed_repair(self.group.newest_store_rank().max(remote));
     }
@@ -67,7 +68,7 @@ impl<S: Store> Replica<S> {
             (Stage::Asking(_), Some(number)) if is_idle => self.driver.feed_repair(log, number),
             (Stage::Repairing, _) if is_idle => {
                 self.driver.finish_repair();
-                // Files that were saved meanwhile have a bookmark without its data.
+                // Files that were saved meanwhile have an applied position without its data.
                 let lineage = self.incarnation.unique();
                 self.change_lineage(lineage);
                 self.must_review = true;
@@ -84,13 +85,10 @@ impl<S: Store> Replica<S> {
         } else if let Some((leader, status)) = self.repairing_leader() {
             if !status.repairs_rejections {
                 self.give_up_repair("the leader's engine is too old to repair single keys");
-            } else if self
-                .driver
-                .damage_mut()
-                .is_some_and(Damage::take_due_request)
+            } else if self.driver.take_due_request()
                 && let Some(request) = self.repair_request()
             {
-                self.send_to(leader, Body::Repair(request));
+                self.out.send_to(leader, Body::Repair(request));
             }
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
             let ticket = self.incarnation.unique();
@@ -107,7 +105,7 @@ impl<S: Store> Replica<S> {
     /// The leader whose log continues the own log, here or at the home.
     fn repairing_leader(&self) -> Option<(Recipient, &Status)> {
         if self.role.reader().is_some() {
-            let (caller, _) = reader::leader(&self.view())?;
+            let (caller, _) = reading::leader(&self.view())?;
             let status = self.remotes.get(caller)?.peer().status()?;
             return Some((Recipient::Channel(caller), status));
         }
@@ -127,9 +125,9 @@ impl<S: Store> Replica<S> {
         match &mut self.role {
             // Nothing is written after a seal.
             Role::Leader(leader) if leader.term().heir().is_some() => {
-                request.refuse(sender, &mut self.out);
+                self.out.send_to(sender, Body::RepairRefused(request));
             }
-            Role::Leader(leader) => leader.repair_requests_mut().push(sender, request),
+            Role::Leader(leader) => leader.request_repair(sender, request),
             _ => {}
         }
     }
@@ -148,14 +146,9 @@ impl<S: Store> Replica<S> {
                 None => self.give_up_repair("the keys around it are too large"),
             };
         }
-        let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
-            return;
-        };
-        let requests = leader.repair_requests_mut();
-        if !requests.awaits(ticket) {
-            leader.finish_repair(ticket, values, log, &mut self.out);
-        } else if let Some(entry) = requests.finish(self.now, values, log, &mut self.out) {
-            leader.note_entry(log.last() + 1, entry.bytes());
+        if let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log())
+            && let Some(entry) = leader.handle_dump(self.now, ticket, values, log, &mut self.out)
+        {
             self.write_entry(entry, None);
         }
     }
@@ -168,14 +161,14 @@ impl<S: Store> Replica<S> {
         };
         let span = damage.span();
         // Their requests may have taken effect, so they are neither answered nor executed again.
-        let mut ids = log.ids_within(span);
+        let mut ids = last_ids(log.within(span));
         if !self.protections.has(Protection::SalvagedIds) {
             ids.clear();
         }
         let answers = answers::of_merge::<S::Dialect>(&ids);
         log.truncate(log.position_at(span.after).entry());
         self.pending.forget_answers_after(span.after);
-        self.forget_transactions();
+        self.notify(Event::StoreRewound);
         self.late_term.leader = self.incarnation.unique();
         self.write_entry(Entry::repairing(span.after, values.clone(), answers), None);
         self.driver.feed_salvaged(span.after, values);

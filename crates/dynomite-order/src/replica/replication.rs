@@ -3,19 +3,45 @@
 
 use bytes::Bytes;
 use dynomite_protocol::home::Tally;
-use dynomite_protocol::order::{BacklogSize, EntryId};
+use dynomite_protocol::order::{BacklogSize, EntryId, LogIndex};
 
 use super::Replica;
-use crate::leader::{Application, Leader, answers, handover};
+use crate::extension::Extension;
+use crate::interface::{Operation, Waiter};
+use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
 use crate::log::Entry;
-use crate::remote::epoch;
-use crate::request::Situation;
+use crate::request::{Situation, Submission, answers};
+use crate::rules::{admission, durability, epoch, handover};
 use crate::state::Role;
+use crate::store::{Requester, Store, StorePhase};
 use crate::volume::Volume;
-use crate::{Requester, Store, StorePhase, admission};
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
+    /// Accepts an operation, which ends in an [`Output::Reply`](crate::Output::Reply) or times out silently. A coordinator
+    /// that turns to another replica must submit all its unanswered operations again, in order, except
+    /// [local](Operation::local) writes.
+    pub fn submit(&mut self, waiter: Waiter, mut operation: Operation) {
+        // Only the leader has the right value of a damaged key.
+        if operation.local && !operation.write && self.doubts(&operation.payload) {
+            operation.local = false;
+        }
+        // A connection may have chosen its level before the ring became durable.
+        operation.quorum |= operation.write && self.config.is_durable();
+        let new = Submission {
+            waiter,
+            operation,
+            at: self.now,
+        };
+        let for_leader = match self.lend() {
+            None => Some(new),
+            Some((extension, cx)) => extension.intercept(&cx, new),
+        };
+        if let Some(new) = for_leader {
+            self.pending.accept(new, &self.life);
+        }
+    }
+
     pub(super) fn forward_pending(&mut self) {
         if self.pending.is_empty() {
             return;
@@ -40,15 +66,13 @@ impl<S: Store> Replica<S> {
         let view = self.view();
         let has_substitute = handover::successor(&view).is_some();
         let may_execute = self.role.leader().is_some_and(|leader| {
-            leader.may_act_alone(self.now, &self.group)
+            leader.may_execute(self.now, &self.group)
                 && !handover::awaits_older_store(&view, leader)
                 && self.source.detects_duplicates()
         });
         let driver = &mut self.driver;
         driver.store_mut().set_substitute(has_substitute);
-        if driver.store().phase() != StorePhase::Leading {
-            self.reception.close();
-        }
+
         let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
         };
@@ -58,34 +82,27 @@ impl<S: Store> Replica<S> {
         // Cuts and repairs need an idle store, so they go before further operations.
         if !is_open
             || driver.waiting_cuts() > 0
-            || !leader.repair_requests_mut().prepare(
-                self.now,
-                log,
-                driver.store_mut(),
-                &mut self.incarnation,
-                &mut self.out,
-            )
-            || !leader.prepare_repairs(log, driver)
+            || !leader.prepare_repairs(self.now, log, driver, &mut self.incarnation, &mut self.out)
         {
             return;
         }
-        if self.config.wish.is_some() {
+        if self.config.desired.is_some() {
             if may_execute
                 && leader.followers_keep_up(&self.group, log)
-                && self.execute_deliveries()
+                && self
+                    .lend()
+                    .is_none_or(|(it, mut cx)| it.precede_batch(&mut cx))
                 && let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log())
             {
                 leader.execute(log, &mut self.driver, self.protections);
             }
             self.driver.end_batch();
         } else if driver.store().is_idle() {
-            self.write_entry(
-                Entry {
-                    ends: true,
-                    ..Entry::default()
-                },
-                None,
-            );
+            let end = Entry {
+                ends: true,
+                ..Entry::default()
+            };
+            self.write_entry(end, None);
         }
     }
 
@@ -93,28 +110,10 @@ impl<S: Store> Replica<S> {
     pub(super) fn log_batch(&mut self, effects: Bytes, answers: Vec<(Requester, Bytes)>) {
         let merged = self.driver.finish_merge();
         let request_keys = self.driver.take_request_keys(&answers);
-        let receipt = self.reception.take_receipt();
-        let delivered = receipt
-            .iter()
-            .flat_map(|it| &it.rows)
-            .filter(|it| it.is_executed)
-            .count();
-        let tally = self.tally().filter(|_| !effects.is_empty()).map(|before| {
-            let writes = (answers.iter().filter(|(it, _)| it.writes()).count() + delivered) as u64;
-            let written_at = if writes > 0 {
-                self.now.unix_millis
-            } else {
-                before.written_at
-            };
-            Tally {
-                writes: before.writes.saturating_add(writes),
-                written_at,
-                ..before
-            }
-        });
+        let mut writes = answers.iter().filter(|(it, _)| it.writes()).count();
         let Some(log) = self.life.log() else { return };
         if let Role::Leader(leader) = &mut self.role {
-            leader.note_requests(log.last() + 1, answers.iter().map(|(it, _)| it.attempt));
+            leader.note_requests(log.last() + 1, answers.iter().map(|(it, _)| it.attempt()));
         }
         let (answers, direct_bytes) = answers::distribute::<S::Dialect>(
             answers,
@@ -131,14 +130,20 @@ impl<S: Store> Replica<S> {
                 .map_or(answers, answers::of_merge::<S::Dialect>),
             ..Entry::default()
         };
-        if let Some(receipt) = &receipt {
-            entry.set_receipt(receipt);
+        if let Some(extension) = &mut self.extension {
+            writes += extension.complete_entry(&mut entry);
+        }
+        let mut tally = self.tally().filter(|_| !entry.effects.is_empty());
+        if let Some(tally) = tally.as_mut().filter(|_| writes > 0) {
+            tally.writes = tally.writes.saturating_add(writes as u64);
+            tally.written_at = self.now.unix_millis;
         }
         if !request_keys.is_empty() && !entry.effects.is_empty() {
             entry.set_request_keys(&request_keys);
         }
         if let Role::Leader(leader) = &mut self.role {
             leader.note_entry(log.last() + 1, entry.bytes() + direct_bytes);
+            self.meter.note_entry(entry.bytes() + direct_bytes);
         }
         self.write_entry(entry, tally);
         if let Some(log) = self.life.log_mut() {
@@ -151,14 +156,14 @@ impl<S: Store> Replica<S> {
     }
 
     /// Returns the number of the log's last entry.
-    pub(super) fn write_empty_entry(&mut self) -> u64 {
+    pub(super) fn write_empty_entry(&mut self) -> LogIndex {
         self.write_entry(Entry::default(), self.tally());
         self.life.last()
     }
 
     /// The tally for the next entry, without that entry's writes. A ring without a home counts nothing.
     fn tally(&self) -> Option<Tally> {
-        self.config.wish?.home?;
+        self.config.desired?.home?;
         let mut tally = self.life.log()?.tally_at(self.life.last());
         let term = self.role.leader().map(Leader::term).unwrap_or_default();
         if tally.fork < term.epoch().start().counter && epoch::is_fork(&self.view(), term) {
@@ -185,17 +190,16 @@ impl<S: Store> Replica<S> {
     }
 
     pub(super) fn send_entries(&mut self) {
+        if self.awaits_position() {
+            return;
+        }
         if let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) {
-            leader.send_entries(
-                &mut self.group,
-                log,
-                self.config.reads_at_leader,
-                &mut self.out,
-            );
+            let may_lag = self.config.reads_at_leader;
+            leader.send_entries(&mut self.group, log, may_lag, &mut self.out);
         }
     }
 
-    pub(super) fn take_entries(&mut self, from: usize, committed: u64, entries: Vec<Entry>) {
+    pub(super) fn handle_entries(&mut self, from: usize, committed: LogIndex, entries: Vec<Entry>) {
         let shift = self.group[from].clock_shift().unwrap_or(0);
         if !self.append(entries, shift) {
             self.start_over_with(from);
@@ -227,20 +231,19 @@ impl<S: Store> Replica<S> {
         {
             self.driver.ask_for_cuts(position);
         }
-        if self.local_writes_hold_store() {
+        if self.lend().is_some_and(|(it, cx)| it.holds_store(&cx)) {
             return;
         }
-        // After a seal not even a key may expire, so the store goes on following.
-        let leads = self
-            .role
-            .leader()
-            .is_some_and(|it| !it.is_resigning() && it.term().heir().is_none());
-        let lineage = self.view().lineage().filter(|_| !leads);
+        let view = self.view();
+        let (leads, label) = (
+            durability::executing_term(&view).is_some(),
+            durability::label(&view),
+        );
         if self.role.is_waiting() {
-            self.driver.refresh_bookmark();
+            self.driver.refresh_position();
         }
         if let Some(log) = self.life.log()
-            && self.driver.steer(self.now, log, leads, lineage)
+            && self.driver.steer(self.now, log, leads, label)
         {
             self.finish_order();
         }
@@ -249,6 +252,9 @@ impl<S: Store> Replica<S> {
     pub(super) fn confirm(&mut self) {
         if let Role::Reader(reader) = &mut self.role {
             reader.note_progress(self.driver.applied(), &mut self.lag);
+        }
+        if self.awaits_position() {
+            return;
         }
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log_mut()) else {
             return;
@@ -301,29 +307,20 @@ impl<S: Store> Replica<S> {
     }
 
     pub(super) fn compact_log(&mut self) {
-        let read = self.needed_by_readers();
-        let followed = self
-            .role
-            .leader()
-            .map_or(u64::MAX, |it| it.needed(&self.group));
+        let followed = self.role.leader().map(|it| it.needed(&self.group));
+        let holders = [followed, self.extension().and_then(E::needed_entry)];
+        let applied = self.driver.applied();
+        let needed = holders.into_iter().flatten().fold(applied, LogIndex::min);
+        let archived = self.volume.as_ref().and_then(Volume::archived);
+        let at_peers = self.group.answered().min(self.needed_by_readers());
+        let spread = at_peers.min(archived.unwrap_or(LogIndex::MAX));
+        let capacity = match self.config.desired.map(|it| it.backlog) {
+            Some(BacklogSize::InMemory(bytes)) => bytes.max(LOG_BYTES),
+            _ => LOG_BYTES,
+        };
         if let Some(log) = self.life.log_mut() {
-            let observed = self.local.as_ref().map_or(u64::MAX, |it| it.needed_entry());
-            let needed = followed.min(self.driver.applied()).min(observed);
-            let archived = self
-                .volume
-                .as_ref()
-                .and_then(Volume::archived)
-                .unwrap_or(u64::MAX);
-            let capacity = match self.config.wish.map(|it| it.backlog) {
-                Some(BacklogSize::InMemory(bytes)) => bytes.max(LOG_BYTES),
-                _ => LOG_BYTES,
-            };
-            log.compact(
-                self.now.since_start,
-                needed,
-                self.group.answered().min(archived).min(read),
-                capacity,
-            );
+            self.ancestry.learn_from(log);
+            log.compact(self.now.since_start, needed, spread, capacity);
         }
     }
 }

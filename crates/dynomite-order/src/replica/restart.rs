@@ -1,54 +1,55 @@
 //! What a replica does so that a restart costs little: it keeps its volume up to date, and resumes from it.
 
 use bytes::Bytes;
+use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::order::BacklogSize;
 
 use super::Replica;
-use crate::admission::Admission;
-use crate::log::Entry;
+use crate::backlog::Finding;
+use crate::extension::{Event, Extension};
+use crate::interface::{PeerId, Protection, Recipient};
+use crate::limits::NEW_SERIAL;
+use crate::log::{Cursor, Entry, Run};
 use crate::message::Body;
-use crate::remote::Channel;
-use crate::resume::{self, Refusal, Resume};
-use crate::volume::{Bookmark, Finding, Recipient, Run, Volume};
-use crate::{BacklogPiece, Cursor, PeerId, Protection, Store, StorePhase, VolumeEvent};
+use crate::output::VolumeEvent;
+use crate::rules::{durability, resume};
+use crate::state::{Admission, Refusal, Resume};
+use crate::store::{Store, StorePhase};
+use crate::volume::Volume;
 
-impl<S: Store> Replica<S> {
-    /// Gives a new replica a volume, before any other input. `ballot` is empty if the volume has none.
-    pub fn open_volume(&mut self, ballot: Bytes) {
-        let volume = Volume::open(ballot);
-        let saved = volume.ballot().saved();
+impl<S: Store, E: Extension<S>> Replica<S, E> {
+    /// Gives a new replica a volume, before any other input. `hard_state` is empty if the volume has none.
+    pub fn open_volume(&mut self, hard_state: Bytes) {
+        let volume = Volume::open(hard_state);
+        let saved = volume.hard_state().saved();
         if self.protections.has(Protection::SavedVote) {
             self.election.learn(saved.promised);
         }
         self.admission = saved.debt.map_or(Admission::Awaited, Admission::Suspended);
+        self.group.recall(volume.hard_state().peers());
         self.volume = Some(volume);
     }
 
-    /// Takes the outcome of an [`Output::Volume`](crate::Output::Volume).
-    pub fn take_volume_event(&mut self, event: VolumeEvent) {
-        match (event, &mut self.volume) {
-            (VolumeEvent::Read(BacklogPiece(Finding::Journal(event))), _) => {
-                if let Some(local) = &mut self.local {
-                    local.take_journal_event(event, &self.group);
-                }
+    /// Handles the outcome of an [`Output::Volume`](crate::Output::Volume).
+    pub fn handle_volume_event(&mut self, event: VolumeEvent) {
+        match event {
+            VolumeEvent::Read(piece) => match piece.into_finding() {
+                Finding::Entries(recipient, run) => self.handle_backlog(recipient, run),
+                Finding::Extension(result) => self.notify(Event::FileJobDone(result.0)),
+            },
+            VolumeEvent::HardStateSaved => {
+                self.volume.iter_mut().for_each(Volume::note_saved);
+                self.must_review |= self.volume.is_some();
             }
-            (VolumeEvent::Read(BacklogPiece(Finding::Entries(recipient, run))), _) => {
-                self.take_from_backlog(recipient, run);
-            }
-            (VolumeEvent::BallotSaved, Some(volume)) => {
-                volume.ballot_mut().note_saved();
-                self.must_review = true;
-            }
-            (VolumeEvent::BallotSaved, None) => {}
         }
     }
 
-    fn take_from_backlog(&mut self, recipient: Recipient, run: Run) {
+    fn handle_backlog(&mut self, recipient: Recipient, run: Run) {
         match recipient {
             Recipient::Peer(peer) => self.out.send(peer, Body::Fetched(run)),
             Recipient::Channel(caller) => {
-                if let Some(stream) = self.remotes.get_mut(caller).and_then(Channel::stream_mut) {
-                    stream.take_from_backlog(run, &mut self.out);
+                if let Some(channel) = self.remotes.get_mut(caller) {
+                    channel.handle_backlog(run, &mut self.out);
                 }
             }
             Recipient::Own => {
@@ -60,12 +61,12 @@ impl<S: Store> Replica<S> {
     }
 
     pub(super) fn update_volume(&mut self, flushes: bool) {
-        let ballot = self.view().ballot();
+        let hard_state = self.view().hard_state();
         let Some(volume) = &mut self.volume else {
             return;
         };
-        volume.save(ballot, &mut self.out);
-        match self.config.wish.map(|it| it.backlog) {
+        volume.save(hard_state, &mut self.out);
+        match self.config.desired.map(|it| it.backlog) {
             Some(BacklogSize::OnVolume(bytes)) => volume.set_limit(bytes, &mut self.out),
             _ if self.life.has_ended() => volume.set_limit(0, &mut self.out),
             _ => {}
@@ -78,58 +79,108 @@ impl<S: Store> Replica<S> {
         }
     }
 
-    /// Only bookmarks of this lineage are valid from now on; none if it is 0.
+    /// Whole files count at once, so their peers must be able to tell them from an old copy, also after all
+    /// replicas were down. So serials grow while the log does, and each replica saves those of its peers.
+    pub(super) fn renew_serials(&mut self) {
+        let (Some(volume), Some(wish)) = (&mut self.volume, self.config.desired) else {
+            return;
+        };
+        if wish.is_durable && self.protections.has(Protection::SavedSerials) {
+            let last = self
+                .ticks
+                .is_multiple_of(NEW_SERIAL)
+                .then(|| self.life.last());
+            volume.renew_serials(self.group.serials(), last);
+        } else {
+            volume.renew_serials(Vec::new(), None);
+        }
+    }
+
+    /// See [`durability::awaits_position`].
+    pub(super) fn awaits_position(&self) -> bool {
+        self.config.is_durable() && durability::awaits_position(&self.view(), &self.driver)
+    }
+
+    /// Only applied positions of this lineage are valid from now on; none if it is 0.
     pub(super) fn set_lineage(&mut self, lineage: u64) {
         if let Some(volume) = &mut self.volume {
             volume.set_lineage(lineage);
         }
     }
 
-    /// A peer has heard ballots up to this serial from earlier starts of this replica.
-    pub(super) fn check_ballot(&mut self, known: u64) {
+    /// A peer has heard hard states up to this serial from earlier starts of this replica.
+    pub(super) fn check_hard_state(&mut self, known: u64) {
         if let Some(volume) = &mut self.volume
-            && volume.ballot_mut().is_exposed_by(known)
+            && volume.is_exposed_by(known)
             && self.protections.has(Protection::Serial)
         {
             tracing::warn!(
                 "the saved votes are older than a peer remembers: this replica awaits its admission"
             );
             self.admission = Admission::Awaited;
+            // The wish may come after the first heartbeat, but only a durable ring saves its peers.
+            if !volume.hard_state().peers().is_empty() {
+                self.set_lineage(0);
+                if self.life.log().is_some() {
+                    self.lose_store("its volume is an old copy", false);
+                }
+            }
         }
     }
 
     /// The other replicas have admitted this one, whatever it has forgotten.
-    pub(super) fn take_admission(&mut self) {
+    pub(super) fn note_admission(&mut self) {
+        if durability::awaits_files(&self.view()) {
+            return;
+        }
         self.admission = Admission::Granted;
         if let Some(volume) = &mut self.volume {
-            volume.ballot_mut().settle();
+            volume.settle();
         }
     }
 
-    /// Goes on from the bookmark in the store; [`facts`](Self::facts) shows how that goes. The replica
-    /// must not serve, and nothing but its engines may have changed the store since the bookmark.
+    /// Goes on from the applied position in the store; [`facts`](Self::facts) shows how that goes. The replica
+    /// must not serve, and nothing but its engines may have changed the store since that position was saved.
     pub fn resume(&mut self) {
         self.drop_log();
-        if self.view().keeps_bookmarks() {
+        if self.view().saves_position() {
             self.resume = Resume::Reading;
-            self.store_mut().read_bookmark();
+            self.store_mut().read_applied_position();
         } else {
             self.resume = Resume::Refused(Refusal::NoVolume);
         }
     }
 
-    pub(super) fn take_bookmark(&mut self, text: Option<&[u8]>) {
-        let (Resume::Reading, Some(volume)) = (self.resume, &self.volume) else {
+    pub(super) fn handle_applied_position(&mut self, text: Option<&[u8]>) {
+        let (Resume::Reading, Some(lineage)) =
+            (self.resume, self.volume.as_ref().map(Volume::lineage))
+        else {
             return;
         };
-        self.resume = match text.and_then(Bookmark::parse) {
-            None => Resume::Refused(Refusal::NoBookmark),
-            Some(it) if it.lineage != volume.lineage() => Resume::Refused(Refusal::OtherLineage),
-            Some(Bookmark { lineage, position }) => {
-                tracing::info!(entry = position.last, "the store resumes from its files");
+        let found = text
+            .and_then(AppliedPosition::parse)
+            .ok_or(Refusal::NoPosition);
+        self.resume = match found.and_then(|it| durability::usable(&self.view(), it)) {
+            Err(why) => Resume::Refused(why),
+            // The host asks again.
+            Ok(found) if durability::awaits_witness(&self.view(), &found) => Resume::Off,
+            Ok(found) => {
+                let position = durability::resumed_at(&found, self.incarnation.unique());
+                tracing::info!(
+                    entry = found.position.last.0,
+                    "the store resumes from its files"
+                );
                 self.adopt(&position);
-                self.set_lineage(lineage);
-                self.driver.note_bookmark();
+                if found.lineage == lineage {
+                    self.set_lineage(lineage);
+                }
+                self.driver.note_position(&found);
+                if self.view().is_durable()
+                    && found.is_whole()
+                    && self.protections.has(Protection::WholeFiles)
+                {
+                    self.admission.limit_debt(position);
+                }
                 Resume::CatchingUp {
                     from: position.last,
                     applied: position.last,
@@ -147,17 +198,19 @@ impl<S: Store> Replica<S> {
         self.resume = next;
     }
 
-    /// Asks for the next piece of a backlog, once the store has executed the last one.
-    pub(super) fn fetch(&mut self) {
-        if self.lag.is_too_far()
+    fn backfills(&self) -> bool {
+        self.lag.is_too_far()
             && self.view().may_follow()
             && self.store().phase() == StorePhase::Following
-            && let Some(log) = self
-                .life
-                .log()
-                .filter(|log| self.driver.applied() == log.last())
+    }
+
+    /// Asks for the next piece of a backlog, once the store has executed the last one.
+    pub(super) fn fetch(&mut self) {
+        if self.backfills()
+            && let Some(log) = self.life.log()
+            && self.driver.applied() == log.last()
         {
-            self.lag.backfill_mut().ask(&self.group, log, &mut self.out);
+            self.backfill.ask(&self.group, log, &mut self.out);
         }
     }
 
@@ -167,20 +220,13 @@ impl<S: Store> Replica<S> {
         }
     }
 
-    pub(super) fn take_fetched(&mut self, from: usize, run: Run) {
-        let is_awaited = self.lag.is_too_far()
-            && self.view().may_follow()
-            && self.store().phase() == StorePhase::Following
-            && self
-                .life
-                .log()
-                .is_some_and(|log| run.after == log.position().into());
+    pub(super) fn handle_fetched(&mut self, from: usize, run: Run) {
+        let is_awaited = self.backfills() && self.life.ends_at(run.after);
         let peer = &self.group[from];
         let Some(shift) = peer.clock_shift().filter(|_| is_awaited) else {
-            return self.lag.backfill_mut().ask_again(peer.id());
+            return self.backfill.ask_again(peer.id());
         };
-        self.lag
-            .backfill_mut()
+        self.backfill
             .note_answer(peer.id(), !run.entries.is_empty());
         if !run.entries.is_empty()
             && self.append(run.entries, shift)

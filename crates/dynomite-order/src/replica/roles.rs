@@ -4,21 +4,22 @@ use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, Term};
 
 use super::Replica;
-use crate::admission::{self, Admission};
-use crate::election::rules;
-use crate::follower::{self, Follower};
+use crate::extension::{Event, Extension};
+use crate::follower::Follower;
 use crate::group::Peer;
-use crate::leader::{Leader, handover};
-use crate::log::Log;
+use crate::interface::{Attempt, Beginning, NodeId, Protection, identify};
+use crate::leader::Leader;
+use crate::log::{Log, last_ids};
 use crate::message::{Join, Welcome};
-use crate::remote::epoch;
-use crate::state::Role;
-use crate::{Beginning, Protection, Store, StorePhase, identify, repair};
+use crate::repair;
+use crate::rules::{admission, election, epoch, following, handover};
+use crate::state::{Admission, Role};
+use crate::store::{Store, StorePhase};
 
-impl<S: Store> Replica<S> {
+impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Asks each rule in turn, and carries out its decision before it asks the next.
     pub(super) fn review_roles(&mut self) {
-        if !std::mem::take(&mut self.must_review) || self.election.has_said_farewell() {
+        if !std::mem::take(&mut self.must_review) || self.election.has_shut_down() {
             return;
         }
         if let Some(epoch) = epoch::news(&self.view()) {
@@ -28,7 +29,7 @@ impl<S: Store> Replica<S> {
             );
             self.election.learn(epoch.start());
         }
-        if self.life.is_lost() && rules::is_last_with_data(&self.view()) {
+        if self.life.is_lost() && election::is_last_with_data(&self.view()) {
             tracing::warn!("no other replica has data: the order begins again with this store");
             self.begin(Beginning {
                 may_differ: true,
@@ -38,14 +39,19 @@ impl<S: Store> Replica<S> {
         if self.life.based_log().is_none() {
             return;
         }
-        if admission::has_paid(&self.view()) {
+        if admission::has_recovered_entries(&self.view()) {
             self.admission = Admission::Granted;
         }
-        if let Some(term) = rules::vote(&self.view()) {
+        // The vote and the end of the former role must be one step. Otherwise this replica could confirm an
+        // entry of term 4 after its vote in term 5, and the winner of term 5 would lack a committed entry.
+        if let Some(term) = election::vote(&self.view()) {
             self.election.vote(term);
-            self.admission.note_vote();
+            // Whole files vote with all their entries, even if no peer has vouched for them yet.
+            if !(self.view().is_durable() && admission::has_paid_debt(&self.view())) {
+                self.admission.note_vote();
+            }
         }
-        if rules::is_superseded(&self.view()) {
+        if election::is_superseded(&self.view()) {
             self.step_down();
         }
         self.follow_best_leader();
@@ -54,18 +60,18 @@ impl<S: Store> Replica<S> {
             return;
         }
         self.election.count_term();
-        if let Some(term) = rules::candidacy(&self.view()) {
-            self.election.stand(term);
-            // A single replica wins at once. It must not resign again before it may stand again.
+        if let Some(term) = election::candidacy(&self.view()) {
+            self.election.campaign(term);
+            // A single replica wins at once. It must not resign again before it may campaign again.
             self.election.count_term();
             if self.role.follower().is_some() {
                 self.step_down();
             }
         }
-        if rules::has_won(&self.view()) {
+        if election::has_won(&self.view()) {
             self.win();
         }
-        if rules::leads_unelected(&self.view()) {
+        if election::leads_unelected(&self.view()) {
             let leader = self.incarnation.unique();
             self.lead(Term { counter: 0, leader }, Vec::new());
         }
@@ -78,11 +84,11 @@ impl<S: Store> Replica<S> {
         {
             leader.resign();
         }
-        if self.config.wish.is_none() && self.lag.is_too_far() {
+        if self.config.desired.is_none() && self.lag.is_too_far() {
             self.leave_order();
         }
-        if rules::says_farewell(&self.view()) {
-            self.election.say_farewell();
+        if election::may_shut_down(&self.view()) {
+            self.election.shut_down();
         }
     }
 
@@ -90,21 +96,23 @@ impl<S: Store> Replica<S> {
         let (term, mut founders) = (self.election.promised(), Vec::new());
         if let Some(log) = self.life.log_mut().filter(|log| log.history() == 0) {
             log.set_history(identify(&[term.counter, term.leader]));
-            founders.extend(self.group.stances().map(|stance| stance.id));
+            founders.extend(self.group.states().map(|state| state.id));
         }
         self.election.end_candidacy();
         // The voters have passed the same test as the replicas that admit a follower.
-        self.take_admission();
+        self.note_admission();
         self.lead(term, founders);
         self.write_empty_entry();
     }
 
-    fn lead(&mut self, term: Term, founders: Vec<u64>) {
+    fn lead(&mut self, term: Term, founders: Vec<NodeId>) {
         tracing::info!(term = term.election(), "this replica leads");
         let last = self.life.last();
         self.pending.forget_answers_after(last);
         self.pending.forward_again();
-        let leader = Leader::new(term, last + 1, founders, self.role.leader());
+        self.pace.note_lead();
+        let grace = self.view().election_ticks();
+        let leader = Leader::new(term, last + 1, founders, self.role.leader(), grace);
         self.role = Role::Leader(Box::new(leader));
     }
 
@@ -125,8 +133,8 @@ impl<S: Store> Replica<S> {
 
     fn follow_best_leader(&mut self) {
         let Some(log) = self.life.log() else { return };
-        let (best, gap) = follower::choose_leader(&self.view(), log);
-        self.lag.set_gap(gap);
+        let (best, gap) = following::choose_leader(&self.view(), log);
+        self.lag.set_gap(gap, &mut self.backfill);
         let follower = self.role.follower();
         match best {
             Some((peer, term)) if follower.is_none_or(|it| !it.follows(peer, term)) => {
@@ -144,16 +152,16 @@ impl<S: Store> Replica<S> {
         if !self.role.follower().is_some_and(Follower::must_join)
             || self.store().phase() != StorePhase::Following
             || self.driver.applied() < self.life.last()
-            || !self.view().has_saved_ballot()
+            || !self.view().has_saved_state()
         {
             return;
         }
         let view = self.view();
         let status = view.followed().and_then(Peer::heard);
-        let Some(common) = status.and_then(|status| follower::common_entry(&view, status)) else {
+        let Some(common) = status.and_then(|status| following::common_entry(&view, status)) else {
             return;
         };
-        let attempt = self.incarnation.unique();
+        let attempt = Attempt(self.incarnation.unique());
         // The leader takes a request only from a replica that says it follows.
         self.send_statuses();
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log()) else {
@@ -173,12 +181,12 @@ impl<S: Store> Replica<S> {
             keys: keys.into_iter().collect(),
             acknowledged: repair::acknowledged(log, common.number),
             copied_at: self.source.unknown_ids(),
-            origins: log.acknowledged_ids_after(common.number),
+            origins: last_ids(log.acknowledged_after(common.number)),
         };
         follower.join(self.now, join, &mut self.out);
     }
 
-    pub(super) fn take_welcome(&mut self, from: usize, welcome: Welcome) {
+    pub(super) fn handle_welcome(&mut self, from: usize, welcome: Welcome) {
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log_mut()) else {
             return;
         };
@@ -197,7 +205,9 @@ impl<S: Store> Replica<S> {
         }
         log.learn_ids(self.now.since_start, &welcome.origins);
         // A leader that is a new copy itself has no ids to send, and says that it is unfit.
-        let is_fit = self.group[from].status().is_some_and(|it| it.stance.fit);
+        let is_fit = self.group[from]
+            .status()
+            .is_some_and(|it| it.state.store.fit);
         if is_fit || !welcome.origins.is_empty() {
             self.source.note_ids();
         }
@@ -226,7 +236,7 @@ impl<S: Store> Replica<S> {
             );
         }
         log.truncate(common);
-        self.forget_transactions();
+        self.notify(Event::StoreRewound);
         self.append(welcome.entries, clock_shift);
         let Some(log) = self.life.log() else { return };
         let commands = repair::replay(format, log, common.number, damaged);
@@ -236,6 +246,6 @@ impl<S: Store> Replica<S> {
             Bytes::new()
         };
         self.driver
-            .repair(common.number, commands.freeze(), values, log.last());
+            .repair(log, common.number, commands.freeze(), values);
     }
 }

@@ -1,81 +1,28 @@
 //! Requests at a replica. Each goes to the leader, again to every later leader, and is answered when
 //! the own store has executed its entry. So a client reads its own writes in its rack.
 
+pub(crate) mod answers;
+mod holding;
 mod pending;
 mod verdict;
 
-use bytes::Bytes;
-
+pub use self::holding::{Ancestry, Holding, TermStart};
 pub(crate) use self::pending::Pending;
 pub(crate) use self::verdict::Situation;
-use crate::CallerId;
-use crate::limits::MESSAGE_BYTES;
-
-/// A request that needs a place in the order.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
-pub struct Operation {
-    /// The coordinator.
-    pub origin: u64,
-    /// Grows with each request of the coordinator. The leader executes an id at most once.
-    pub id: u64,
-    /// Whether its answer waits until its entry is committed.
-    pub quorum: bool,
-    /// Whether it may change data.
-    pub write: bool,
-    /// The request, in the dialect of the store.
-    pub payload: Bytes,
-    /// A read that may be executed again, whatever its id: no write of its client follows it.
-    pub repeatable: bool,
-    /// A following datacenter answers it without the home. Such a write has no guard against duplicates, so
-    /// it goes to another replica only after [`Reply::NOT_EXECUTED`].
-    pub local: bool,
-}
-
-/// Where the replies to a coordinator go.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Waiter {
-    /// To the replica's own host.
-    Own,
-    /// Back over this connection.
-    Caller(CallerId),
-}
+use crate::interface::{Attempt, CallerId, Now, Operation, Waiter};
 
 /// Who has brought an operation to this replica.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sender {
     Coordinator(Waiter),
     /// A replica in another datacenter: its channel, and the attempt of its subscription.
-    Reader(CallerId, u64),
+    Reader(CallerId, Attempt),
 }
 
-/// What a replica tells a coordinator about its operations.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reply {
-    /// Answers, by the id of their operation.
-    Answers(Vec<(u64, Bytes)>),
-    /// This replica cannot serve: submit all unanswered operations to another.
-    Refused,
-    /// There is no order, and no operation after this id was executed.
-    Returned(u64),
-}
-
-impl Reply {
-    /// The answer to a local operation that this replica will never execute. No store gives an empty answer.
-    pub const NOT_EXECUTED: Bytes = Bytes::new();
-}
-
-/// Cuts requests into lists of a moderate size.
-pub fn in_messages(operations: Vec<Operation>) -> impl Iterator<Item = Vec<Operation>> {
-    let mut rest = operations.into_iter();
-    std::iter::from_fn(move || {
-        let (mut some, mut bytes) = (Vec::new(), 0);
-        while bytes < MESSAGE_BYTES
-            && let Some(operation) = rest.next()
-        {
-            bytes += operation.payload.len();
-            some.push(operation);
-        }
-        (!some.is_empty()).then_some(some)
-    })
+/// An operation as a coordinator has submitted it.
+#[derive(Debug, Clone)]
+pub(crate) struct Submission {
+    pub waiter: Waiter,
+    pub operation: Operation,
+    pub at: Now,
 }

@@ -4,20 +4,23 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
 use super::verdict::{Situation, Verdict};
-use super::{Operation, Reply, Sender};
+use super::{Sender, Submission};
+use crate::interface::{Now, Operation, Reply};
 use crate::log::{Entry, Log, answers_in};
 use crate::message::{Body, DirectAnswer};
 use crate::output::{Outbox, Output};
-use crate::{Dialect, Failure, Now};
+use crate::state::Life;
+use crate::store::{Dialect, Failure};
 
 #[derive(Debug, Clone)]
 struct Waiting {
     operation: Operation,
     since: Duration,
     /// The number of its entry, and the answer in it.
-    outcome: Option<(u64, Bytes)>,
+    outcome: Option<(LogIndex, Bytes)>,
 }
 
 /// The requests of one coordinator, by id.
@@ -47,7 +50,7 @@ impl Queue {
         }
     }
 
-    fn note_answer(&mut self, id: u64, number: u64, reply: Bytes) {
+    fn note_answer(&mut self, id: u64, number: LogIndex, reply: Bytes) {
         if let Ok(at) = self.find(id) {
             self.requests[at].outcome.get_or_insert((number, reply));
         }
@@ -89,7 +92,7 @@ impl Queue {
     fn search(&mut self, origin: u64, log: &Log) {
         let first = self.requests.front().map_or(u64::MAX, |it| it.operation.id);
         let mut is_done = first > log.last_id(origin);
-        for entry in log.after(0).rev() {
+        for entry in log.after(LogIndex::ZERO).rev() {
             if is_done {
                 return;
             }
@@ -116,8 +119,18 @@ impl Pending {
         }
     }
 
+    pub(crate) fn note_direct_answers(&mut self, number: LogIndex, answers: Vec<DirectAnswer>) {
+        for answer in answers {
+            self.note_answer(number, answer);
+        }
+    }
+
+    fn requests(&mut self) -> impl Iterator<Item = &mut Waiting> {
+        self.by_origin.values_mut().flat_map(|it| &mut it.requests)
+    }
+
     /// The first answer stays, so a direct answer replaces the error that stands for it in the log.
-    pub(crate) fn note_answer(&mut self, number: u64, answer: DirectAnswer) {
+    pub(crate) fn note_answer(&mut self, number: LogIndex, answer: DirectAnswer) {
         if let Some(queue) = self.by_origin.get_mut(&answer.origin) {
             queue.note_answer(answer.id, number, answer.reply);
         }
@@ -130,7 +143,7 @@ impl Pending {
             for request in requests.take_while(|it| it.operation.id <= queue.forwarded) {
                 if request.outcome.is_none() && D::is_heavy(&request.operation.payload) {
                     // Entry 0 always counts as committed, so the error leaves at once.
-                    request.outcome = Some((0, D::error(Failure::NotSentAgain)));
+                    request.outcome = Some((LogIndex::ZERO, D::error(Failure::NotSentAgain)));
                 }
             }
         }
@@ -138,33 +151,36 @@ impl Pending {
 
     /// Fails the requests that have no answer, and that must not be executed twice.
     pub(crate) fn give_up_unrepeatable<D: Dialect>(&mut self) {
-        let requests = self.by_origin.values_mut().flat_map(|it| &mut it.requests);
-        for request in requests.filter(|it| !it.operation.repeatable) {
+        for request in self.requests().filter(|it| !it.operation.repeatable) {
             request
                 .outcome
-                .get_or_insert_with(|| (0, D::error(Failure::UnknownOutcome)));
+                .get_or_insert_with(|| (LogIndex::ZERO, D::error(Failure::UnknownOutcome)));
         }
     }
 
-    pub(crate) fn forget_answers_after(&mut self, number: u64) {
-        for request in self
-            .by_origin
-            .values_mut()
-            .flat_map(|queue| &mut queue.requests)
-        {
+    pub(crate) fn forget_answers_after(&mut self, number: LogIndex) {
+        for request in self.requests() {
             request.outcome.take_if(|(entry, _)| *entry > number);
         }
     }
 
+    /// The last leader may have dropped a write, and answered the reads behind it. The next leader executes
+    /// that write, so it must answer those reads again.
     pub(crate) fn forward_again(&mut self) {
-        self.by_origin
-            .values_mut()
-            .for_each(|queue| queue.forwarded = 0);
+        for queue in self.by_origin.values_mut() {
+            queue.forwarded = 0;
+            let requests = queue.requests.iter_mut();
+            let behind = requests.skip_while(|it| it.operation.repeatable || it.outcome.is_some());
+            for read in behind.filter(|it| it.operation.repeatable) {
+                // A request that was given up has entry 0, and stays so.
+                read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
+            }
+        }
     }
 
     /// The log was replaced.
     pub(crate) fn search_again(&mut self) {
-        self.forget_answers_after(0);
+        self.forget_answers_after(LogIndex::ZERO);
         self.by_origin
             .values_mut()
             .for_each(|queue| queue.must_search = true);
@@ -177,6 +193,12 @@ impl Pending {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.by_origin.is_empty()
+    }
+
+    /// Queues a coordinator's operation for the leader.
+    pub(crate) fn accept(&mut self, new: Submission, life: &Life) {
+        let sender = Sender::Coordinator(new.waiter);
+        self.submit(new.at, sender, new.operation, life.last_log());
     }
 
     pub(crate) fn submit(
@@ -261,14 +283,7 @@ impl Pending {
                         .map(|(id, reply)| DirectAnswer { origin, id, reply })
                         .collect();
                     let number = situation.last_answered();
-                    out.relay(
-                        channel,
-                        Body::Direct {
-                            attempt,
-                            number,
-                            answers,
-                        },
-                    );
+                    out.relay(channel, Body::Direct(attempt, number, answers));
                 }
             }
             let Some(oldest) = queue.requests.front() else {

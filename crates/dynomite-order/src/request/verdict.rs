@@ -1,24 +1,48 @@
-//! What a coordinator is told about an operation, and what that promises.
+//! When a coordinator gets the answer to an operation, and what that answer promises.
+//!
+//! The replica that got the operation answers it, whether it leads or not:
+//!
+//! | operation | gets its store's answer when |
+//! |---|---|
+//! | at quorum, or through a reader | this replica's store has executed the entry, and the replica knows that the entry is committed |
+//! | at `DC_ONE` | the same; or before the commit, at a follower that has joined its leader, at a leader that [may execute](crate::leader::Leader::may_execute), or after the order has ended |
+//!
+//! An entry is committed when the stores of a majority of the voters, all admitted, have executed it and the
+//! first entry of the leader's elected term. Only the stores of a durable ring sync first. The [leader](crate::leader::Leader::commit)
+//! counts confirmations, and tells its followers. With two or three voters, a
+//! [follower](crate::follower::Follower::completes_majority) need not be told.
+//!
+//! For example, A leads B and C, and a quorum `SET` arrives at B. A executes it as entry 42. B answers as soon as
+//! its own store has executed 42, because A and B are a majority. With five voters, B waits for A's commit.
+//!
+//! A read waits for the entry of its batch in the same way, in place of Raft's read index.
+//!
+//! Local writes never come here. They wait for no commit, and `local/queues.rs` answers them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
-use super::{Operation, Reply};
-use crate::Failure;
+use crate::interface::{Operation, Reply};
 use crate::limits::{ALONE, TICK};
-use crate::remote::Observations;
+use crate::report::Observations;
 use crate::state::{Life, Role};
+use crate::store::Failure;
 use crate::view::View;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     /// Every later leader has the operation, and reads from this replica's store see it. No other
     /// verdict gives the store's answer to an operation that needs a quorum.
+    ///
+    /// The promise ends where a ring gives data up: in an election [without enough admitted
+    /// voters](crate::rules::admission::are_enough), and when the home is moved by force.
     Final(&'a Bytes),
     /// Reads from this replica's store see the operation, but an election may drop its entry, which
-    /// has this number. This replica then asks the new leader to repeat the write.
-    Tentative(u64, &'a Bytes),
+    /// has this number. This replica then asks the new leader to repeat the write. If both have written
+    /// the key, the leader's value stays.
+    Tentative(LogIndex, &'a Bytes),
     /// Promises nothing: the operation takes effect once or never.
     Failed(Failure),
     /// The same, because the home of this name is out of reach.
@@ -47,8 +71,8 @@ enum Prospect {
 /// The facts about a replica from which all verdicts follow.
 #[derive(Debug)]
 pub(crate) struct Situation {
-    applied: u64,
-    committed: u64,
+    applied: LogIndex,
+    committed: LogIndex,
     prospect: Prospect,
     /// False while an uncommitted entry is likely to be dropped: between two leaders, and at a leader
     /// that may just have been deposed.
@@ -70,16 +94,16 @@ impl Situation {
             Life::Ordered(log) if no_majority => (Prospect::NoMajority, log.committed()),
             Life::Ordered(log) => (Prospect::Commit, log.committed()),
             Life::Ended(log, _) => (Prospect::Ended, log.committed()),
-            Life::Off | Life::Lost { .. } => (Prospect::Unordered, 0),
+            Life::Off | Life::Lost { .. } => (Prospect::Unordered, LogIndex::ZERO),
         };
         // The order is about to begin if all engines want it, even if it has just ended.
-        let stays_off = view.config.wish.is_none() || has_ended && view.config.is_opposed;
+        let stays_off = view.config.desired.is_none() || has_ended && view.config.is_opposed;
         Self {
             applied: view.applied,
             committed,
             prospect,
             answers_tentatively: match view.role {
-                Role::Leader(leader) => leader.may_act_alone(view.now, view.group),
+                Role::Leader(leader) => leader.may_execute(view.now, view.group),
                 Role::Follower(follower) => follower.has_joined(),
                 Role::Reader(_) => false,
                 Role::Waiting => has_ended,
@@ -95,7 +119,7 @@ impl Situation {
     }
 
     /// The last entry whose answers are final.
-    pub(super) fn last_answered(&self) -> u64 {
+    pub(super) fn last_answered(&self) -> LogIndex {
         self.applied.min(self.committed)
     }
 
@@ -108,7 +132,7 @@ impl Situation {
     pub(super) fn verdict<'a>(
         &'a self,
         operation: &Operation,
-        outcome: Option<&'a (u64, Bytes)>,
+        outcome: Option<&'a (LogIndex, Bytes)>,
         last_id: u64,
     ) -> Verdict<'a> {
         // No answer leaves before the own store has the entry, so a client reads its own writes here.
@@ -156,6 +180,7 @@ impl Situation {
 
 #[cfg(test)]
 mod tests {
+
     use super::Prospect::{Commit, Ended, NoMajority};
     use super::Verdict::{Blocks, Failed, Final, Tentative, Waits};
     use super::*;
@@ -170,25 +195,39 @@ mod tests {
         // Prospect, the operation's entry, applied, committed, last id; at quorum, and at `DC_ONE`.
         let cases = [
             (Commit, Some(5), 5, 5, 1, [Final(&reply), Final(&reply)]),
-            (Commit, Some(5), 5, 4, 1, [Waits, Tentative(5, &reply)]),
+            (
+                Commit,
+                Some(5),
+                5,
+                4,
+                1,
+                [Waits, Tentative(LogIndex(5), &reply)],
+            ),
             (Commit, Some(5), 4, 5, 1, [Blocks, Blocks]),
             (Commit, None, 5, 5, 0, [Blocks, Blocks]),
             (Commit, None, 5, 5, 1, [unknown(), unknown()]),
             (NoMajority, Some(5), 5, 5, 1, [Final(&reply), Final(&reply)]),
             (NoMajority, None, 5, 5, 0, [no_quorum(), Waits]),
-            (Ended, Some(5), 5, 4, 1, [no_quorum(), Tentative(5, &reply)]),
+            (
+                Ended,
+                Some(5),
+                5,
+                4,
+                1,
+                [no_quorum(), Tentative(LogIndex(5), &reply)],
+            ),
         ];
         for (prospect, entry, applied, committed, last_id, expected) in cases {
             let situation = Situation {
-                applied,
-                committed,
+                applied: LogIndex(applied),
+                committed: LogIndex(committed),
                 prospect: prospect.clone(),
                 answers_tentatively: true,
                 may_overtake: prospect == NoMajority,
                 is_available: true,
                 patience: Duration::ZERO,
             };
-            let outcome = entry.map(|number| (number, reply.clone()));
+            let outcome = entry.map(|number| (LogIndex(number), reply.clone()));
             let verdicts = [true, false].map(|quorum| {
                 let operation = Operation {
                     local: false,

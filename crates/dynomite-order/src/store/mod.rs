@@ -1,20 +1,12 @@
 //! The seam to the replicated state machine.
 
 mod dialect;
-mod driver;
-mod transaction;
 
 use bytes::Bytes;
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 pub use self::dialect::{Dialect, EffectFormat, Failure, Unit};
-pub(crate) use self::driver::Driver;
-pub(crate) use self::transaction::Owner;
-pub use self::transaction::{
-    Effect, Expiry, KeyWrite, LocalFormat, Outcome, Outcomes, PlainWrite, Step, Ticket,
-    Transaction, WriteKind,
-};
-use crate::{CutId, Now, Operation};
+use crate::interface::{Attempt, CutId, Now, Operation};
 
 /// The data of one replica. No method waits: a store works through its calls in order, and shows its
 /// progress by [`phase`](Self::phase), [`applied`](Self::applied) and its events.
@@ -41,6 +33,9 @@ pub trait Store {
     /// Whether it has executed all that it was sent, and has reported all effects.
     fn is_idle(&self) -> bool;
 
+    /// While it owes an answer: a number that changes whenever it answers anything.
+    fn awaited_answer(&self) -> Option<u64>;
+
     /// Whether [`poll_event`](Self::poll_event) has an event.
     fn has_events(&self) -> bool;
 
@@ -48,10 +43,10 @@ pub trait Store {
     fn poll_event(&mut self) -> Option<StoreEvent>;
 
     /// Called with each tick of the replica. See [`OrderPosition::level`].
-    fn tick(&mut self, is_level: bool);
+    fn tick(&mut self, is_in_sync: bool);
 
     /// Begins to follow. Its data is the result of the entries up to `applied`.
-    fn attach(&mut self, applied: u64);
+    fn attach(&mut self, applied: LogIndex);
 
     /// Begins to lead. Called only while it follows and is idle.
     fn promote(&mut self);
@@ -60,7 +55,7 @@ pub trait Store {
     fn demote(&mut self);
 
     /// Follows again from entry `last`, if all its effects were polled. Called until it does.
-    fn finish_demotion(&mut self, now: Now, last: u64);
+    fn finish_demotion(&mut self, now: Now, last: LogIndex);
 
     /// Leaves the order, and takes writes from others again.
     fn release(&mut self);
@@ -69,16 +64,16 @@ pub trait Store {
     fn reset(&mut self);
 
     /// While it follows: executes the effects of the entries up to `number`.
-    fn feed(&mut self, effects: Vec<Bytes>, number: u64, marking: Marking);
+    fn feed(&mut self, effects: Vec<Bytes>, number: LogIndex, marking: Marking);
 
-    /// While it is detached: reads its bookmark, for [`StoreEvent::Bookmark`].
-    fn read_bookmark(&mut self);
+    /// While it is detached: reads its applied position, for [`StoreEvent::AppliedPosition`].
+    fn read_applied_position(&mut self);
 
     /// While it follows: the last entry that it has executed. `None` in other phases.
-    fn applied(&self) -> Option<u64>;
+    fn applied(&self) -> Option<LogIndex>;
 
     /// While it follows: the entries after `number` were given up, and no longer count as applied.
-    fn rewind_to(&mut self, number: u64);
+    fn rewind_to(&mut self, number: LogIndex);
 
     /// Whether it leads and takes another operation now.
     fn has_room(&self) -> bool;
@@ -102,23 +97,19 @@ pub trait Store {
 
     /// While it is idle at `position`: finds the point for a copy, for [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
-
-    /// `None` if the store can neither keep drafts nor take deliveries.
-    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
-        None
-    }
-
-    /// Executes steps, for [`StoreEvent::Transacted`]. Called only if the store has a [`LocalFormat`].
-    fn transact(&mut self, _ticket: Ticket, _transaction: Transaction) {}
 }
 
-/// What becomes of a store's bookmark with some effects.
+/// What becomes of a store's applied position with some effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Marking {
     Keep,
-    /// The store's files never have an earlier bookmark with any of the effects, or this one without all.
-    Set(Bytes),
-    /// The bookmark goes before the first effect.
+    /// The store's files never have an earlier applied position with any of the effects, or `text` without all.
+    Set {
+        /// The position of files that have only a part of the effects.
+        meanwhile: Option<Bytes>,
+        text: Bytes,
+    },
+    /// The applied position goes before the first effect.
     Remove,
 }
 
@@ -142,7 +133,7 @@ pub enum StorePhase {
     Releasing,
 }
 
-/// What a store observes of itself. It decides which replica leads, never what commits.
+/// What a store observes of itself. Apart from `syncing`, it decides which replica leads, never what commits.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct StoreHealth {
@@ -162,21 +153,43 @@ pub struct StoreHealth {
     pub declines: bool,
     /// Another store or a backup copies it.
     pub is_copied: bool,
+    pub syncing: Syncing,
+}
+
+/// Whether a store has its effects on disk before it reports them, or reports them as applied.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Syncing {
+    #[default]
+    Off,
+    /// Its settings are not read yet, or its files still lack the data of a copy.
+    Soon,
+    Always,
+}
+
+impl Syncing {
+    /// `is_set` is `None` while the settings are unknown.
+    pub fn of(is_set: Option<bool>) -> Self {
+        match is_set {
+            None => Self::Soon,
+            Some(false) => Self::Off,
+            Some(true) => Self::Always,
+        }
+    }
 }
 
 /// The sender of an operation. The store hands it back with the answer.
 #[derive(Debug, Clone, Copy)]
 pub struct Requester {
-    pub(crate) origin: u64,
-    pub(crate) id: u64,
+    pub origin: u64,
+    pub id: u64,
     write: bool,
-    pub(crate) repeatable: bool,
+    pub repeatable: bool,
     /// The attempt of the follower that has forwarded it; `None` for the leader's own request.
-    pub(crate) attempt: Option<u64>,
+    attempt: Option<Attempt>,
 }
 
 impl Requester {
-    pub(crate) fn new(operation: &Operation, attempt: Option<u64>) -> Self {
+    pub(crate) fn new(operation: &Operation, attempt: Option<Attempt>) -> Self {
         Self {
             origin: operation.origin,
             id: operation.id,
@@ -184,6 +197,10 @@ impl Requester {
             repeatable: operation.repeatable,
             attempt,
         }
+    }
+
+    pub(crate) fn attempt(&self) -> Option<Attempt> {
+        self.attempt
     }
 
     /// Whether the operation may change data.
@@ -207,13 +224,15 @@ pub struct StoreCut {
 pub enum StoreEvent {
     /// The store has become a follower. `keys` is its key count, unless it deletes keys on its own.
     Attached { keys: Option<u64> },
-    /// The bookmark that the store has, if any.
-    Bookmark(Option<Bytes>),
+    /// The applied position that the store has, if any.
+    AppliedPosition(Option<Bytes>),
+    /// A request has deleted the applied position of a leading store.
+    PositionErased,
     /// The effects and answers of one batch.
     Executed(Bytes, Vec<(Requester, Bytes)>),
     /// The ticket of a dump, and the effects that restore its keys; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
-    /// The end of a transaction.
+    /// The end of a transaction. The replica passes it on to its extension, in order with the batches.
     Transacted(Ticket, Outcomes),
     /// The outcome of a cut; `None` if it has failed.
     Cut(CutId, Option<StoreCut>),
@@ -226,4 +245,45 @@ pub enum StoreEvent {
     Rejected,
     /// The store is detached, and its data is unknown. `overrun` says that it had open requests.
     Lost { why: String, overrun: bool },
+}
+
+/// The result of one step of a transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    Answer(Bytes),
+    Error(Bytes),
+    Number(u64),
+}
+
+impl Outcome {
+    pub(crate) fn error(&self) -> Option<&Bytes> {
+        match self {
+            Self::Error(error) => Some(error),
+            Self::Answer(_) | Self::Number(_) => None,
+        }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        match self {
+            Self::Number(number) => *number,
+            Self::Answer(_) | Self::Error(_) => 0,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> Bytes {
+        match self {
+            Self::Answer(bytes) | Self::Error(bytes) => bytes.clone(),
+            Self::Number(_) => Bytes::new(),
+        }
+    }
+}
+
+/// One outcome for each step, or the error with which the store has refused them all.
+pub type Outcomes = Result<Vec<Outcome>, Bytes>;
+
+/// Names a transaction that a layer above the consensus has given the store. Only that layer reads the fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ticket {
+    pub generation: u64,
+    pub owner: u8,
 }

@@ -4,6 +4,7 @@
 //! In both, a value is the list of the writes that made it, and each request is answered with the whole
 //! list. So `SET NX` got the lock if its list has one element, and `INCR` drew the length.
 
+mod messages;
 mod model;
 mod replicas;
 mod volume;

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dynomite_protocol::order::{EntryId, Term};
+use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::order::{EntryId, LogIndex, Term};
 
-use crate::admission::Debt;
-use crate::log::{Entry, Span};
+use crate::backlog::{Finding, Job};
+use crate::interface::{NodeId, Recipient};
+use crate::log::{Entry, Run, Span};
 use crate::output::Outbox;
-use crate::volume::{Ballot, Bookmark, Finding, Job, Recipient, Run, Volume};
-use crate::{Backlog, BacklogJob, BacklogPiece, Cursor, Files, Output, VolumeJob};
+use crate::volume::{Debt, HardState, PeerSerial, Volume};
+use crate::{Backlog, BacklogJob, BacklogPiece, Cursor, Files, Output, VolumeJob, record};
 
 const BALLOT: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
@@ -28,7 +30,7 @@ fn cursor(number: u64) -> Cursor {
                 counter: 2,
                 leader: 7,
             },
-            number,
+            number: LogIndex(number),
         },
     }
 }
@@ -48,15 +50,18 @@ fn run(after: u64, last: u64) -> Run {
 fn read(segment: &[u8], after: Cursor) -> Run {
     let mut files = BTreeMap::from([(SEGMENT_NAME.to_owned(), segment.to_vec())]);
     Backlog::open(&files)
-        .carry_out(BacklogJob(Job::Read(Recipient::Own, after)), &mut files)
+        .carry_out(
+            BacklogJob::new(Job::Read(Recipient::Own, after)),
+            &mut files,
+        )
         .map(entries)
         .unwrap()
 }
 
 fn entries(piece: BacklogPiece) -> Run {
-    match piece.0 {
+    match piece.into_finding() {
         Finding::Entries(_, run) => run,
-        Finding::Journal(event) => panic!("{event:?}"),
+        Finding::Extension(event) => panic!("{event:?}"),
     }
 }
 
@@ -73,7 +78,7 @@ fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 #[test]
 fn the_recorded_ballot_opens_and_a_damaged_one_remembers_nothing() {
     let Cursor { history, entry } = cursor(4);
-    let ballot = Ballot {
+    let hard_state = HardState {
         promised: entry.term,
         debt: Some(Debt {
             history,
@@ -81,29 +86,72 @@ fn the_recorded_ballot_opens_and_a_damaged_one_remembers_nothing() {
         }),
         lineage: 5,
     };
-    assert_eq!(Volume::open(BALLOT.into()).ballot().saved(), ballot);
+    assert_eq!(Volume::open(BALLOT.into()).hard_state().saved(), hard_state);
     let mut out = Outbox::default();
-    Volume::open(Bytes::new()).save(ballot, &mut out);
+    Volume::open(Bytes::new()).save(hard_state, &mut out);
     assert_eq!(
         out.pop(),
-        Some(Output::Volume(VolumeJob::SaveBallot(BALLOT.into())))
+        Some(Output::Volume(VolumeJob::SaveHardState(BALLOT.into())))
     );
     for file in damaged(BALLOT) {
         assert_eq!(
-            Volume::open(file.into()).ballot().saved(),
-            Ballot::default()
+            Volume::open(file.into()).hard_state().saved(),
+            HardState::default()
         );
+    }
+}
+
+#[test]
+fn the_recorded_ballot_with_peers_opens_also_in_earlier_releases() {
+    const RECORDED: &[u8] = include_bytes!("recorded/ballot-2");
+    let peers = [PeerSerial {
+        rack: 3,
+        start: NodeId(8),
+        serial: 21,
+    }];
+    let (mut volume, mut out) = (Volume::open(BALLOT.into()), Outbox::default());
+    let hard_state = volume.hard_state().saved();
+    volume.renew_serials(peers.into(), None);
+    volume.save(hard_state, &mut out);
+    assert_eq!(
+        out.pop(),
+        Some(Output::Volume(VolumeJob::SaveHardState(RECORDED.into())))
+    );
+    assert_eq!(Volume::open(RECORDED.into()).hard_state().peers(), peers);
+    assert_eq!(
+        record::unseal(&mut RECORDED.into()),
+        Some((1_u64, hard_state))
+    );
+}
+
+#[test]
+fn the_recorded_bookmark_of_a_durable_leader_outranks_its_followers_only_on_its_own_volume() {
+    let text = include_str!("recorded/bookmark-3").trim_end();
+    let found = AppliedPosition::parse(text.as_bytes()).unwrap();
+    assert_eq!(found.text(), text);
+    let own = found.seen_from(5).unwrap();
+    assert!(own.is_whole() && own.rank() > cursor(u64::from(u32::MAX)).entry);
+    let copy = found.seen_from(6).unwrap();
+    assert_eq!((copy.is_whole(), copy.rank()), (false, cursor(4).entry));
+    for end in 0..text.len() {
+        assert_eq!(AppliedPosition::parse(&text.as_bytes()[..end]), None);
     }
 }
 
 /// Earlier releases take these marks for answers to the request id 0, and ignore them.
 #[test]
 fn the_recorded_marks_of_a_repair_open() {
-    let mut entry = Entry::repairing(2, Bytes::new(), Bytes::new());
+    let mut entry = Entry::repairing(LogIndex(2), Bytes::new(), Bytes::new());
     entry.id = cursor(6).entry;
     entry.set_request_keys(&vec!["xx".into()]);
     assert_eq!(entry.answers, &include_bytes!("recorded/repair-marks")[..]);
-    assert_eq!(entry.repairs(), Some(Span { after: 2, last: 5 }));
+    assert_eq!(
+        entry.repairs(),
+        Some(Span {
+            after: LogIndex(2),
+            last: LogIndex(5)
+        })
+    );
     assert_eq!(entry.request_keys(), ["xx"]);
 }
 
@@ -112,7 +160,7 @@ fn the_recorded_backlog_opens_and_a_damaged_one_ends_early() {
     let mut files = BTreeMap::new();
     let mut backlog = Backlog::open(&files);
     for run in [run(0, 2), run(2, 4)] {
-        backlog.carry_out(BacklogJob(Job::Append(run)), &mut files);
+        backlog.carry_out(BacklogJob::new(Job::Append(run)), &mut files);
     }
     assert_eq!(files[SEGMENT_NAME], SEGMENT);
     assert_eq!(read(SEGMENT, cursor(1)), run(1, 4));
@@ -127,10 +175,13 @@ fn the_recorded_backlog_opens_and_a_damaged_one_ends_early() {
 #[test]
 fn the_recorded_bookmarks_open() {
     for (text, writes) in BOOKMARKS {
-        let bookmark = Bookmark::parse(text.trim_end().as_bytes()).unwrap();
-        assert_eq!((bookmark.lineage, bookmark.position.into()), (5, cursor(4)));
-        assert_eq!(bookmark.position.tally.writes, writes);
-        assert_eq!(bookmark.text(), text.trim_end());
+        let applied_position = AppliedPosition::parse(text.trim_end().as_bytes()).unwrap();
+        assert_eq!(
+            (applied_position.lineage, applied_position.position.into()),
+            (5, cursor(4))
+        );
+        assert_eq!(applied_position.position.tally.writes, writes);
+        assert_eq!(applied_position.text(), text.trim_end());
     }
 }
 
@@ -140,10 +191,14 @@ fn uncommitted_entries_are_read_only_after_a_committed_entry_has_followed_them()
         let mut files = BTreeMap::new();
         let mut backlog = Backlog::open(&files);
         for job in [Job::Hold(run(2, 3)), Job::Hold(run(2, 4))] {
-            backlog.carry_out(BacklogJob(job), &mut files);
+            backlog.carry_out(BacklogJob::new(job), &mut files);
         }
         let (mut backlog, mut next) = (Backlog::open(&files), run(4, 5));
-        let mut carry_out = |job| backlog.carry_out(BacklogJob(job), &mut files).map(entries);
+        let mut carry_out = |job| {
+            backlog
+                .carry_out(BacklogJob::new(job), &mut files)
+                .map(entries)
+        };
         assert_eq!(
             carry_out(Job::Read(Recipient::Own, cursor(2))),
             Some(run(2, 2))
@@ -190,7 +245,7 @@ fn the_backlog_gives_way_as_the_volume_fills() {
     let mut backlog = Backlog::open(&volume);
     let appends = (0..200).map(|number| Job::Append(run(number, number + 1)));
     for job in [Job::Limit(8000)].into_iter().chain(appends) {
-        backlog.carry_out(BacklogJob(job), &mut volume);
+        backlog.carry_out(BacklogJob::new(job), &mut volume);
     }
     assert!((5000..6000).contains(&volume.free()), "{}", volume.free());
     volume.1 = 0;

@@ -1,82 +1,80 @@
 //! What outlasts a restart. The replica does no IO: it hands its host a [`VolumeJob`].
 //!
-//! | | holds | if it is lost or damaged |
-//! |---|---|---|
-//! | `ballot` | the promise, and the data that the replica owes | the node copies, and awaits its admission |
-//! | `bookmark` | the position of the store's files | the node copies |
-//! | `backlog` | the last committed entries | a peer that needs them asks another replica, or copies |
+//! | type | stored as | holds | if it is lost or damaged |
+//! |---|---|---|---|
+//! | [`HardState`] | the file `ballot` | the promise, and the entries that the replica owes | the node copies, and awaits its admission |
+//! | `AppliedPosition` | the store's *bookmark*, at `BOOKMARK_KEY` | the position of the store's files | the node copies |
+//! | [`Backlog`](crate::Backlog) | the files `backlog/*.log` | the last committed entries | a peer that needs them asks another replica, or copies |
 
-mod backlog;
-mod ballot;
-mod bookmark;
-pub(crate) mod record;
+mod hard_state;
 
 use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
 
-pub use self::backlog::{Backlog, BacklogJob, BacklogPiece, Files};
-pub(crate) use self::backlog::{Finding, Job, Recipient, Run};
-pub(crate) use self::ballot::{Ballot, BallotFile};
-pub(crate) use self::bookmark::Bookmark;
+pub(crate) use self::hard_state::{Debt, HardState, HardStateFile, PeerSerial};
+use crate::backlog::Job;
+use crate::interface::Recipient;
 use crate::limits::MESSAGE_BYTES;
-use crate::log::Log;
-use crate::output::Outbox;
-use crate::{Cursor, Output};
-
-/// Work on the volume. A ballot must not wait behind the jobs of the backlog.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum VolumeJob {
-    /// Replace the ballot by these bytes, and then report [`VolumeEvent::BallotSaved`]. They are
-    /// shorter than 512 bytes, and any bytes may follow them in the file.
-    SaveBallot(Bytes),
-    Backlog(BacklogJob),
-}
-
-/// The outcome of a [`VolumeJob`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum VolumeEvent {
-    /// No later start can find an earlier ballot, even after a power cut. It may find none.
-    BallotSaved,
-    Read(BacklogPiece),
-}
+use crate::log::{Cursor, Log, Run};
+use crate::output::{Outbox, Output, VolumeJob};
 
 /// A replica's view of its volume.
 #[derive(Debug, Clone)]
 pub(crate) struct Volume {
-    ballot: BallotFile,
+    hard_state: HardStateFile,
     lineage: u64,
     /// The size that the backlog was last told, and the last entry that it was given.
     limit: Option<u64>,
-    archived: u64,
+    archived: LogIndex,
     /// The first and the last number of the uncommitted entries that it was last given.
-    held: (u64, u64),
+    held: (LogIndex, LogIndex),
     has_recalled: bool,
+    /// The end of the log when the serial last grew for that reason.
+    renewed_at: LogIndex,
 }
 
 impl Volume {
-    pub(crate) fn open(ballot: Bytes) -> Self {
-        let ballot = BallotFile::open(ballot);
+    pub(crate) fn open(hard_state: Bytes) -> Self {
+        let hard_state = HardStateFile::open(hard_state);
         Self {
-            lineage: ballot.saved().lineage,
-            ballot,
+            lineage: hard_state.saved().lineage,
+            hard_state,
             limit: None,
-            archived: 0,
-            held: (0, 0),
+            archived: LogIndex::ZERO,
+            held: Default::default(),
             has_recalled: false,
+            renewed_at: LogIndex::ZERO,
         }
     }
 
-    pub(crate) fn ballot(&self) -> &BallotFile {
-        &self.ballot
+    pub(crate) fn hard_state(&self) -> &HardStateFile {
+        &self.hard_state
     }
 
-    pub(crate) fn ballot_mut(&mut self) -> &mut BallotFile {
-        &mut self.ballot
+    pub(crate) fn note_saved(&mut self) {
+        self.hard_state.note_saved();
     }
 
-    pub(crate) fn save(&mut self, ballot: Ballot, out: &mut Outbox) {
-        if let Some(bytes) = self.ballot.save(ballot) {
-            out.push(Output::Volume(VolumeJob::SaveBallot(bytes)));
+    /// See [`HardStateFile::settle`].
+    pub(crate) fn settle(&mut self) {
+        self.hard_state.settle();
+    }
+
+    /// See [`HardStateFile::is_exposed_by`].
+    pub(crate) fn is_exposed_by(&mut self, known: u64) -> bool {
+        self.hard_state.is_exposed_by(known)
+    }
+
+    pub(crate) fn save(&mut self, hard_state: HardState, out: &mut Outbox) {
+        if let Some(bytes) = self.hard_state.save(hard_state) {
+            out.push(Output::Volume(VolumeJob::SaveHardState(bytes)));
         }
+    }
+
+    /// See [`HardStateFile::note_peers`]. `last` is the end of the log, whenever a new serial may be due.
+    pub(crate) fn renew_serials(&mut self, peers: Vec<PeerSerial>, last: Option<LogIndex>) {
+        let has_grown = last.is_some_and(|it| std::mem::replace(&mut self.renewed_at, it) != it);
+        self.hard_state.note_peers(peers, has_grown);
     }
 
     pub(crate) fn lineage(&self) -> u64 {
@@ -85,22 +83,22 @@ impl Volume {
 
     /// The store has other data, and the replica another log or none.
     pub(crate) fn set_lineage(&mut self, lineage: u64) {
-        (self.lineage, self.archived) = (lineage, 0);
+        (self.lineage, self.archived) = (lineage, LogIndex::ZERO);
     }
 
-    /// Earlier bookmarks are invalid, although the log goes on.
+    /// Earlier applied positions are invalid, although the log goes on.
     pub(crate) fn change_lineage(&mut self, lineage: u64) {
         self.lineage = lineage;
     }
 
     pub(crate) fn set_limit(&mut self, bytes: u64, out: &mut Outbox) {
         if self.limit.replace(bytes) != Some(bytes) {
-            give(Job::Limit(bytes), out);
+            out.give(Job::Limit(bytes));
         }
     }
 
     /// The last entry that the backlog has; `None` without a backlog.
-    pub(crate) fn archived(&self) -> Option<u64> {
+    pub(crate) fn archived(&self) -> Option<LogIndex> {
         (self.limit > Some(0)).then_some(self.archived)
     }
 
@@ -119,8 +117,8 @@ impl Volume {
                 after: log.position_at(self.archived).into(),
                 entries: committed.cloned().collect(),
             };
-            self.archived += run.entries.len() as u64;
-            give(Job::Append(run), out);
+            self.archived = self.archived + run.entries.len() as u64;
+            out.give(Job::Append(run));
         }
     }
 
@@ -135,14 +133,14 @@ impl Volume {
                 after: log.position_at(after).into(),
                 entries: log.after(after).cloned().collect(),
             };
-            give(Job::Hold(run), out);
+            out.give(Job::Hold(run));
         }
     }
 
     /// Asks once for the tally with which the backlog of the last start ends.
     pub(crate) fn recall_tally(&mut self, out: &mut Outbox) {
         if !std::mem::replace(&mut self.has_recalled, true) {
-            give(Job::Recall, out);
+            out.give(Job::Recall);
         }
     }
 
@@ -156,10 +154,6 @@ impl Volume {
         if let Some(log) = log {
             self.archive(log, true, out);
         }
-        give(Job::Read(recipient, after), out);
+        out.give(Job::Read(recipient, after));
     }
-}
-
-pub(crate) fn give(job: Job, out: &mut Outbox) {
-    out.push(Output::Volume(VolumeJob::Backlog(BacklogJob(job))));
 }

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
 use super::FakeCluster;
-use crate::access::{
-    AccessSources, AccessWrite, CertificateFacts, Content, SourceName, SourceObject,
-};
-use crate::cluster::Cluster;
-use crate::observed::Seen;
-use crate::plan::AsSeen;
+use crate::observed::{AccessSources, CertificateFacts, Seen, SourceObject};
+use crate::plan::{AccessWrite, AsSeen, Content};
+use crate::spec::{Cluster, SourceName};
 
 impl FakeCluster {
     /// From now on the operator reads the objects of access.
@@ -82,6 +80,13 @@ impl FakeCluster {
             authorities: vec![ca.to_owned()],
             ..SourceObject::default()
         }
+    }
+
+    pub(super) fn set_owners(&mut self, seen: &AsSeen, owners: &[OwnerReference]) {
+        let name = SourceName::secret(&seen.name);
+        let mut secret = self.source(&name).expect("it was seen").clone();
+        secret.metadata.owner_references = Some(owners.to_vec());
+        self.put_source(&name, Some(secret));
     }
 
     pub(super) fn write_access(&mut self, write: &AccessWrite) {

@@ -6,12 +6,13 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::FakeCluster;
-use crate::api_replies::{Trial, TrialVerdict};
-use crate::backup::tests::storage;
-use crate::digest;
-use crate::observed::{SecretFacts, Seen};
-use crate::plan::{Action, Object, ObjectKind, Resources};
-use crate::trial::{Growth, Obstacle};
+use crate::capabilities::backup::tests::storage;
+use crate::capabilities::restore::tests;
+use crate::helpers::digest;
+use crate::observed::trial::{Growth, Obstacle};
+use crate::observed::{GrowthTrial, Resources, SecretFacts, Seen, Trial, TrialVerdict, ownership};
+use crate::plan::{self, Action, Object};
+use crate::spec::ObjectKind;
 
 impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {
@@ -52,6 +53,7 @@ impl FakeCluster {
                 }));
             }
             Action::WriteAccess(write) => self.write_access(write),
+            Action::SetSecretOwners { seen, owners } => self.set_owners(seen, owners),
             Action::SetFinalizer { present } => {
                 let finalizer = dynomite_api::annotations::FINALIZER.to_owned();
                 self.resource.metadata.finalizers = present.then(|| vec![finalizer]);
@@ -104,12 +106,12 @@ impl FakeCluster {
             Action::MakeRestore(_)
             | Action::WriteRestore { .. }
             | Action::SetRestoreFinalizer { .. } => {
-                crate::restore::tests::act(self, action);
+                tests::act(self, action);
             }
             Action::Event {
                 reason, message, ..
             } => {
-                let event = crate::step::event_digest(reason, message);
+                let event = plan::event_digest(reason, message);
                 self.observed.replies.written_events.insert(event);
             }
         }
@@ -198,7 +200,7 @@ impl FakeCluster {
             TrialVerdict::Refused { why, remedy } => Some(Obstacle { why, remedy }),
             _ => None,
         });
-        self.observed.replies.growth = Some(crate::GrowthTrial {
+        self.observed.replies.growth = Some(GrowthTrial {
             tried: digest(growth),
             at: self.now,
             obstacle,
@@ -213,7 +215,7 @@ impl FakeCluster {
         }
         self.observed.stateful_sets.remove(name);
         for pod in self.observed.pods.values_mut() {
-            if crate::ownership::owned_by(&pod.metadata, uid) {
+            if ownership::owned_by(&pod.metadata, uid) {
                 pod.metadata.owner_references = None;
             }
         }
@@ -260,7 +262,7 @@ impl FakeCluster {
                     .is_some_and(|set| same(&set.metadata))
                 {
                     o.stateful_sets.remove(name);
-                    let owned = |pod: &Pod| crate::ownership::owned_by(&pod.metadata, uid);
+                    let owned = |pod: &Pod| ownership::owned_by(&pod.metadata, uid);
                     let gone: Vec<String> = o
                         .pods
                         .iter()

@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference,
 use serde_json::json;
 
 use super::FakeCluster;
-use crate::cluster::Cluster;
-use crate::digest;
+use crate::helpers::digest;
+use crate::spec::Cluster;
 
 impl FakeCluster {
     /// The `StatefulSet` controller and the kubelet.

@@ -4,6 +4,7 @@ use dynomite_api::contract::{
     DatacenterId, Epoch, HomeFacts, HomeRole, LocalWriteFacts, OrderFacts, OrderPosition,
     OrderRole, ProofKind, RemoteFacts, RemoteLag,
 };
+use dynomite_protocol::rescale::RescaleFacts;
 use dynomite_protocol::store::Release;
 use serde_json::json;
 
@@ -14,6 +15,8 @@ use super::{FakeCluster, Life};
 pub(crate) struct Far {
     pub(crate) epoch: Epoch,
     pub(crate) is_away: bool,
+    /// Whether only a node with a link in its document reaches it.
+    pub(crate) needs_link: bool,
     /// A name for its data. A follower with other data needs a copy.
     pub(crate) data: String,
     pub(crate) lag: RemoteLag,
@@ -71,7 +74,7 @@ impl FakeCluster {
             .store
             .is_none_or(|it| self.stores.release().reads(it).is_ok());
         if life.proof.is_none()
-            && !far.is_away
+            && far.is_heard_by(life)
             && is_readable
             && donors.any(|it| it.remote.is_some())
         {
@@ -81,17 +84,27 @@ impl FakeCluster {
         }
         life.order = far.facts(life).unwrap_or_default();
         life.order.knows_homes = true;
+        life.order.rescale = life.wish().map(|wish| {
+            Box::new(RescaleFacts {
+                map: Some(wish.map.clone()),
+                ..RescaleFacts::default()
+            })
+        });
     }
 }
 
 impl Far {
+    fn is_heard_by(&self, life: &Life) -> bool {
+        !self.is_away && (!self.needs_link || life.desired.iter().any(|it| !it.links.is_empty()))
+    }
+
     fn facts(&self, life: &Life) -> Option<OrderFacts> {
         let desired = life.desired.as_ref()?;
         let (wish, own) = (
             desired.log.home?,
             DatacenterId::of(&desired.node.datacenter),
         );
-        let (is_proven, is_heard) = (life.proof.is_some(), !self.is_away);
+        let (is_proven, is_heard) = (life.proof.is_some(), self.is_heard_by(life));
         let before = life.order.home.clone().unwrap_or_default();
         let claim =
             Some(wish.epoch()).filter(|it| it.home == own && (it.number == 1 || wish.is_forced()));
@@ -111,7 +124,7 @@ impl Far {
         }
         let seen = RemoteFacts {
             datacenter: "far".to_owned(),
-            silent_seconds: self.is_away.then_some(60),
+            silent_seconds: (!is_heard).then_some(60),
             epoch: self.epoch,
             lag: Some(self.lag).filter(|_| is_proven && has_log),
             is_ahead: false,

@@ -156,6 +156,7 @@ impl FakeCluster {
                     ..OrderFacts::default()
                 };
             }
+            life.order.knows_homes = true;
             life.order.rescale = Some(Box::new(facts));
         }
         let has_volume = |id: &Token| {

@@ -5,6 +5,7 @@ use dynomite_api::contract::{
 };
 
 use super::{FakeCluster, Life};
+use crate::capabilities::restore::tests;
 use crate::observed::Seen;
 
 impl FakeCluster {
@@ -32,7 +33,7 @@ impl FakeCluster {
         if let Some(life) = self.lives.get_mut(name) {
             (life.proof, life.warming) = (None, false);
             life.keys = life.files.take().unwrap_or(life.keys);
-            crate::restore::tests::store_ended(life);
+            tests::store_ended(life);
         }
     }
 

@@ -1,16 +1,21 @@
 //! The invariants that every plan of every test must keep.
 
 use super::{FakeCluster, Life, summary};
-use crate::plan::{Action, ObjectKind, Plan};
+use crate::plan::{Action, Plan};
+use crate::ring::{Ring, recreated_ring};
+use crate::spec::ObjectKind;
 
 impl FakeCluster {
     /// Checks the invariants of a plan.
     pub(crate) fn check(&self, plan: &Plan) {
         let disruptive = plan.disruptions();
-        let restored = crate::restore::in_the_way(&self.cluster(), &self.observed).is_some();
-        if !self.cluster().deleting && !restored {
-            assert!(disruptive <= 1, "two disruptions: {:?}", summary(plan));
-        }
+        let stops_ring =
+            || self.in_pass(|it| it.cluster.deleting || it.underway.restore_at_nodes().is_some());
+        assert!(
+            disruptive <= 1 || stops_ring(),
+            "two disruptions: {:?}",
+            summary(plan)
+        );
         for planned in &plan.actions {
             if let Action::Delete {
                 uid, name, kind, ..
@@ -32,7 +37,7 @@ impl FakeCluster {
         };
         let cluster = self.cluster();
         // A ring that never served has nothing to lose, and a lone rack has nobody to keep it.
-        let served = crate::recreated_ring::served_since(&cluster, &self.observed).is_some();
+        let served = recreated_ring::served_since(&cluster, &self.observed).is_some();
         let matters = served && cluster.racks.len() > 1;
         let Some(life) = proven(&pod.to_owned()).filter(|_| matters) else {
             return;
@@ -41,7 +46,7 @@ impl FakeCluster {
         let same = |other: &Life| other.desired.as_ref().map(|d| d.node.token) == token;
         let names = self.lives.keys().filter(|name| *name != pod);
         let stay = names.filter_map(proven).filter(|other| same(other)).count();
-        let ring = crate::ring::Ring::new(&cluster, &self.observed);
+        let ring = Ring::new(&cluster, &self.observed);
         let required = token.map(|token| ring.headroom(&cluster, token, None).required);
         assert!(Some(stay) >= required, "{pod} leaves and {stay} stay");
     }

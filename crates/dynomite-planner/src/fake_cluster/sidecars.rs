@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Awaiting, CompareReport, DesiredMark, Donor, EngineState, FINDING_FILES_SPOILT,
+    Awaiting, Bookmark, CompareReport, DesiredMark, Donor, EngineState, FINDING_FILES_SPOILT,
     FINDING_STORE_FULL, Finding, Grant, NodeDesired, NodePhase, NodeReport, Permission, ProofKind,
     RestoreGoal, RestoreState, StoreFacts, Unproven,
 };
@@ -12,8 +12,8 @@ use k8s_openapi::api::core::v1::PodCondition;
 use serde_json::json;
 
 use super::{FakeCluster, Life};
+use crate::capabilities::restore::tests::{self, Goes};
 use crate::observed::Seen;
-use crate::restore::tests::Goes;
 
 impl FakeCluster {
     /// A document arrives: taken only if it follows the one that is held.
@@ -90,7 +90,7 @@ impl FakeCluster {
         } else {
             Goes::Well
         };
-        if crate::restore::tests::live(life, &desired, goes, self.now) {
+        if tests::live(life, &desired, goes, self.now) {
             return;
         }
         let slow = self.slow.iter().any(|slow| slow == name);
@@ -142,7 +142,7 @@ impl FakeCluster {
     }
 
     /// The sidecar's report and the kubelet's view of it.
-    pub(super) fn report(&mut self, name: &str) {
+    pub(crate) fn report(&mut self, name: &str) {
         let pod = self.observed.pods.get_mut(name).expect("it is there");
         let life = self.lives.entry(name.to_owned()).or_default();
         let status = pod.status.get_or_insert_default();
@@ -243,6 +243,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
         since,
         permission: permission.map(|_| Permission::Open),
         account: life.account.clone(),
+        bookmark: Bookmark::from(life.bookmark),
     });
     let state = if life.proof.is_some() && !held {
         EngineState::Normal

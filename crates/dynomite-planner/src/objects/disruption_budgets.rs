@@ -1,16 +1,13 @@
 //! The disruption budgets: for each token, one eviction at a time in the whole datacenter.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::metadata::{owned, selector};
 use super::seal;
-use crate::cluster::{Cluster, DeclaredRack};
+use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::ring::Ring;
-
-/// The label that Kubernetes gives the pods of a `StatefulSet`: their ordinal.
-pub(crate) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";
+use crate::spec::{Cluster, DeclaredRack};
 
 /// The budgets. A ring of one rack has none: they would block every drain and protect nothing.
 ///
@@ -71,10 +68,7 @@ fn budget(cluster: &Cluster, staying: usize, ordinal: usize) -> PodDisruptionBud
             // Not `maxUnavailable: 1`: that counts the replicas of the whole StatefulSets,
             // of which these pods are a part, and would never allow any.
             min_available: Some(IntOrString::Int(spared)),
-            selector: Some(LabelSelector {
-                match_labels: Some(labels),
-                ..LabelSelector::default()
-            }),
+            selector: Some(super::matching(labels)),
             unhealthy_pod_eviction_policy: Some(unready_pods(cluster).to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),

@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::metadata::owned;
 use super::{pairs, pod, scratch_pod};
-use crate::cluster::Cluster;
-use crate::digest;
+use crate::helpers::digest;
+use crate::spec::Cluster;
 
 /// The pod. Its name changes with its spec, so a result never counts for another image.
 pub(crate) fn image_check(cluster: &Cluster) -> Pod {

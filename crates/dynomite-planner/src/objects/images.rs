@@ -5,9 +5,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Cluster;
-use crate::observed::Observed;
-use crate::ownership::owned_by;
+use crate::observed::{Observed, owned_by};
+use crate::spec::Cluster;
 
 /// The images that come from the operator's installation and not from the spec.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +18,10 @@ pub(crate) struct Images {
     /// `imagePullPolicy` of both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pull_policy: Option<String>,
+    /// Whether the probes allow for a slow sidecar. Earlier images keep their probes, because a pod
+    /// with other probes could not be resized in place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) patient_probes: bool,
 }
 
 impl Images {
@@ -29,7 +32,20 @@ impl Images {
             sidecar: defaults.sidecar_image.clone(),
             engine: defaults.engine_image.clone(),
             pull_policy: defaults.image_pull_policy.clone(),
+            patient_probes: true,
         }
+    }
+
+    /// Seconds for the sidecar's answer about its start or readiness. The engine serves without the
+    /// sidecar, but a frozen pod keeps its clients for this long.
+    pub(super) fn probe_timeout(&self) -> i32 {
+        if self.patient_probes { 5 } else { 2 }
+    }
+
+    /// Seconds for the sidecar's answer about its liveness. The launcher replaces a hung sidecar
+    /// much sooner, and unlike the kubelet it spares a starved sidecar.
+    pub(super) fn liveness_timeout(&self) -> i32 {
+        if self.patient_probes { 30 } else { 5 }
     }
 
     /// The images of a rack: its recorded images, else those of another rack, else the
@@ -39,7 +55,7 @@ impl Images {
         if cluster.approves_upgrade() {
             return fresh;
         }
-        let own = observed.stateful_sets.get(&cluster.rack_name(rack));
+        let own = observed.rack_set(cluster, rack);
         let others = observed.stateful_sets.values();
         let sets = own.into_iter().chain(others);
         let mut sets = sets.filter(|set| owned_by(&set.metadata, &cluster.id.uid));
@@ -60,6 +76,8 @@ fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     };
     let mut images = Images::of_installation(cluster);
     images.sidecar = container("sidecar")?.image.clone()?;
+    let probe = container("sidecar")?.readiness_probe.as_ref();
+    images.patient_probes = probe.and_then(|it| it.timeout_seconds) == Some(images.probe_timeout());
     if cluster.spec.dynomite.image.is_none() {
         images.engine = container("dynomite")?.image.clone()?;
     }
@@ -73,17 +91,26 @@ fn recorded(set: &StatefulSet) -> Option<Images> {
     serde_json::from_str(text).ok()
 }
 
-impl Cluster {
-    /// Whether a person has approved that this operator replaces the pods of an earlier operator.
-    pub(crate) fn approves_upgrade(&self) -> bool {
-        self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use dynomite_api::annotations::ANNOTATION_SHAPE;
+
     use super::*;
-    use crate::fake_cluster::FakeCluster;
+    use crate::fake_cluster::{FakeCluster, resource};
+    use crate::objects::pod;
+    use crate::observed::pod_status::annotation;
+
+    #[test]
+    fn earlier_images_keep_the_shape_of_their_pods() {
+        let mut resource = resource(3, 2);
+        resource.spec.store = dynomite_api::crd::StoreSpec::default();
+        let cluster = FakeCluster::new(resource).cluster();
+        let images = serde_json::from_str(r#"{"sidecar":"operator:1","engine":"operator:1"}"#)
+            .expect("a record of images");
+        let template = pod::template(&cluster, &cluster.racks[0], &images);
+        let shape = annotation(template.metadata.as_ref(), ANNOTATION_SHAPE);
+        assert_eq!(shape.expect("a shape"), "8bef4001eed6dddf16812636af951f1c");
+    }
 
     #[test]
     fn a_damaged_record_of_images_approves_no_upgrade() {

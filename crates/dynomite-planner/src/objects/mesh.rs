@@ -9,8 +9,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::Pairs;
-use crate::pod_status;
+use crate::observed::pod_status;
 use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
 
 /// A mesh that adds a proxy to each pod.
 pub(crate) struct Mesh {
@@ -51,9 +52,12 @@ const MESHES: [Mesh; 2] = [
     },
 ];
 
+/// The declared annotations of a pod, with what its mesh needs.
+///
 /// Adds the ring's ports to those that a person has listed. Peers and operator have their own
 /// mutual TLS, and dial pods by address before they are ready, which a proxy may refuse.
-pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
+pub(super) fn pod_annotations(cluster: &Cluster) -> Pairs {
+    let mut annotations = cluster.spec.pod.annotations.clone();
     let mut add = |key: &str, ports: &[u16]| {
         let listed = annotations.entry(key.to_owned()).or_default();
         let given = listed.split(',').map(|port| port.trim().to_owned());
@@ -61,7 +65,7 @@ pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
         let all: BTreeSet<String> = all.filter(|port| !port.is_empty()).collect();
         *listed = Vec::from_iter(all).join(",");
     };
-    if let Some(mesh) = Mesh::of(kind) {
+    if let Some(mesh) = cluster.spec.mesh.and_then(Mesh::of) {
         for key in mesh.bypass {
             add(key, &[PORT_PEER, PORT_SECURE]);
         }
@@ -69,6 +73,7 @@ pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
             add(key, &[PORT_CLIENT]);
         }
     }
+    annotations
 }
 
 impl Mesh {
@@ -111,6 +116,6 @@ pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
         return error.to_owned();
     }
     format!(
-        "{error}. No node answers: check that no NetworkPolicy and no service mesh, such as Istio with STRICT mutual TLS, keeps the operator from port {PORT_SECURE} of the pods"
+        "{error}. No node answers: check that their machines have processor time to spare, and that no NetworkPolicy and no service mesh, such as Istio with STRICT mutual TLS, keeps the operator from port {PORT_SECURE} of the pods"
     )
 }

@@ -15,11 +15,11 @@ use dynomite_api::crd::GROUP;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
 
-use super::disruption_budgets::LABEL_ORDINAL;
 use super::trial_pod::LABEL_POD;
 use super::{Pairs, mesh, pairs, pod, services};
-use crate::cluster::Cluster;
+use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::reason;
+use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// The labels that a `StatefulSet` sets on its pods, whatever its template says.
@@ -46,15 +46,19 @@ pub(crate) fn owned(cluster: &Cluster, name: String, rack: Option<&str>) -> Obje
         name: Some(name),
         namespace: Some(cluster.id.namespace.clone()),
         labels: Some(labels(cluster, rack)),
-        owner_references: Some(vec![OwnerReference {
-            api_version: format!("{GROUP}/v1alpha1"),
-            kind: "DynomiteCluster".to_owned(),
-            name: cluster.id.name.clone(),
-            uid: cluster.id.uid.clone(),
-            controller: Some(true),
-            block_owner_deletion: Some(true),
-        }]),
+        owner_references: Some(vec![controller(cluster)]),
         ..ObjectMeta::default()
+    }
+}
+
+pub(crate) fn controller(cluster: &Cluster) -> OwnerReference {
+    OwnerReference {
+        api_version: format!("{GROUP}/v1alpha1"),
+        kind: "DynomiteCluster".to_owned(),
+        name: cluster.id.name.clone(),
+        uid: cluster.id.uid.clone(),
+        controller: Some(true),
+        block_owner_deletion: Some(true),
     }
 }
 
@@ -74,10 +78,7 @@ pub(crate) fn notice(cluster: &Cluster) -> Option<Notice> {
         compare("pod.labels", &spec.pod.labels, &labels);
     }
     // A mesh's lists of ports are extended, not overridden.
-    let mut annotations = spec.pod.annotations.clone();
-    if let Some(kind) = spec.mesh {
-        mesh::annotate(&mut annotations, kind);
-    }
+    let annotations = mesh::pod_annotations(cluster);
     compare("pod.annotations", &annotations, &pod::annotations(cluster));
     if let Some(service) = &spec.service {
         compare(

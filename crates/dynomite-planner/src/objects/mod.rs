@@ -19,12 +19,13 @@ mod trial_pod;
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 use serde::Serialize;
 
-use crate::digest;
+use crate::helpers::digest;
 
-pub(crate) use disruption_budgets::{LABEL_ORDINAL, disruption_budgets};
+pub(crate) use disruption_budgets::disruption_budgets;
 pub(crate) use image_check_pod::image_check;
 pub(crate) use images::Images;
 pub(crate) use metadata::{owned, selector};
@@ -43,6 +44,13 @@ pub(crate) fn pairs<const N: usize>(list: [(&str, &str); N]) -> Pairs {
     list.into_iter()
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
+}
+
+fn matching(labels: Pairs) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some(labels),
+        ..LabelSelector::default()
+    }
 }
 
 /// Annotates the object with its digest, so that a removed field is detected too.

@@ -4,12 +4,11 @@ use dynomite_api::crd::RackSpec;
 use k8s_openapi::api::core::v1::{
     Affinity, PodAffinityTerm, PodAntiAffinity, Toleration, WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::Pairs;
-use super::disruption_budgets::LABEL_ORDINAL;
 use super::metadata::selector;
-use crate::cluster::{Cluster, DeclaredRack};
+use crate::observed::pod_status::LABEL_ORDINAL;
+use crate::spec::{Cluster, DeclaredRack};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -35,10 +34,7 @@ pub(super) fn affinity(cluster: &Cluster) -> Affinity {
         weight,
         pod_affinity_term: PodAffinityTerm {
             topology_key: HOSTNAME.to_owned(),
-            label_selector: Some(LabelSelector {
-                match_labels: Some(selector(cluster, None)),
-                ..LabelSelector::default()
-            }),
+            label_selector: Some(super::matching(selector(cluster, None))),
             match_label_keys,
             ..PodAffinityTerm::default()
         },

@@ -23,13 +23,13 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::metadata::selector;
+use super::metadata::{self, selector};
 use super::placement::{affinity, node_selector, tolerations};
-use super::{Images, Pairs, metadata};
-use crate::backup_store::DIR_BACKUPS;
-use crate::cluster::{Cluster, DeclaredRack};
-use crate::object_names::CLAIM;
-use crate::{digest, settings};
+use super::{Images, Pairs};
+use crate::helpers::digest;
+use crate::observed::store_kind;
+use crate::ring::backup_store::DIR_BACKUPS;
+use crate::spec::{CLAIM, Cluster, DeclaredRack, settings};
 
 /// The user and group of our image, and the default for all containers.
 const USER: i64 = 65_532;
@@ -42,6 +42,9 @@ const LAUNCHER_MARGIN: i64 = 5;
 /// The sidecar waits for the operator as long as it takes: a killed sidecar
 /// would not get its desired document sooner.
 const STARTUP_FAILURES: i32 = 1_000_000;
+/// The default for each container. On a busy machine, requests are the shares of the processors. A
+/// copy passes through the sidecar, so the sidecar needs the same share as the store.
+const CPU_REQUEST: &str = "50m";
 
 const RUN: &str = "run";
 const TLS: &str = "tls";
@@ -122,11 +125,8 @@ pub(super) fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
 pub(super) fn annotations(cluster: &Cluster) -> Pairs {
     // Pods have no owner while their StatefulSet is recreated around them.
     let mut annotations = metadata::annotations();
-    annotations.extend(cluster.spec.pod.annotations.clone());
-    if let Some(mesh) = cluster.spec.mesh {
-        super::mesh::annotate(&mut annotations, mesh);
-    }
-    annotations.extend(crate::store_kind::annotation(cluster));
+    annotations.extend(super::mesh::pod_annotations(cluster));
+    annotations.extend(store_kind::annotation(cluster));
     let hash = settings::restart_digest(cluster);
     annotations.insert(ANNOTATION_SETTINGS_HASH.to_owned(), hash);
     annotations.insert(
@@ -213,21 +213,23 @@ pub(super) fn sidecar(cluster: &Cluster, images: &Images) -> Container {
         command: Some(words(&["dynomite-sidecar", "launch", "sidecar"])),
         env: Some(identity()),
         ports: Some(vec![port("rest", PORT_PLAIN), port("sidecar", PORT_SECURE)]),
-        startup_probe: Some(probe(PATH_STARTUP, 1, STARTUP_FAILURES)),
+        startup_probe: Some(probe(
+            PATH_STARTUP,
+            1,
+            images.probe_timeout(),
+            STARTUP_FAILURES,
+        )),
         // One failed answer is enough: the sidecar has already been patient.
         readiness_probe: Some(probe(
             PATH_READY,
             cluster.spec.health.probe_period_seconds,
+            images.probe_timeout(),
             1,
         )),
-        liveness_probe: Some(Probe {
-            timeout_seconds: Some(5),
-            ..probe(PATH_LIVE, 5, 6)
-        }),
+        liveness_probe: Some(probe(PATH_LIVE, 5, images.liveness_timeout(), 6)),
         resources: Some(resources(
             cluster.spec.pod.sidecar_resources.as_ref(),
-            "10m",
-            "32Mi",
+            "64Mi",
         )),
         security_context: Some(security()),
         volume_mounts: Some(sidecar_mounts(cluster)),
@@ -321,11 +323,7 @@ pub(super) fn store(cluster: &Cluster) -> Container {
         image: Some(cluster.spec.store.image.clone()),
         command: Some(launch(cluster, "store", &program)),
         env: Some(identity()),
-        resources: Some(resources(
-            cluster.spec.store.resources.as_ref(),
-            "50m",
-            "128Mi",
-        )),
+        resources: Some(resources(cluster.spec.store.resources.as_ref(), "128Mi")),
         security_context: Some(security()),
         volume_mounts: Some(vec![mount(RUN, DIR_RUN), mount(CLAIM, DIR_DATA)]),
         ..Container::default()
@@ -362,11 +360,7 @@ fn engine(cluster: &Cluster, images: &Images) -> Container {
             port(cluster.store.kind.client_protocol().name, PORT_CLIENT),
             port("peer", PORT_PEER),
         ]),
-        resources: Some(resources(
-            cluster.spec.dynomite.resources.as_ref(),
-            "50m",
-            "64Mi",
-        )),
+        resources: Some(resources(cluster.spec.dynomite.resources.as_ref(), "96Mi")),
         security_context: Some(security()),
         volume_mounts: Some(mounts),
         ..Container::default()
@@ -415,20 +409,17 @@ fn field_of_pod(name: &str, path: &str) -> EnvVar {
     }
 }
 
-/// The declared resources, or requests that let a small ring run anywhere. There are no default
-/// limits: they depend on the data.
-fn resources(
-    given: Option<&ResourceRequirements>,
-    cpu: &str,
-    memory: &str,
-) -> ResourceRequirements {
-    given.cloned().unwrap_or_else(|| ResourceRequirements {
-        requests: Some(BTreeMap::from([
-            ("cpu".to_owned(), Quantity(cpu.to_owned())),
-            ("memory".to_owned(), Quantity(memory.to_owned())),
-        ])),
-        ..ResourceRequirements::default()
-    })
+/// The declared resources, with a default request for each resource that they leave out. Kubernetes
+/// takes a limit without a request as the request. There are no default limits: they depend on the data.
+fn resources(given: Option<&ResourceRequirements>, memory: &str) -> ResourceRequirements {
+    let mut all = given.cloned().unwrap_or_default();
+    for (name, amount) in [("cpu", CPU_REQUEST), ("memory", memory)] {
+        if all.limits.as_ref().is_none_or(|it| !it.contains_key(name)) {
+            let request = all.requests.get_or_insert_default().entry(name.to_owned());
+            request.or_insert_with(|| Quantity(amount.to_owned()));
+        }
+    }
+    all
 }
 
 fn port(name: &str, number: u16) -> ContainerPort {
@@ -440,7 +431,7 @@ fn port(name: &str, number: u16) -> ContainerPort {
     }
 }
 
-fn probe(path: &str, period: i32, failures: i32) -> Probe {
+fn probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.to_owned()),
@@ -448,7 +439,7 @@ fn probe(path: &str, period: i32, failures: i32) -> Probe {
             ..HTTPGetAction::default()
         }),
         period_seconds: Some(period),
-        timeout_seconds: Some(2),
+        timeout_seconds: Some(timeout),
         failure_threshold: Some(failures),
         ..Probe::default()
     }

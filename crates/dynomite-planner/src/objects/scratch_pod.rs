@@ -18,10 +18,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
-use super::pod::{identity_of, pod_security, some, store, volumes, words};
-use super::{Images, pairs, pod};
-use crate::cluster::Cluster;
-use crate::object_names::CLAIM;
+use super::pod::{self, identity_of, pod_security, some, store, volumes, words};
+use super::{Images, pairs};
+use crate::spec::{CLAIM, Cluster};
 
 /// The longest life of the pod, in seconds. It matters only if the operator is gone.
 const LIFE: i64 = 24 * 3600;
@@ -46,16 +45,12 @@ pub(crate) fn scratch(
         (LABEL_MANAGED_BY, FIELD_MANAGER),
         (LABEL_COMPONENT, "scratch"),
     ]));
-    let mut annotations = cluster.spec.pod.annotations.clone();
-    if let Some(mesh) = cluster.spec.mesh {
-        super::mesh::annotate(&mut annotations, mesh);
-    }
     Pod {
         metadata: ObjectMeta {
             name: Some(cluster.scratch_pod()),
             namespace: Some(cluster.id.namespace.clone()),
             labels: Some(labels),
-            annotations: Some(annotations),
+            annotations: Some(super::mesh::pod_annotations(cluster)),
             owner_references: Some(vec![OwnerReference {
                 api_version: format!("{GROUP}/v1alpha1"),
                 kind: "DynomiteBackup".to_owned(),
@@ -170,6 +165,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
+    use crate::objects;
 
     #[test]
     fn nothing_that_selects_nodes_selects_it_and_it_goes_with_its_backup() {
@@ -180,7 +176,7 @@ mod tests {
         backup.metadata.uid = Some("uid".to_owned());
         let pod = scratch(&cluster, &images, &backup, 1000);
         let labels = pod.metadata.labels.expect("it has some");
-        for (key, value) in super::super::selector(&cluster, None) {
+        for (key, value) in objects::selector(&cluster, None) {
             if key == LABEL_NAME {
                 assert_ne!(labels[&key], value);
             }

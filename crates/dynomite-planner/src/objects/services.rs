@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::metadata::{owned, selector};
 use super::seal;
-use crate::cluster::Cluster;
 use crate::reason;
-use crate::ring::Ring;
+use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
 use crate::wait::Notice;
 
 pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
@@ -56,13 +56,13 @@ pub(crate) fn single_stack_notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<
     if cluster.spec.service.as_ref()?.ip_family_policy? == IpFamilyPolicy::SingleStack {
         return None;
     }
-    let mut pods = ring.nodes.iter().filter_map(|node| node.pod?.spec.as_ref());
+    let mut pods = ring.nodes.iter().filter_map(Node::pod_spec);
     let outdated = pods.any(|pod| {
         let mut variables = pod.containers.iter().flat_map(|c| c.env.iter().flatten());
         !variables.any(|variable| variable.name == env::POD_IPS)
     });
     outdated.then(|| {
-        let message = "spec.service.ipFamilyPolicy asks for both address families, but pods of an earlier operator may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval";
+        let message = "spec.service.ipFamilyPolicy asks for both address families, but pods that are older than the operator may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval";
         Notice::informs(reason::SINGLE_STACK_PODS, message)
     })
 }
@@ -116,6 +116,7 @@ fn gateway(cluster: &Cluster) -> Service {
     let ranges = declared.load_balancer_source_ranges;
     let spec = ServiceSpec {
         type_: declared.type_.and_then(name_of),
+        external_traffic_policy: declared.external_traffic_policy.and_then(name_of),
         load_balancer_source_ranges: (!ranges.is_empty()).then_some(ranges),
         publish_not_ready_addresses: Some(true),
         selector: Some(selector(cluster, None)),
@@ -128,12 +129,11 @@ fn gateway(cluster: &Cluster) -> Service {
 }
 
 fn service(metadata: ObjectMeta, spec: ServiceSpec) -> Service {
-    let service = Service {
+    seal(Service {
         metadata,
         spec: Some(spec),
         ..Service::default()
-    };
-    seal(service)
+    })
 }
 
 /// The ports for clients: the store's protocol, and the REST paths that Netflix's Dyno client reads.
@@ -144,13 +144,14 @@ fn client_ports(cluster: &Cluster) -> Vec<ServicePort> {
     ]
 }
 
-/// A port that leads to the container port of the same name.
+/// The target is a number, because the sidecar is an init container. AWS's load balancer controller
+/// finds the named ports of such a container only from 2.13.4.
 fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
         port: i32::from(number),
         protocol: Some("TCP".to_owned()),
-        target_port: Some(IntOrString::String(name.to_owned())),
+        target_port: Some(IntOrString::Int(number.into())),
         ..ServicePort::default()
     }
 }
@@ -163,7 +164,24 @@ pub fn knows_same_zone(major: &str, minor: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::fake_cluster::FakeCluster;
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::fake_cluster::{FakeCluster, resource};
+
+    #[test]
+    fn load_balancers_find_the_ports_and_can_keep_the_address_of_a_peer() {
+        let mut world = FakeCluster::new(resource(1, 1));
+        let declared = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
+        world.edit(|spec| spec.gateway = from_value(declared).expect("a gateway"));
+        let spec = gateway(&world.cluster()).spec.expect("a spec");
+        assert_eq!(spec.external_traffic_policy.as_deref(), Some("Local"));
+        for service in services(&world.cluster()) {
+            for port in service.spec.and_then(|spec| spec.ports).expect("ports") {
+                assert_eq!(port.target_port, Some(IntOrString::Int(port.port)));
+            }
+        }
+    }
 
     #[test]
     fn a_service_names_its_preference_as_the_api_server_knows_it_and_is_written_once() {

@@ -14,18 +14,16 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, PodTemplateSpec, VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::metadata::{owned, selector};
 use super::template_origin::{self, TemplateOrigin};
 use super::{Images, pod, seal};
-use crate::cluster::{Cluster, DeclaredRack};
-use crate::object_names::CLAIM;
-use crate::observed::Observed;
-use crate::pod_blockers::try_again;
-use crate::provisioning::volume_size;
-use crate::rescale::Groups;
-use crate::tokens::Tokens;
+use crate::observed::pod_blockers::try_again;
+use crate::observed::{Observed, pod_status};
+use crate::ring::rescale::Groups;
+use crate::ring::tokens::Tokens;
+use crate::spec::{CLAIM, Cluster, DeclaredRack};
 
 /// Old revisions that are kept: enough to see what a roll came from.
 const REVISIONS: i32 = 3;
@@ -63,10 +61,7 @@ pub(crate) fn stateful_set(
         spec: Some(StatefulSetSpec {
             replicas: i32::try_from(tokens.by_ordinal.len()).ok(),
             service_name: Some(cluster.nodes_service()),
-            selector: LabelSelector {
-                match_labels: Some(selector(cluster, Some(&rack.name))),
-                ..LabelSelector::default()
-            },
+            selector: super::matching(selector(cluster, Some(&rack.name))),
             // All nodes of a ring come up together and wait for each other.
             pod_management_policy: Some("Parallel".to_owned()),
             update_strategy: Some(StatefulSetUpdateStrategy {
@@ -156,7 +151,7 @@ fn claim_template(
 
 /// The size a `StatefulSet` asks for each new volume.
 pub(crate) fn template_size(set: &StatefulSet) -> Option<Quantity> {
-    volume_size::asks(claim_of(set)?).cloned()
+    pod_status::claim_request(claim_of(set)?).cloned()
 }
 
 /// The `StorageClass` it names for them.
@@ -175,12 +170,13 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource};
+    use crate::ring::{backup_store, tokens};
 
     fn rendered(world: &FakeCluster) -> Value {
         let cluster = world.cluster();
         let rack = &cluster.racks[0];
         let template = Template::of(&cluster, &world.observed, rack);
-        let tokens = crate::tokens::resolve(&cluster, &world.observed);
+        let tokens = tokens::resolve(&cluster, &world.observed);
         let set = stateful_set(
             &cluster,
             &world.observed,
@@ -279,7 +275,7 @@ mod tests {
         };
         let who: Vec<&Value> = containers.filter(sees).map(|c| &c["name"]).collect();
         assert_eq!(who, ["sidecar"]);
-        let place = crate::backup_store::place_with(&world.cluster(), "minio", String::new());
+        let place = backup_store::place_with(&world.cluster(), "minio", String::new());
         let place = serde_json::to_value(place.expect("it is known")).expect("it serialises");
         let identity = &place["provider"]["s3"]["identity"];
         assert_eq!(identity["tokenFile"], "/etc/dynomite/identity/minio");
@@ -312,6 +308,33 @@ mod tests {
             golden == text,
             "the StatefulSet differs from {path}:\n{text}"
         );
+    }
+
+    #[test]
+    fn each_resource_gets_its_default_by_itself() {
+        for (given, requests) in [
+            (json!({}), json!({"cpu": "50m", "memory": "128Mi"})),
+            (json!({"limits": {"memory": "64Mi"}}), json!({"cpu": "50m"})),
+            (
+                json!({"limits": {"cpu": "20m"}}),
+                json!({"memory": "128Mi"}),
+            ),
+            (
+                json!({"requests": {"cpu": "0"}}),
+                json!({"cpu": "0", "memory": "128Mi"}),
+            ),
+            (
+                json!({"limits": {"cpu": "1", "memory": "1Gi"}}),
+                Value::Null,
+            ),
+        ] {
+            let mut world = FakeCluster::new(resource(3, 1));
+            world.resource.spec.store.resources =
+                serde_json::from_value(given.clone()).expect("resources");
+            let store = &rendered(&world)["spec"]["template"]["spec"]["containers"][0];
+            assert_eq!(store["resources"]["requests"], requests, "{given}");
+            assert_eq!(store["resources"]["limits"], given["limits"]);
+        }
     }
 
     #[test]

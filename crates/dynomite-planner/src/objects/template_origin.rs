@@ -17,10 +17,9 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
-use crate::cluster::{Cluster, DeclaredRack, Defaults};
-use crate::observed::Observed;
-use crate::ownership::owned_by;
-use crate::{digest, settings};
+use crate::helpers::digest;
+use crate::observed::{Observed, owned_by};
+use crate::spec::{Cluster, DeclaredRack, Defaults, settings};
 
 /// Digests of a template and of its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +102,11 @@ impl TemplateOrigin {
             node_selector: declared.map(|rack| &rack.node_selector),
             tolerations: declared.map(|rack| &rack.tolerations),
             pod: &spec.pod,
-            images,
+            // The first release had no such flag.
+            images: &Images {
+                patient_probes: false,
+                ..images.clone()
+            },
             engine_image: spec.dynomite.image.as_ref(),
             engine_resources: spec.dynomite.resources.as_ref(),
             store_image: &spec.store.image,
@@ -149,18 +152,15 @@ pub(crate) fn held(
     if cluster.approves_upgrade() {
         return None;
     }
-    let existing = observed.stateful_sets.get(&cluster.rack_name(&rack.name))?;
+    let existing = observed.rack_set(cluster, &rack.name)?;
     let origin = TemplateOrigin::recorded(existing)
         .filter(|_| owned_by(&existing.metadata, &cluster.id.uid))?;
-    let present = existing.spec.as_ref().map(|spec| &spec.template);
+    let present = &existing.spec.as_ref()?.template;
     let upgraded = origin.template != fresh.template
         && origin.program != fresh.program
         && origin.inputs == fresh.inputs
-        && present.is_some_and(|present| for_backups(present) == for_backups(template));
-    upgraded.then(|| {
-        let template = existing.spec.clone().unwrap_or_default().template;
-        (template, origin)
-    })
+        && for_backups(present) == for_backups(template);
+    upgraded.then(|| (present.clone(), origin))
 }
 
 /// The service account and the volumes for backups. The recorded inputs do not cover them.
@@ -183,15 +183,16 @@ fn for_backups(template: &PodTemplateSpec) -> (Option<&str>, Vec<&Volume>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_cluster;
 
     #[test]
     fn the_reference_is_a_ring_and_pods_are_made_from_it() {
         let resource = serde_json::from_str(REFERENCE).expect("a resource");
-        let defaults = crate::fake_cluster::defaults();
+        let defaults = fake_cluster::defaults();
         Cluster::new(&resource, &defaults).expect("a valid one");
         let templates = reference_templates().expect("templates");
         let text = serde_json::to_string(&templates).expect("JSON");
-        for default in ["apps.kubernetes.io/pod-index", "\"32Mi\"", "65532"] {
+        for default in ["apps.kubernetes.io/pod-index", "\"96Mi\"", "65532"] {
             assert!(
                 text.contains(default),
                 "no variant has the default {default}"

@@ -5,15 +5,15 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::metadata::labels;
-use super::{metadata, pairs, seal};
-use crate::cluster::Cluster;
-use crate::hash_tag::{self, PLACEMENT_KEY};
-use crate::observed::Observed;
-use crate::recreated_ring::ignores_old_record;
-use crate::rescale::Record;
+use super::metadata::{self, labels};
+use super::{pairs, seal};
+use crate::observed::{Observed, store_kind};
 use crate::ring::Ring;
-use crate::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
+use crate::ring::hash_tag::{self, PLACEMENT_KEY};
+use crate::ring::recreated_ring::ignores_old_record;
+use crate::ring::rescale::Record;
+use crate::ring::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
+use crate::spec::Cluster;
 
 /// The record; it has no owner, so that it stays when the cluster goes.
 pub(crate) fn token_record(
@@ -75,7 +75,7 @@ fn build(
     };
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
     let mut annotations = metadata::annotations();
-    annotations.extend(crate::store_kind::annotation(cluster));
+    annotations.extend(store_kind::annotation(cluster));
     if let Some(since) = served_since {
         annotations.insert(ANNOTATION_SERVED_SINCE.to_owned(), since.to_string());
     }
@@ -93,9 +93,8 @@ fn build(
     let mut map = seal(map);
     // Any ring that has served may have begun a change of size, which a stale write must not undo.
     let seen = observed
-        .config_maps
-        .get(&cluster.token_record())
-        .filter(|_| ring.served_since.is_some());
+        .token_record(cluster)
+        .filter(|_| ring.served_since.is_some() || rescaled.is_some());
     map.metadata.resource_version = seen.and_then(|it| it.metadata.resource_version.clone());
     map
 }

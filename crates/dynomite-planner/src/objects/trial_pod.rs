@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 
-use super::disruption_budgets::LABEL_ORDINAL;
-use crate::cluster::Cluster;
+use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::ring::Node;
+use crate::spec::Cluster;
 
 /// The label by which a `StatefulSet` names each of its pods.
 pub(super) const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";

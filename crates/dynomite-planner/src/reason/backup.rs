@@ -73,12 +73,16 @@ pub(crate) const NO_SUCH_NODE: &str = "NoSuchNode";
 pub(crate) const NO_SUCH_STORE: &str = "NoSuchStore";
 /// The restore cannot be rolled back.
 pub(crate) const NO_WAY_BACK: &str = "NoWayBack";
+/// The node that worked on a token is gone or has restarted. The work begins again.
+pub(crate) const NODE_LOST: &str = "NodeLost";
 /// Some nodes did not stop serving or copying for the restore.
 pub(crate) const NOT_AT_REST: &str = "NotAtRest";
 /// The encryption key is wrong, or the backup is damaged.
 pub(crate) const NOT_DECRYPTED: &str = "NotDecrypted";
 /// Retention could not delete expired backups.
 pub(crate) const NOT_DELETED: &str = "NotDeleted";
+/// A store did not load the backup. Its log says why.
+pub(crate) const NOT_LOADED: &str = "NotLoaded";
 /// A node did not confirm its restored data in time.
 pub(crate) const NOT_PROVEN: &str = "NotProven";
 /// The download for a token failed too often. The ring keeps its data.

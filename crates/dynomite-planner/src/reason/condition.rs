@@ -40,10 +40,17 @@ pub(crate) const CLASSICAL: &str = "Classical";
 pub(crate) const SINGLE_RACK: &str = "SingleRack";
 /// `OneOrder`: the ring is changing to one leader for each token.
 pub(crate) const BEGINNING: &str = "Beginning";
-/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader.
+/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader. For `Durable`, it does not
+/// know that field.
 pub(crate) const ENGINE_UNAWARE: &str = "EngineUnaware";
 /// `OneOrder`: a node cannot begin to follow a leader. The message says why.
 pub(crate) const OBSTACLE: &str = "Obstacle";
+/// `Durable`: a write is acknowledged when a majority has it on disk.
+pub(crate) const SYNCED: &str = "Synced";
+/// `Durable`: a voter may lose a write that it confirms. The message names the node and the cause.
+pub(crate) const NOT_SYNCING: &str = "NotSyncing";
+/// `Durable`: the ring follows a home, which decides what a write survives.
+pub(crate) const FOLLOWS_HOME: &str = "FollowsHome";
 /// `Closed`: clients need a password and TLS, and peers need mutual TLS.
 pub(crate) const ALL_CLOSED: &str = "AllClosed";
 /// `Closed`: the ring demands passwords or TLS, but not everywhere.

@@ -51,8 +51,11 @@ pub(crate) const CRASH_LOOP: &str = "CrashLoop";
 pub(crate) const DATACENTER_BEHIND: &str = "DatacenterBehind";
 /// A linked datacenter is not heard.
 pub(crate) const DATACENTER_UNREACHABLE: &str = "DatacenterUnreachable";
-/// `spec.home` would replace this ring's data, and waits for your consent.
+/// `spec.home` would replace the data of this ring or of other datacenters, and waits for your consent.
+/// Also a Warning Event, when a restore begins at a home.
 pub(crate) const DATA_WOULD_BE_REPLACED: &str = "DataWouldBeReplaced";
+/// `spec.home.detached` has closed the links, so the ring refuses writes.
+pub(crate) const DETACHED: &str = "Detached";
 /// A disruption budget refuses the eviction of a pod.
 pub(crate) const DISRUPTION_BUDGET: &str = "DisruptionBudget";
 /// A node rejected its new configuration and keeps the old one.
@@ -75,7 +78,7 @@ pub(crate) const HIBERNATING: &str = "Hibernating";
 pub(crate) const HIBERNATION_WAITS: &str = "HibernationWaits";
 /// The home lacks data that another datacenter may have. Promote that datacenter, or accept the loss.
 pub(crate) const HOME_EMPTY: &str = "HomeEmpty";
-/// `spec.home` waits for a node that is too old, silent or behind. Or the ring has changed its size.
+/// `spec.home` waits for a node that is too old, silent or behind. Or it waits for a change of size, or for a copy of the home.
 pub(crate) const HOME_HELD_BACK: &str = "HomeHeldBack";
 /// `spec.home` differs from the home that is in force.
 pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
@@ -180,7 +183,7 @@ pub(crate) const REPLICA_MISSING: &str = "ReplicaMissing";
 pub(crate) const REPLICAS_DIFFER: &str = "ReplicasDiffer";
 /// `spec.rescale.paused` holds a change of size.
 pub(crate) const RESCALE_PAUSED: &str = "RescalePaused";
-/// The ring cannot move keys: it is classical, has a home, or runs a foreign or old engine or sidecar.
+/// The ring cannot move keys: it is classical, is linked, or runs a foreign or old engine or sidecar.
 pub(crate) const RESCALE_UNSUPPORTED: &str = "RescaleUnsupported";
 /// The ring changes its size. The message says what it does, or waits for.
 pub(crate) const RESCALING: &str = "Rescaling";

@@ -1,7 +1,7 @@
 //! A rack that left the spec stays until the declared racks have all its data, and have saved it.
 
 use super::{Node, Ring};
-use crate::cluster::Cluster;
+use crate::spec::Cluster;
 
 /// Why the declared racks may lack data.
 pub(crate) enum Gap<'r> {
@@ -37,8 +37,7 @@ pub(crate) fn have_all<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Result<(), 
         if may_lack || ring.sync.cut_off_from(name).is_some() {
             return Err(Gap::CutOff(node));
         }
-        let kept = node.report.as_ref().is_ok_and(|report| report.proof.before);
-        if cluster.persistent() && !kept {
+        if cluster.persistent() && !node.has_proven_files() {
             return Err(Gap::NotOnDisk(node));
         }
     }

@@ -2,9 +2,8 @@
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
-use crate::observed::Observed;
-use crate::pod_blockers::{self, Blocker};
-use crate::pod_status;
+use crate::observed::pod_blockers::{self, Blocker};
+use crate::observed::{Observed, pod_status};
 use crate::reason;
 
 /// Whether a pod is not ready because of its Kubernetes node.

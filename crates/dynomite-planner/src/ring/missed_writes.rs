@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 
-use crate::pod_status::may_run;
-use crate::ring::standing::{self, Judged, Standing};
-use crate::ring::{Node, rejection};
+use super::standing::{self, Judged, Standing};
+use super::{Node, rejection};
+use crate::observed::pod_status::may_run;
 
 /// How long a coordinator must have been silent before what it sent last counts
 /// as all it ever sent: an engine that restarts connects again in that time.
@@ -47,7 +47,7 @@ pub struct SyncState {
 }
 
 /// A node that lacks writes which a replica has, for good.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
     /// The replica it is to be made equal to; empty for the home in another datacenter.
     pub reference: String,
@@ -68,12 +68,8 @@ impl Behind {
     /// A node that cannot continue the log of the home.
     pub(super) fn home() -> Self {
         Self {
-            reference: String::new(),
             lacks: 1,
-            drops: 0,
-            other_base: false,
-            outvoted: false,
-            rejection: None,
+            ..Self::default()
         }
     }
 
@@ -212,11 +208,7 @@ impl SyncState {
             if is_older && !report.features.is_empty() {
                 let behind = Behind {
                     reference: reference.clone(),
-                    lacks: 0,
-                    drops: 0,
-                    other_base: false,
-                    outvoted: false,
-                    rejection: None,
+                    ..Behind::default()
                 };
                 self.behind.insert(name.clone(), behind);
             }
@@ -352,9 +344,7 @@ impl SyncState {
                     reference: replicas[reference].name.to_owned(),
                     lacks: most,
                     drops,
-                    other_base: false,
-                    outvoted: false,
-                    rejection: None,
+                    ..Behind::default()
                 };
                 self.behind.insert(own.name.to_owned(), behind);
             }
@@ -406,6 +396,7 @@ struct Lacks {
 }
 
 /// The engines that coordinate writes now.
+#[derive(Default)]
 struct Coordinators {
     /// The node and the engine's age in seconds, by incarnation.
     live: BTreeMap<String, (String, u64)>,
@@ -417,10 +408,7 @@ impl Coordinators {
     /// The engines of declared and leaving racks. Other pods, such as a hanging pod of a deleted
     /// rack, do not delay the verdict: the nodes that they still write to hear them.
     fn new(nodes: &[Node<'_>]) -> Self {
-        let mut known = Self {
-            live: BTreeMap::new(),
-            unknown: false,
-        };
+        let mut known = Self::default();
         for node in nodes {
             match &node.report {
                 Ok(report) => match &report.engine {

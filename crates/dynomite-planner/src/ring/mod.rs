@@ -4,45 +4,59 @@
 //! which replica they copy. `quorum_racks` adds which racks count, and
 //! `machine` which machines are down. `handover` looks at racks that leave.
 //! `votes` adds which replicas count for a majority in one order.
+//!
+//! `tokens`, `hash_tag`, `rescale` and `access` read the ring's records. `write_order`, `durability`,
+//! `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
 
+pub(crate) mod access;
+pub(crate) mod backup_store;
+pub(crate) mod durability;
 pub(crate) mod handover;
+pub(crate) mod hash_tag;
+pub(crate) mod home;
 mod machine;
 pub(crate) mod missed_writes;
 pub(crate) mod quorum_racks;
+mod readiness;
+pub(crate) mod recreated_ring;
 pub(crate) mod rejection;
-mod releases;
+pub(crate) mod releases;
+pub(crate) mod remotes;
+pub(crate) mod rescale;
 mod standing;
+pub(crate) mod tokens;
 mod votes;
+pub(crate) mod write_order;
 
 use std::borrow::Cow;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{
-    DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING, FINDING_FILES_SPOILT,
-    FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL,
-    FINDING_STORE_HANGS, FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_PEER, PORT_SECURE,
-    Peer, ProofKind, StoreFacts,
+    CompareReport, DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
+    FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
+    FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
+    NodePhase, NodeReport, PORT_PEER, PORT_SECURE, Peer, ProofKind, StoreFacts, WarmUpProgress,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use kube::ResourceExt;
 
-use crate::access::RingAccess;
-use crate::cluster::{Cluster, DeclaredRack};
-use crate::home::Home;
-use crate::observed::{Observed, Seen};
-use crate::ownership::{controller_uid, is_ours, owned_by};
-use crate::plan::ObjectKind;
-use crate::pod_blockers::{self, Blocker};
-use crate::pod_status::{self, may_run};
-use crate::recreated_ring;
-use crate::rescale::RescaleState;
-use crate::ring::missed_writes::SyncState;
-use crate::ring::quorum_racks::Counted;
-use crate::tokens::{self, Tokens};
+use crate::observed::pod_blockers::{self, Blocker};
+use crate::observed::pod_status::{self, may_run};
+use crate::observed::{Observed, Seen, controller_uid, is_ours, owned_by};
+use crate::spec::{Cluster, DeclaredRack, ObjectKind};
+use access::RingAccess;
+use home::Home;
 use machine::{host_is_down, silence};
+use missed_writes::SyncState;
+use quorum_racks::Counted;
+use rescale::RescaleState;
+use tokens::Tokens;
+
+pub use readiness::POD_TERMINATES;
+pub(crate) use readiness::without_hasty_advice;
 
 /// A ring: all declared nodes, rack by rack, in order of their ordinals.
 pub struct Ring<'a> {
@@ -110,7 +124,7 @@ impl<'a> Ring<'a> {
             access: RingAccess::new(cluster, observed),
         };
         ring.counted = Counted::new(cluster, &ring);
-        ring.home = Home::new(cluster, &ring);
+        Home::resolve(cluster, observed, &mut ring);
         ring
     }
 
@@ -131,6 +145,16 @@ impl<'a> Ring<'a> {
     /// The declared and the leaving nodes of a token.
     pub fn holders(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         self.all().filter(move |node| node.token == token)
+    }
+
+    /// The other holders of a node's token.
+    pub(crate) fn peers_of(&self, node: &Node<'_>) -> impl Iterator<Item = &Node<'a>> {
+        self.holders(node.token).filter(|it| it.name != node.name)
+    }
+
+    /// The engines that answer, each with its token.
+    pub(crate) fn engines(&self) -> impl Iterator<Item = (Token, &'a EngineFacts)> {
+        self.all().filter_map(|it| Some((it.token, it.engine()?)))
     }
 
     /// Whether any node reports that it serves. Reports are newer than cached objects, so such a
@@ -194,12 +218,41 @@ impl<'a> Node<'a> {
         self.report.as_ref().ok().copied()
     }
 
+    /// Whether its sidecar is heard and its pod stays.
+    pub(crate) fn answers(&self) -> bool {
+        self.report.is_ok() && !self.terminating()
+    }
+
+    pub(crate) fn phase(&self) -> Option<NodePhase> {
+        Some(self.heard()?.phase)
+    }
+
+    /// Whether it reports a proof of its data, in any phase.
+    pub(crate) fn has_proof(&self) -> bool {
+        self.heard()
+            .is_some_and(|it| it.proof.kind != ProofKind::Unproven)
+    }
+
+    /// Whether it reports that the files on its volume hold proven data.
+    pub(crate) fn has_proven_files(&self) -> bool {
+        self.heard().is_some_and(|it| it.proof.before)
+    }
+
+    pub(crate) fn warm_up(&self) -> Option<&'a WarmUpProgress> {
+        self.heard()?.warm_up.as_ref()
+    }
+
     pub(crate) fn store(&self) -> Option<&'a StoreFacts> {
         self.heard()?.store.as_ref()
     }
 
     pub(crate) fn engine(&self) -> Option<&'a EngineFacts> {
         self.heard()?.engine.as_ref()
+    }
+
+    /// Its comparison report; `None` if the node is silent or too old to compare.
+    pub(crate) fn comparison(&self) -> Option<&'a CompareReport> {
+        self.heard()?.compare.as_ref()
     }
 
     /// The mark of the desired document that the node holds.
@@ -214,6 +267,11 @@ impl<'a> Node<'a> {
 
     pub(crate) fn pod_spec(&self) -> Option<&'a PodSpec> {
         self.pod?.spec.as_ref()
+    }
+
+    /// The pod that its `StatefulSet` would create now.
+    pub(crate) fn template(&self) -> Option<&'a PodSpec> {
+        pod_status::template(self.set?)
     }
 
     pub(crate) fn pod_annotation(&self, key: &str) -> Option<&'a String> {
@@ -255,6 +313,11 @@ impl<'a> Node<'a> {
         status.pod_ip.as_deref().filter(|ip| !ip.is_empty())
     }
 
+    /// Its address, unless its pod is terminating.
+    pub(crate) fn live_address(&self) -> Option<&str> {
+        self.address().filter(|_| !self.terminating())
+    }
+
     /// Whether no known cause keeps Kubernetes from starting the node's pod.
     pub(crate) fn is_on_its_way(&self) -> bool {
         self.set.is_some() && self.blocker.is_none() && self.silence.is_none() && !self.host_is_down
@@ -278,15 +341,13 @@ impl<'a> Node<'a> {
 
     /// Whether the node itself says that it serves with proven data.
     pub fn proven(&self) -> bool {
-        self.report.as_ref().is_ok_and(|report| {
-            report.proof.kind != ProofKind::Unproven && report.phase == NodePhase::Serving
-        })
+        self.has_proof() && self.phase() == Some(NodePhase::Serving)
     }
 
     /// Whether both Kubernetes and the node's report call the node ready. Silent, terminating and
     /// unproven nodes are not ready.
     pub fn ready(&self) -> bool {
-        self.pod_ready() && self.proven() && self.report.as_ref().is_ok_and(|report| report.ready)
+        self.pod_ready() && self.proven() && self.heard().is_some_and(|report| report.ready)
     }
 
     /// Whether the node is ready, or silent with a ready pod.
@@ -296,13 +357,10 @@ impl<'a> Node<'a> {
 
     /// Whether nothing but the serve gate keeps the node from serving.
     pub fn poised(&self) -> bool {
-        let has_proof = self
-            .heard()
-            .is_some_and(|it| it.proof.kind != ProofKind::Unproven);
         let is_normal = self
             .engine()
             .is_some_and(|it| it.state == EngineState::Normal);
-        !self.terminating() && has_proof && is_normal
+        !self.terminating() && self.has_proof() && is_normal
     }
 
     /// The node's message about settings that it ignores, if any.
@@ -316,9 +374,10 @@ impl<'a> Node<'a> {
 
     /// Whether the node copies a donor's data now.
     pub fn warming_up(&self) -> bool {
-        self.report.as_ref().is_ok_and(|report| {
-            matches!(report.phase, NodePhase::WarmingUp | NodePhase::CatchingUp)
-        })
+        matches!(
+            self.phase(),
+            Some(NodePhase::WarmingUp | NodePhase::CatchingUp)
+        )
     }
 
     /// Whether the store may hold proven data. A silent pod that runs may hold it; a terminating
@@ -326,9 +385,7 @@ impl<'a> Node<'a> {
     pub fn may_be_proven(&self) -> bool {
         match &self.report {
             Ok(report) => report.proof.kind != ProofKind::Unproven,
-            Err(_) => {
-                self.address().is_some() && !self.terminating() && !self.cannot_start("store")
-            }
+            Err(_) => self.live_address().is_some() && !self.cannot_start("store"),
         }
     }
 
@@ -407,9 +464,8 @@ impl<'a> Node<'a> {
     /// Whether a hold keeps the node out of service, apart from the serve gate. Its pod must stay,
     /// because a new pod would forget the hold.
     pub fn held(&self) -> bool {
-        self.report
-            .as_ref()
-            .is_ok_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
+        self.heard()
+            .is_some_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
     }
 }
 

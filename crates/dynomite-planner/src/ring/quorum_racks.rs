@@ -16,13 +16,11 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::contract::ReadWriteConsistency;
-
-use crate::cluster::Cluster;
-use crate::pod_status::may_run;
+use super::handover::have_all;
+use super::{Node, Ring, durability};
+use crate::observed::pod_status::may_run;
 use crate::reason;
-use crate::ring::handover::have_all;
-use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// The names of racks, in alphabetical order.
@@ -125,7 +123,8 @@ impl Counted {
         let present = present(cluster, ring, &held);
         let is_known = !unheard && !ring.all().any(|node| may_return(cluster, node, &present));
         let is_settled = in_use.len() == 1 && held.iter().all(|list| *list == present);
-        let next = || next(cluster, ring, &present);
+        let next =
+            || next(cluster, ring, &present).filter(|it| keeps_writes(cluster, ring, &present, it));
         let change = (is_known && is_settled).then(next).flatten();
         Self {
             in_use,
@@ -137,8 +136,7 @@ impl Counted {
     /// Warns if engines without such lists count racks that hold no data.
     pub(crate) fn notice(&self, cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         let node = self.unaware.as_ref()?;
-        let ReadWriteConsistency { read, write } = cluster.consistency;
-        let of_many = read.required(3).max(write.required(3)) > 1;
+        let of_many = cluster.required_of(3) > 1;
         let racks = cluster.racks.iter().map(|rack| rack.name.as_str());
         let empty: Vec<&str> = racks.filter(|rack| has_nothing(ring, rack)).collect();
         (of_many && !empty.is_empty() && ring.served_since.is_some()).then(|| {
@@ -218,6 +216,15 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
     without(leaves)
 }
 
+/// A durable ring counts a rack for as long as that rack may be the last holder of a write.
+fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[String]) -> bool {
+    let stays = |node: &Node<'_>| next.contains(&node.rack.name);
+    let mut tokens = ring.tokens.by_ordinal.iter();
+    next.len() > present.len()
+        || tokens
+            .all(|it| durability::shortfall(cluster, ring, *it, present.len(), stays).is_none())
+}
+
 /// Whether every node of a declared rack holds the data.
 fn is_whole(ring: &Ring<'_>, rack: &str) -> bool {
     let level = |node: &Node<'_>| {
@@ -282,12 +289,11 @@ impl Ring<'_> {
         without: Option<&str>,
         is_ready: &dyn Fn(&Node<'_>) -> Option<bool>,
     ) -> Headroom {
-        let ReadWriteConsistency { read, write } = cluster.consistency;
         let of = |nodes: &mut dyn Iterator<Item = &Node<'_>>, racks: usize| {
             let mut headroom = Headroom {
                 ready: 0,
                 at_best: 0,
-                required: read.required(racks).max(write.required(racks)),
+                required: cluster.required_of(racks),
             };
             for node in nodes.filter(|node| Some(node.name.as_str()) != without) {
                 let ready = is_ready(node);
@@ -316,7 +322,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fake_cluster::FakeCluster;
+    use crate::fake_cluster::{self, FakeCluster};
+    use crate::observed::Seen;
+    use crate::safety;
 
     /// Declares these racks; existing racks keep their spec.
     fn declare(world: &mut FakeCluster, racks: &[&str]) {
@@ -393,10 +401,7 @@ mod tests {
         );
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
-        assert_eq!(
-            crate::safety::may_leave(&cluster, &ring, &ring.nodes[0]),
-            Ok(())
-        );
+        assert_eq!(safety::may_leave(&cluster, &ring, &ring.nodes[0]), Ok(()));
         // Two of them come, and count once they hold the data.
         world.blocked.truncate(1);
         for node in ["ring-e-0", "ring-f-0"] {
@@ -435,7 +440,7 @@ mod tests {
 
     #[test]
     fn a_new_rack_that_never_held_anything_is_taken_off_and_one_with_a_volume_is_not() {
-        let mut world = FakeCluster::new(crate::fake_cluster::resource(5, 1));
+        let mut world = FakeCluster::new(fake_cluster::resource(5, 1));
         world
             .blocked
             .extend(["ring-d-0".to_owned(), "ring-e-0".to_owned()]);
@@ -459,7 +464,7 @@ mod tests {
         let mut world = FakeCluster::settled(3, 1);
         declare(&mut world, &["a", "b", "c", "d"]);
         world.settle();
-        let Some(crate::Seen::Known(report)) = world.observed.reports.get_mut("ring-d-0") else {
+        let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-d-0") else {
             panic!("it was heard");
         };
         report.engine.as_mut().expect("it runs").quorum_racks = None;

@@ -7,7 +7,7 @@ use dynomite_protocol::order::Rejections;
 use dynomite_protocol::store::Release;
 
 use super::Node;
-use crate::write_order::facts;
+use super::write_order::facts;
 
 /// Marks the order to copy after a rejection. The node repeats the order in its finding.
 pub(crate) const HAS_REJECTED: &str = "has rejected a write of its leader";

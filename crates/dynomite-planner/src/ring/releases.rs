@@ -4,9 +4,11 @@ use dynomite_api::contract::DatacenterId;
 use dynomite_protocol::store::Release;
 use k8s_openapi::api::core::v1::PodSpec;
 
+use super::write_order::facts;
 use super::{Node, Ring};
-use crate::roll::same_shape;
-use crate::write_order::facts;
+use crate::observed::pod_status::same_shape;
+use crate::reason;
+use crate::wait::Notice;
 
 impl Node<'_> {
     /// The release of its store, if the store has named it.
@@ -35,7 +37,7 @@ impl Ring<'_> {
     pub(crate) fn pending_store_image(&self) -> Option<&str> {
         self.nodes.iter().find_map(|node| {
             let (set, pod) = (node.set?, node.pod?);
-            let next = store_image(set.spec.as_ref()?.template.spec.as_ref()?)?;
+            let next = store_image(node.template()?)?;
             // The image of a current pod differs too, if a policy rewrites images.
             (store_image(pod.spec.as_ref()?)? != next && !same_shape(set, pod)).then_some(next)
         })
@@ -45,4 +47,12 @@ impl Ring<'_> {
 fn store_image(pod: &PodSpec) -> Option<&str> {
     let store = pod.containers.iter().find(|it| it.name == "store")?;
     store.image.as_deref()
+}
+
+pub(crate) fn untested(release: Release) -> Option<Notice> {
+    let message = format!(
+        "{}. Prefer that release in spec.store.image, or upgrade the operator",
+        release.untested()?
+    );
+    Some(Notice::informs(reason::STORE_UNTESTED, message))
 }

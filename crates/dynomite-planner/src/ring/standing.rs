@@ -12,11 +12,10 @@ use std::cmp::Reverse;
 
 use dynomite_api::contract::{
     EngineFacts, EngineState, HomeFacts, NodeReport, OrderFacts, OrderPosition, OrderRole,
-    ProofKind,
 };
 
-use crate::ring::Node;
-use crate::ring::missed_writes::Behind;
+use super::Node;
+use super::missed_writes::Behind;
 
 /// How a replica stands to the best leader of its token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +53,7 @@ impl<'n> Member<'n> {
         let report = node.heard()?;
         let engine = report.engine.as_ref()?;
         let facts = engine.order.as_ref()?;
-        let counts = report.proof.kind != ProofKind::Unproven && !node.terminating();
+        let counts = node.has_proof() && !node.terminating();
         counts.then(|| Self {
             name: &node.name,
             rack: &node.rack.name,
@@ -116,19 +115,14 @@ impl<'n> Member<'n> {
                 } else {
                     0
                 },
-                other_base: false,
-                outvoted: false,
-                rejection: None,
+                ..Behind::default()
             });
         }
         let is_in_sync = self.follows(leader) && self.position.level;
         ((is_in_sync || self.is_to_renew) && self.has_other_base(leader)).then_some(Behind {
             reference,
-            lacks: 0,
-            drops: 0,
             other_base: true,
-            outvoted: false,
-            rejection: None,
+            ..Behind::default()
         })
     }
 
@@ -222,11 +216,8 @@ fn with_outvoted<'n>(members: &[Member<'n>], mut judged: Vec<Judged<'n>>) -> Vec
             judged.is_poor_donor = true;
             judged.standing = Standing::Behind(Behind {
                 reference: sound.name.to_owned(),
-                lacks: 0,
-                drops: 0,
-                other_base: false,
                 outvoted: true,
-                rejection: None,
+                ..Behind::default()
             });
         }
     }
@@ -236,14 +227,16 @@ fn with_outvoted<'n>(members: &[Member<'n>], mut judged: Vec<Judged<'n>>) -> Vec
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::{CompareReport, Source};
+    use dynomite_protocol::order::LogIndex;
 
     use super::*;
+    use crate::capabilities::warm_up::donors::donors;
     use crate::fake_cluster::FakeCluster;
     use crate::plan::Action;
     use crate::ring::Ring;
     use crate::ring::missed_writes::SyncState;
-    use crate::safety::{self, LeaveRefusal};
-    use crate::warm_up::donors::donors;
+    use crate::safety;
+    use crate::wait::LeaveRefusal;
 
     const A: &str = "ring-a-0";
     const B: &str = "ring-b-0";
@@ -272,8 +265,8 @@ mod tests {
                 ..OrderFacts::default()
             };
             let mut position = OrderPosition {
-                last: 50,
-                committed: 50,
+                last: LogIndex(50),
+                committed: LogIndex(50),
                 level: true,
                 ..OrderPosition::default()
             };
@@ -310,7 +303,7 @@ mod tests {
     fn replicas_that_need_a_copy_are_renewed_one_at_a_time() {
         let world = world(|name, facts, position| {
             if name != A {
-                (facts.needs_copy, position.level, position.last) = (true, false, 10);
+                (facts.needs_copy, position.level, position.last.0) = (true, false, 10);
             }
         });
         let sync = sync(&world);
@@ -351,7 +344,7 @@ mod tests {
     fn of_leaders_that_are_apart_the_one_with_most_committed_entries_stays() {
         let world = world(|name, facts, position| {
             (facts.role, facts.majority, facts.apart) = (OrderRole::Leader, false, name != C);
-            (position.committed, position.last, position.unconfirmed) = match name {
+            (position.committed.0, position.last.0, position.unconfirmed) = match name {
                 B => (50, 52, 2),
                 _ => (40, 90, 7),
             };

@@ -1,17 +1,10 @@
 //! Which replicas count for a majority in one order, by their engines' reports.
 
-use dynomite_api::contract::{ConsistencyLevel, OrderFacts, OrderRole};
+use dynomite_api::contract::{OrderFacts, OrderRole};
 
+use super::write_order::{facts, leads};
 use super::{Node, Ring};
-use crate::cluster::Cluster;
-use crate::write_order::{facts, leads};
-
-impl Cluster {
-    /// Whether reads or writes need a majority of the racks.
-    pub(crate) fn needs_majority(&self) -> bool {
-        [self.consistency.read, self.consistency.write] != [ConsistencyLevel::DcOne; 2]
-    }
-}
+use crate::spec::Cluster;
 
 impl Node<'_> {
     /// The engine's facts, while the node has a role in one order.

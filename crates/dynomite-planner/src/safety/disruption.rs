@@ -1,14 +1,15 @@
 //! Decides whether a node or a removed rack may leave now, also to copy writes that it missed. A
 //! datacenter has one disruption at a time.
 
-use super::LeaveRefusal;
 use super::older_store::copy_helps;
-use super::refusal::of_gap;
+use super::refusal::{self, of_gap};
 use super::roll::survives_restart;
-use crate::cluster::Cluster;
 use crate::ring::handover::have_all;
 use crate::ring::quorum_racks::Headroom;
+use crate::ring::write_order::leads;
 use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
+use crate::wait::LeaveRefusal;
 
 /// Whether a node may leave now.
 ///
@@ -21,7 +22,7 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     no_peer_copies(ring, node)?;
     let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
     if let Some(other) = others().find(matters) {
-        return Err(LeaveRefusal::down(other));
+        return Err(refusal::node_down(other));
     }
     no_partition(ring, node)?;
     let mut behind = ring.sync.all_behind().map(|(other, _)| other);
@@ -100,7 +101,7 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
     if ring.served_since.is_none() {
         return Ok(());
     }
-    have_all(cluster, ring).map_err(|gap| of_gap(cluster, &gap))?;
+    have_all(cluster, ring).map_err(|gap| of_gap(&gap))?;
     ring.leaving.iter().try_for_each(has_delivered)?;
     let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
     match racks.find(|rack| ring.counted.counts(rack)) {
@@ -128,16 +129,19 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
+    if is_needed_for_majority(cluster, ring, node) {
+        return has_room(ring, node);
+    }
     let is_awaited = |peer: &Node<'_>| peer.address().is_some() || peer.is_on_its_way();
     if let Some(peer) = peers().find(|peer| is_awaited(peer) && !peer.ready()) {
-        return Err(LeaveRefusal::down(peer));
+        return Err(refusal::node_down(peer));
     }
     no_partition(ring, node)?;
     has_room(ring, node)?;
     let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
     let mut elsewhere = others().filter(|other| other.rack.name != node.rack.name);
     if let Some(other) = elsewhere.find(moves) {
-        return Err(LeaveRefusal::down(other));
+        return Err(refusal::node_down(other));
     }
     // Such a node answers no request, and its donor may be in another datacenter.
     if node.follows_home() && node.lacks_vote(cluster) {
@@ -157,6 +161,18 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     // The majority loses nothing with this node, and may come back only through the copy.
     let is_ready = |other: &Node<'_>| Some(other.ready());
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
+}
+
+/// Whether only a copy to this node gives its token a majority again. In a durable ring, a leader that has crashed
+/// may win with a log that no replica can join, and the third replica may never return.
+fn is_needed_for_majority(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    let has_data = |it: &&Node<'_>| it.has_proof() && it.order().is_some_and(|it| !it.needs_copy);
+    let with_data = || ring.holders(node.token).filter(has_data);
+    cluster.is_durable()
+        && node.order().is_some_and(|it| it.needs_copy)
+        && with_data().count() < cluster.required()
+        && with_data().all(Node::ready)
+        && with_data().any(leads)
 }
 
 /// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses

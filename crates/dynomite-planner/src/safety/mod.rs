@@ -1,11 +1,11 @@
 //! Whether the ring can spare a node: `disruption` decides it.
 //!
 //! `roll` and `replacement` apply this. No other module permits it.
-//! `roll` has the rules for a node without replicas, and `refusal` the messages.
+//! `roll` has the rules for a node without replicas, and `refusal` builds the refusals.
 //! `older_store` has the rules for a store that is too old to follow its leader.
 //!
-//! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
-//! must pass its trial, and the disruption budgets must allow the eviction. `repair/` can delay a
+//! Two checks in `capabilities/roll` can delay a deletion that is allowed here: the next pod
+//! must pass its trial, and the disruption budgets must allow the eviction. A repair can delay a
 //! renewal until it is that node's turn.
 
 mod disruption;
@@ -14,9 +14,9 @@ mod refusal;
 mod replacement;
 mod roll;
 
+pub use crate::wait::LeaveRefusal;
 pub use disruption::{may_do_without, may_leave, may_renew};
 pub(crate) use older_store::awaits_upgrade;
-pub use refusal::LeaveRefusal;
 pub(crate) use refusal::do_without;
 pub(crate) use replacement::{Cause, is_coming, may_replace, risk_of_reviving};
 pub(crate) use roll::{is_exempt_from_roll, may_delete_at_once, may_roll, survives_restart};
@@ -30,6 +30,7 @@ mod tests {
     use crate::fake_cluster::FakeCluster;
     use crate::observed::Seen;
     use crate::ring::Ring;
+    use crate::wait::LeaveRefusal;
 
     fn verdict(world: &FakeCluster, name: &str) -> Result<(), LeaveRefusal> {
         let cluster = world.cluster();

@@ -1,10 +1,11 @@
 //! A store that is too old to follow its leader gets the new image next, in place of a copy.
 
-use super::LeaveRefusal;
 use super::disruption::{has_headroom, keeps_journal, no_peer_copies};
-use crate::cluster::Cluster;
+use super::refusal;
+use crate::observed::pod_status::same_shape;
 use crate::ring::{Node, Ring};
-use crate::roll::same_shape;
+use crate::spec::Cluster;
+use crate::wait::LeaveRefusal;
 
 /// Whether a node is behind because its store is too old, and its next pod has another store.
 pub(crate) fn awaits_upgrade(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
@@ -87,7 +88,7 @@ pub(super) fn may_upgrade(
         !peer.ready() && !is_excused
     };
     if let Some(peer) = peers().find(matters) {
-        return Err(LeaveRefusal::down(peer));
+        return Err(refusal::node_down(peer));
     }
     if !has_majority
         && ring

@@ -1,159 +1,24 @@
-//! The reasons why a node may not leave, and their messages.
+//! Turns the state of another node into the reason why a node may not leave.
 
-use std::fmt;
-
-use crate::cluster::Cluster;
-use crate::reason;
 use crate::ring::Node;
 use crate::ring::handover::Gap;
-use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
+use crate::spec::Cluster;
+use crate::wait::LeaveRefusal;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeaveRefusal {
-    /// Another node is not ready: one at a time.
-    OtherNodeDown { other: String, message: String },
-    /// A node of the same token is copying its data.
-    PeerWarmingUp { peer: String },
-    /// A node has missed writes and is to be renewed first.
-    OtherBehind { other: String },
-    /// A store has used its memory: a copy would miss the next writes as well.
-    StoreFull { other: String },
-    /// No replica of its token has all writes: their keys are compared first.
-    ComparedFirst,
-    /// Its store is too old to follow the leader, and the roll replaces that store next.
-    UpgradedFirst,
-    /// Its store cannot load the data of any replica, and the spec names no other store.
-    StoreTooOld { why: String },
-    /// A partition lasts: a ready replica may be unreachable for the nodes that need it.
-    OtherCutOff { other: String },
-    /// Too few replicas of its token would stay.
-    NoHeadroom {
-        /// Ready replicas without this one.
-        ready: usize,
-        /// How many the consistency levels need.
-        required: usize,
-    },
-    /// Its data would not survive the restart, and there is no replica.
-    WouldLoseData,
-    /// A node would lose local writes that the home has not confirmed.
-    WritesPending { holder: String },
-    /// A node's copied data is not on its disk yet.
-    NotOnDisk { other: String },
-    /// No replica of its token is known to hold its data.
-    OnlyCopy,
-    /// Engines still count its rack for a quorum.
-    StillCounted { rack: String },
-    /// A setting of the spec is refused: its new pod would come up without it.
-    SettingRefused,
-    /// A silent node of a leaving rack may have writes that no other node has.
-    OtherUnknown {
-        other: String,
-        why: String,
-        /// The command that gives up these writes.
-        command: String,
-    },
-}
-
-impl LeaveRefusal {
-    /// One word for conditions.
-    pub(crate) fn reason(&self) -> &'static str {
-        match self {
-            Self::OtherNodeDown { .. } => reason::OTHER_NODE_DOWN,
-            Self::PeerWarmingUp { .. } => reason::PEER_WARMING_UP,
-            Self::OtherBehind { .. } => reason::OTHER_NODE_BEHIND,
-            Self::OtherCutOff { .. } => reason::OTHER_NODE_CUT_OFF,
-            Self::StoreFull { .. } => FINDING_STORE_FULL,
-            Self::ComparedFirst => reason::COMPARED_FIRST,
-            Self::UpgradedFirst => reason::UPGRADED_FIRST,
-            Self::StoreTooOld { .. } => reason::STORE_TOO_OLD,
-            Self::NoHeadroom { .. } => reason::NO_HEADROOM,
-            Self::WouldLoseData => reason::WOULD_LOSE_DATA,
-            Self::SettingRefused => FINDING_SETTING_REFUSED,
-            Self::NotOnDisk { .. } => reason::NOT_ON_DISK,
-            Self::OtherUnknown { .. } => reason::OTHER_NODE_UNKNOWN,
-            Self::WritesPending { .. } => reason::LOCAL_WRITES_PENDING,
-            Self::OnlyCopy => reason::ONLY_COPY,
-            Self::StillCounted { .. } => reason::STILL_COUNTED,
-        }
-    }
-
-    pub(super) fn down(other: &Node<'_>) -> Self {
-        Self::OtherNodeDown {
-            other: other.name.clone(),
-            message: other.lacks(),
-        }
+pub(super) fn node_down(other: &Node<'_>) -> LeaveRefusal {
+    LeaveRefusal::OtherNodeDown {
+        other: other.name.clone(),
+        message: other.lacks(),
     }
 }
 
-impl fmt::Display for LeaveRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherNodeDown { other, message } => {
-                write!(f, "node {other} is not ready ({message}), and one at a time may leave")
-            }
-            Self::PeerWarmingUp { peer } => {
-                write!(f, "node {peer} of the same token is copying its data")
-            }
-            Self::OtherBehind { other } => {
-                write!(f, "node {other} is behind and copies a replica first")
-            }
-            Self::StoreFull { other } => write!(
-                f,
-                "the store of node {other} is full, so a copy would miss the next writes as well: give it more memory, let keys expire, or set maxmemory-policy"
-            ),
-            Self::ComparedFirst => f.write_str(
-                "no replica of its token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
-            ),
-            Self::UpgradedFirst => f.write_str(
-                "its store is too old to follow the leader, so its pod gets the new image first",
-            ),
-            Self::StoreTooOld { why } => write!(f, "{why} as spec.store.image"),
-            Self::OtherCutOff { other } => write!(
-                f,
-                "node {other} does not hear every coordinator: a partition lasts"
-            ),
-            Self::NoHeadroom { ready, required } => write!(
-                f,
-                "{ready} ready replicas of its token would stay and the consistency needs {required}"
-            ),
-            Self::SettingRefused => f.write_str(
-                "a setting of the spec is refused, and nodes are not restarted into it: correct it first",
-            ),
-            Self::NotOnDisk { other } => write!(
-                f,
-                "node {other} has what it copied in memory only: its store still writes its files"
-            ),
-            Self::OtherUnknown {
-                other,
-                why,
-                command,
-            } => write!(
-                f,
-                "node {other} may have writes that no other node has, and cannot be asked ({why}): bring it back. If it is gone for good, do without them: {command}"
-            ),
-            Self::StillCounted { rack } => {
-                write!(f, "not every engine has taken rack {rack} off the racks that count for a quorum")
-            }
-            Self::WritesPending { holder } => write!(
-                f,
-                "node {holder} has local writes that the home has not confirmed: repair the link, or promote this ring if the home is lost"
-            ),
-            Self::OnlyCopy => f.write_str("no other node is known to hold its data"),
-            Self::WouldLoseData => f.write_str(
-                "its data would not survive the restart and no other rack holds it: delete the pod yourself to accept the loss",
-            ),
-        }
-    }
-}
-
-pub(super) fn of_gap(cluster: &Cluster, gap: &Gap<'_>) -> LeaveRefusal {
+pub(super) fn of_gap(gap: &Gap<'_>) -> LeaveRefusal {
     let name = |node: &Node<'_>| node.name.clone();
     match *gap {
-        Gap::NotReady(node) => LeaveRefusal::down(node),
+        Gap::NotReady(node) => node_down(node),
         Gap::InDoubt(node, why) => LeaveRefusal::OtherUnknown {
             other: name(node),
             why: why.to_owned(),
-            command: do_without(cluster, node),
         },
         Gap::Behind(node) => LeaveRefusal::OtherBehind { other: name(node) },
         Gap::CutOff(node) => LeaveRefusal::OtherCutOff { other: name(node) },

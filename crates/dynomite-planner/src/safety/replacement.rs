@@ -2,9 +2,10 @@
 
 use super::disruption::no_peer_copies;
 use super::roll::survives_restart;
-use super::{LeaveRefusal, may_leave};
-use crate::cluster::Cluster;
-use crate::ring::{Node, Ring};
+use super::{may_leave, refusal};
+use crate::ring::{Node, Ring, durability};
+use crate::spec::Cluster;
+use crate::wait::LeaveRefusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -27,7 +28,8 @@ pub(crate) enum Cause {
 ///
 /// A serving node leaves by the rule of [`may_leave`]. Any other node takes
 /// nothing from the ring, but its data may be missed later. So every replica
-/// must be ready, except replicas that are lost for good themselves.
+/// must be ready, except replicas that are lost for good themselves. A durable ring
+/// must also be sure that the others have every acknowledged write.
 pub(crate) fn may_replace(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -50,7 +52,7 @@ pub(crate) fn may_replace(
     if !peers().any(whole) {
         // The node still serves, and a replica is about to copy it.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
-        return Err(comes.map_or(LeaveRefusal::OnlyCopy, LeaveRefusal::down));
+        return Err(comes.map_or(LeaveRefusal::OnlyCopy, refusal::node_down));
     }
     let is_lost = |peer: &Node<'_>| match cause_of(peer) {
         Some(Cause::VolumeLost { .. }) => true,
@@ -60,12 +62,22 @@ pub(crate) fn may_replace(
     if let Some(peer) =
         peers().find(|peer| !peer.ready() && !is_lost(peer) && !ring.counted.is_dispensable(peer))
     {
-        return Err(LeaveRefusal::down(peer));
+        return Err(refusal::node_down(peer));
     }
     if node.ready() {
         return may_leave(cluster, ring, node);
     }
-    Ok(())
+    // A deleted claim records a decision that was already made.
+    if *cause == Cause::ClaimGone || !ring.counts(node) {
+        return Ok(());
+    }
+    // The engines do not wait for a replica that returns empty.
+    let racks = ring.counted.racks(cluster);
+    match durability::shortfall(cluster, ring, node.token, racks, |it| ring.counts(it)) {
+        None => Ok(()),
+        Some(_) if peers().any(is_lost) => Err(LeaveRefusal::OnlyCopy),
+        Some((ready, required)) => Err(LeaveRefusal::NoHeadroom { ready, required }),
+    }
 }
 
 /// Whether a node that is not ready is on its way: its pod is being made, or it is heard.

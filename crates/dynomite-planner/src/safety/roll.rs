@@ -6,11 +6,12 @@ use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
 use dynomite_api::contract::{NodePhase, NodeReport, Persistence, ProofKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
+use super::may_leave;
 use super::older_store::{awaits_upgrade, may_upgrade};
-use super::{LeaveRefusal, may_leave};
-use crate::cluster::Cluster;
-use crate::pod_status;
+use crate::observed::pod_status;
 use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
+use crate::wait::LeaveRefusal;
 
 /// Whether an outdated pod may be replaced by a pod of the current spec.
 pub(crate) fn may_roll(

@@ -1,15 +1,15 @@
 //! Decides the value, the reason and the message of each of a cluster's conditions.
 
-use dynomite_api::crd::{ConditionType, set_condition};
+use dynomite_api::crd::{ConditionType, condition, set_condition};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::StatusInput;
-use crate::access;
-use crate::home;
+use crate::capabilities::repair::schedule;
+use crate::capabilities::{access, backup, hibernation};
 use crate::reason;
-use crate::remotes::Remote;
-use crate::ring::Node;
+use crate::ring::{Node, durability, home, remotes, write_order};
+use crate::spec::datacenters::Remote;
 use crate::wait::Wait;
 
 pub(super) struct ConditionValue {
@@ -43,11 +43,11 @@ impl ConditionValue {
     }
 }
 
-fn yes(reason: impl Into<String>, message: impl Into<String>) -> ConditionValue {
+pub(super) fn yes(reason: impl Into<String>, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(Some(true), reason, message)
 }
 
-fn no(reason: &str, message: impl Into<String>) -> ConditionValue {
+pub(super) fn no(reason: &str, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(Some(false), reason, message)
 }
 
@@ -66,13 +66,18 @@ impl StatusInput<'_> {
             && ring.sync.all_behind().next().is_none()
             && cut_off.all(|(node, _)| self.lags_briefly(node));
         let in_sync = (!self.calm.keeps_any() && !only_lags).then(|| self.in_sync());
-        let order = crate::write_order::condition(cluster, ring);
+        let order = write_order::condition(cluster, ring);
         let order = order.map(|(status, reason, message)| (Some(status), reason, message));
+        let was_durable = self
+            .previous
+            .and_then(|it| condition(&it.conditions, ConditionType::Durable))
+            .is_some_and(|it| it.status == "True");
+        let durable = durability::condition(cluster, ring, was_durable);
         let closed = observed
             .access
             .is_some()
             .then(|| access::condition::condition(cluster, observed, ring, self.now));
-        let backups = crate::backup::health(cluster, observed, self.now);
+        let backups = backup::health(cluster, observed, self.now);
         let all = [
             (ConditionType::Ready, Some(self.ready())),
             (ConditionType::Reconciling, Some(self.reconciling())),
@@ -83,6 +88,7 @@ impl StatusInput<'_> {
             (ConditionType::Paused, Some(self.paused())),
             (ConditionType::ReplicasLevel, in_sync),
             (ConditionType::OneOrder, order.map(value)),
+            (ConditionType::Durable, durable.map(value)),
             (
                 ConditionType::DatacentersLevel,
                 home::notices::condition(cluster, ring).map(value),
@@ -145,7 +151,7 @@ impl StatusInput<'_> {
     }
 
     fn availability(&self) -> ConditionValue {
-        if let Some(wait) = crate::hibernation::wait(self.plan) {
+        if let Some(wait) = hibernation::wait(self.plan) {
             return no(wait.reason(), wait.message());
         }
         if self.ring.served_since.is_none() {
@@ -178,14 +184,14 @@ impl StatusInput<'_> {
             let message = sync.describe_cut_off(node, coordinator);
             return no(reason::NODE_CUT_OFF, message);
         }
-        let differ = |node: &&Node<'_>| crate::repair::schedule::differing_keys(node) > 0;
+        let differ = |node: &&Node<'_>| schedule::differing_keys(node) > 0;
         let compared = self.cluster.spec.compare.enabled;
         if let Some(node) = self.ring.nodes.iter().find(differ).filter(|_| compared) {
-            let keys = crate::repair::schedule::differing_keys(node);
+            let keys = schedule::differing_keys(node);
             let message = format!("{keys} keys of node {} and its replicas differ", node.name);
             return no(reason::REPLICAS_DIFFER, message);
         }
-        let skipped = crate::repair::comparison::skipped_keys(self.ring);
+        let skipped = schedule::skipped_keys(self.ring);
         let skipped = skipped.filter(|_| compared).unwrap_or_default();
         if let Some(node) = sync.unnumbered() {
             let message = format!(
@@ -219,19 +225,19 @@ impl StatusInput<'_> {
     /// `None` until every datacenter was requested, so that a restarted operator keeps the
     /// condition.
     fn remotes_known(&self) -> Option<ConditionValue> {
-        if let Some(notice) = crate::remotes::unreached(self.cluster, self.observed, self.ring) {
+        if let Some(notice) = remotes::unreached(self.cluster, self.observed, self.ring) {
             return Some(no(notice.reason, notice.message));
         }
         let remotes = &self.cluster.remotes;
         let asked = |remote: &Remote| self.observed.described.contains_key(&remote.name);
-        if remotes.is_empty() && crate::remotes::are_reached(self.cluster, self.ring) {
+        if remotes.is_empty() && remotes::are_reached(self.cluster, self.ring) {
             let message = "the nodes of every datacenter elsewhere are reached";
             return Some(yes(reason::REACHED, message));
         }
         if remotes.is_empty() || !remotes.iter().all(asked) {
             return None;
         }
-        let silent = crate::remotes::waits(self.cluster, self.observed).next();
+        let silent = remotes::waits(self.cluster, self.observed).next();
         Some(match silent {
             Some(wait) => no(wait.reason(), wait.message()),
             None => yes(

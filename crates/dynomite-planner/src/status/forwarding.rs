@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_MISSED_WRITES;
 use dynomite_api::crd::{DynomiteClusterStatus, EngineCountStatus, MissedWritesStatus};
 
-use super::conditions::ConditionValue;
-use crate::cluster::Cluster;
+use super::conditions::{ConditionValue, no, yes};
 use crate::reason;
 use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
 
 pub(super) fn count(
     ring: &Ring<'_>,
@@ -75,26 +75,23 @@ pub(super) fn condition(
              annotate this DynomiteCluster with {ANNOTATION_ACCEPT_MISSED_WRITES}={total}",
             sums.iter().map(each).collect::<Vec<_>>().join(", and ")
         );
-        return Some(ConditionValue::new(
-            Some(false),
-            reason::REMOTE_MISSED_WRITES,
-            message,
-        ));
+        return Some(no(reason::REMOTE_MISSED_WRITES, message));
     }
     let forwards = !cluster.remote_peers.is_empty() || !cluster.remotes.is_empty();
     let mut engines = ring.all().filter_map(Node::engine).peekable();
     let all_count = engines.peek().is_some() && engines.all(|it| it.forwarding.is_some());
     let message = "the engines have counted no missed write that is not acknowledged";
-    (forwards && all_count).then(|| ConditionValue::new(Some(true), reason::FORWARDED, message))
+    (forwards && all_count).then(|| yes(reason::FORWARDED, message))
 }
 
 #[cfg(test)]
 mod tests {
+    use dynomite_api::annotations::ANNOTATION_ACCEPT_MISSED_WRITES;
     use dynomite_api::contract::ForwardingFacts;
     use dynomite_api::crd::{ConditionType, condition};
 
-    use super::ANNOTATION_ACCEPT_MISSED_WRITES;
     use crate::fake_cluster::FakeCluster;
+    use crate::observed::Seen;
 
     #[test]
     fn missed_writes_outlast_restarts_and_are_reported_until_they_are_acknowledged() {
@@ -123,7 +120,7 @@ mod tests {
                 .into(),
             );
             for seen in world.observed.reports.values_mut() {
-                let crate::Seen::Known(node) = seen else {
+                let Seen::Known(node) = seen else {
                     panic!("it was heard");
                 };
                 node.engine.as_mut().expect("it runs").forwarding =

@@ -93,7 +93,7 @@ impl<'a> Calm<'a> {
         !self.kept.is_empty()
     }
 
-    pub(super) fn lacks(&self, node: &Node<'_>) -> String {
+    pub(crate) fn lacks(&self, node: &Node<'_>) -> String {
         if self.unplaced.contains(&node.name) {
             "its pod waits for a place on a Kubernetes node".to_owned()
         } else if self.starting.contains(&node.name) && !node.terminating() {
@@ -128,6 +128,8 @@ impl<'a> Calm<'a> {
                 node: node.clone(),
                 message: "its pod waits for a place on a Kubernetes node".to_owned(),
             }),
+            // A pod that copies or loads for long is not ready either, and may miss a single report.
+            Wait::Silent { .. } if is_new => None,
             Wait::NoProvenReplica(lost) if is_new => Some(passing(
                 wait,
                 format!(
@@ -235,7 +237,9 @@ fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
     let reason = wait.reason();
     match wait {
         Wait::NoProvenReplica(lost) => Some((format!("{reason} {}", lost.token), HEALS)),
-        Wait::MayNotReplace { node, .. } => Some((format!("{reason} {node}"), HEALS)),
+        Wait::MayNotReplace { node, .. } | Wait::Silent { node, .. } => {
+            Some((format!("{reason} {node}"), HEALS))
+        }
         Wait::Notice(_) if reason == reason::NODE_CUT_OFF => {
             Some((out_of_step(wait.wrong_with()?), HANDOVER))
         }

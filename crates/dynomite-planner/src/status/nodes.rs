@@ -1,29 +1,25 @@
-//! The status of each rack and node: its findings, why it is not ready, and whether it counts as
-//! starting or as failed.
+//! The status of each rack and node: its phase, its findings and the progress of its copy.
 
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    FINDING_WRITES_MISSED, Finding, NodePhase, NodeReport, REASON_DONOR_UNAVAILABLE, Remedy,
-    WarmUpProgress, WarmUpStage,
+    FINDING_WRITES_MISSED, Finding, NodePhase, REASON_OUT_OF_MEMORY, Remedy, WarmUpProgress,
+    WarmUpStage,
 };
 use dynomite_api::crd::{
     DynomiteClusterStatus, FindingStatus, NodeStatus, RackStatus, RemedyStatus, WarmUpStatus,
 };
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::StatusInput;
-use crate::cluster::DeclaredRack;
-use crate::pod_blockers::Blocker;
-use crate::pod_status;
+use crate::observed::{pod_status, trial};
 use crate::reason;
 use crate::ring::missed_writes::NO_WRITE_MISSING;
 use crate::ring::rejection::HAS_REJECTED;
-use crate::ring::{Node, Ring};
-use crate::step::{Pass, Step};
-use crate::wait::Wait;
-use crate::warm_up::queue::waits_for_turn;
+use crate::ring::{Node, Ring, without_hasty_advice};
+use crate::spec::{DeclaredRack, settings};
 
 /// How many findings a node has in its status at most.
 const FINDINGS_LIMIT: usize = 16;
@@ -37,13 +33,6 @@ const PASSING: [&str; 5] = [
 ];
 /// How long such a finding must last before it is reported.
 const PASSED: SignedDuration = SignedDuration::from_mins(1);
-
-/// How long a node may find no donor before that counts as a failure. After an outage the replicas
-/// start one by one, and their names resolve only seconds later.
-const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
-
-/// The message of a node that shuts down normally, as in a rolling restart. Its Event is no warning.
-pub const POD_TERMINATES: &str = "its pod is terminating";
 
 impl StatusInput<'_> {
     pub(super) fn rack(&self, rack: &DeclaredRack) -> RackStatus {
@@ -90,12 +79,13 @@ impl StatusInput<'_> {
             since,
             ready: node.pod_ready(),
             message: self.calm.lacks(node),
-            warm_up: report.and_then(warm_up),
+            warm_up: node.warm_up().map(warm_up),
             findings: self.findings(node),
             remedies: report
                 .iter()
                 .flat_map(|it| &it.remedies)
                 .map(remedy)
+                .chain(node.pod.into_iter().flat_map(memory_kills))
                 .collect(),
             last_warm_up: report.and_then(|it| it.last_warm_up.as_ref()).map(remedy),
         }
@@ -136,7 +126,7 @@ impl StatusInput<'_> {
         let reported = node.report.iter().flat_map(|report| &report.findings);
         for finding in reported.filter(|finding| !passes(finding, self.now)) {
             let since = Some(Time(finding.since));
-            let message = crate::settings::without_values(&finding.message);
+            let message = settings::without_values(without_hasty_advice(&finding.message));
             add(shown_reason(finding), message, since);
         }
         found.into_values().take(FINDINGS_LIMIT).collect()
@@ -169,9 +159,30 @@ fn remedy(remedy: &Remedy) -> RemedyStatus {
     }
 }
 
-fn warm_up(report: &NodeReport) -> Option<WarmUpStatus> {
-    let copy = report.warm_up.as_ref()?;
-    Some(WarmUpStatus {
+/// The containers that the kernel has killed as a whole. Only the kubelet knows the cause.
+fn memory_kills(pod: &Pod) -> impl Iterator<Item = RemedyStatus> {
+    let lists = pod
+        .status
+        .iter()
+        .flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+    lists.flatten().flatten().filter_map(|container| {
+        let mut states = container.state.iter().chain(&container.last_state);
+        let end = states
+            .find_map(|it| it.terminated.as_ref())
+            .filter(|it| it.reason.as_deref() == Some("OOMKilled"))?;
+        let (name, field) = (&container.name, trial::field_of(&container.name));
+        Some(RemedyStatus {
+            reason: REASON_OUT_OF_MEMORY.to_owned(),
+            message: format!(
+                "container {name} was killed; it ran out of memory: raise limits.memory in {field}"
+            ),
+            at: end.finished_at.clone()?,
+        })
+    })
+}
+
+fn warm_up(copy: &WarmUpProgress) -> WarmUpStatus {
+    WarmUpStatus {
         donor: copy.donor.clone(),
         stage: format!("{:?}", copy.stage),
         attempt: copy.attempt,
@@ -179,7 +190,7 @@ fn warm_up(report: &NodeReport) -> Option<WarmUpStatus> {
         bytes_per_second: copy.bytes_per_second,
         seconds_left: copy.seconds_left,
         lag_bytes: copy.lag_bytes,
-    })
+    }
 }
 
 /// The progress of the first copy. The size is an estimate, so 100 is shown only in the next stage.
@@ -209,105 +220,5 @@ fn shown_reason(finding: &Finding) -> &str {
         reason::EFFECT_REJECTED
     } else {
         &finding.reason
-    }
-}
-
-/// Reports why a node is not ready, unless it only waits for the gate.
-pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    if let Some(blocker) = node.external_cause() {
-        step.wait(Wait::Blocked {
-            rack: node.rack.name.clone(),
-            node: node.name.clone(),
-            reason: blocker.reason,
-            message: blocker.message.clone(),
-        });
-        return;
-    }
-    let name = node.name.clone();
-    let Ok(report) = &node.report else {
-        // No other step reports a terminating pod.
-        if node.address().is_none() || node.terminating() {
-            step.wait(Wait::Starting {
-                node: name,
-                message: node.lacks(),
-            });
-        }
-        return;
-    };
-    match report.phase {
-        _ if node.ready() => {}
-        NodePhase::WarmingUp | NodePhase::CatchingUp => step.wait(Wait::WarmingUp {
-            node: name,
-            donor: report
-                .warm_up
-                .as_ref()
-                .map(|w| w.donor.clone())
-                .unwrap_or_default(),
-        }),
-        _ if node.held() => step.wait(Wait::NodeHeld {
-            node: name,
-            message: report.message.clone(),
-        }),
-        NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
-            node: name,
-            message: report.message.clone(),
-        }),
-        _ if pass.ring.served_since.is_none() && node.poised() => {}
-        _ if waits_for_turn(pass, node) => step.wait(Wait::WarmUpQueued {
-            node: name,
-            limit: pass.cluster.max_parallel,
-        }),
-        _ => step.wait(Wait::Starting {
-            node: name,
-            message: node.lacks(),
-        }),
-    }
-    if !report.restart_required.is_empty() {
-        step.wait(Wait::RestartRequired {
-            node: node.name.clone(),
-            settings: crate::settings::field_names(&report.restart_required),
-            is_planned: crate::settings::restart_is_decided(pass.cluster, &report.restart_required),
-        });
-    }
-}
-
-impl Node<'_> {
-    /// The best known cause outside the ring that keeps the node from running.
-    pub(super) fn external_cause(&self) -> Option<&Blocker> {
-        self.silence.as_ref().or(self.blocker.as_ref())
-    }
-
-    /// Since when the node has needed a donor, if it finds no donor and that is still normal.
-    fn awaits_donor_since(&self) -> Option<Timestamp> {
-        let report = self.heard()?;
-        let since = report.unproven.as_ref()?.since;
-        let finds_none =
-            report.phase == NodePhase::Failed && report.reason == REASON_DONOR_UNAVAILABLE;
-        (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
-    }
-
-    /// Why the node is not ready; empty if it is ready.
-    pub fn lacks(&self) -> String {
-        if self.ready() {
-            return String::new();
-        }
-        if let Some(blocker) = self.external_cause() {
-            return blocker.message.clone();
-        }
-        if self.pod.is_none() {
-            return "its pod does not exist yet".to_owned();
-        }
-        if self.terminating() {
-            return POD_TERMINATES.to_owned();
-        }
-        if self.awaits_donor_since().is_some() {
-            return "it waits for a replica that it can copy".to_owned();
-        }
-        match &self.report {
-            Err(why) => format!("its sidecar does not answer the operator: {why}"),
-            Ok(report) if !report.message.is_empty() => report.message.clone(),
-            Ok(report) if report.ready => "its pod is not ready yet".to_owned(),
-            Ok(report) => format!("it is {:?}", report.phase),
-        }
     }
 }

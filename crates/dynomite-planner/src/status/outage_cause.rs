@@ -5,9 +5,9 @@ use dynomite_api::crd::Afterwards;
 use jiff::{SignedDuration, Timestamp};
 
 use super::StatusInput;
-use crate::ring::Node;
+use crate::reason;
+use crate::ring::{Node, home};
 use crate::wait::Notice;
-use crate::{home, reason};
 
 /// By how much a new estimate must differ to replace the end of a wait. Reports vary in age.
 const SAME_END: SignedDuration = SignedDuration::from_secs(5);
@@ -19,14 +19,18 @@ impl<'a> StatusInput<'a> {
             return self.admission_notice(token);
         }
         if !self.lacks_only_majority(token) {
-            return Notice::waits(reason::TOO_FEW_REPLICAS, self.shortage(token));
+            let mut message = self.shortage(token);
+            if self.cluster.is_durable() && self.missing(token).count() > 1 {
+                message.push_str(". Bring one back; if you cannot, see docs/guides/durability.md");
+            }
+            return Notice::waits(reason::TOO_FEW_REPLICAS, message);
         }
         // A home that hands over has no majority on purpose.
         if let Some(notice) = home::notices::switchover(self.cluster, self.ring) {
             return notice;
         }
         let message = format!(
-            "token {token}: the engines of {} run, but no leader has a majority, so quorum requests fail. The cause is unknown: check the network between these nodes, and the logs of their engines",
+            "token {token}: the engines of {} run, but no leader has a majority, so quorum requests fail. The cause is unknown: if this lasts longer than an election, check the network between these nodes, and the logs of their engines",
             names(self.with_data(token))
         );
         Notice::waits(reason::NO_MAJORITY, message)
@@ -66,7 +70,7 @@ impl<'a> StatusInput<'a> {
             .join("; ")
     }
 
-    fn counted(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
+    pub(super) fn counted(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
         self.ring
             .holders(token)
             .filter(|node| self.ring.counts(node))
@@ -114,10 +118,15 @@ impl<'a> StatusInput<'a> {
 
     /// When the engines give up the missing replicas, if they wait for admission and ever give up.
     pub(super) fn end_of_admission_wait(&self, token: Token) -> Option<Timestamp> {
-        let recovery = &self.cluster.spec.recovery;
-        if recovery.afterwards != Afterwards::Serve || !self.awaits_admission(token) {
+        if !self.cluster.gives_up_by_timer() || !self.awaits_admission(token) {
             return None;
         }
+        self.end_of_patience(token)
+    }
+
+    /// When the missing replicas have had `spec.recovery.waitSeconds` to return.
+    fn end_of_patience(&self, token: Token) -> Option<Timestamp> {
+        let recovery = &self.cluster.spec.recovery;
         // Earlier engines report no silence. It began before a restarted node was refused admission.
         let proofs = self
             .unadmitted(token)
@@ -142,19 +151,50 @@ impl<'a> StatusInput<'a> {
             || "The wait has no end".to_owned(),
             |end| format!("The wait ends by {end}"),
         );
-        let resume = if cluster.paused() {
+        let message = format!(
+            "token {token}: quorum requests fail, because {restarted} restarted and may not vote without {missing}, which may have the newest writes. {end}. Bring the missing replica back"
+        );
+        let is_early = self
+            .end_of_patience(token)
+            .is_some_and(|end| self.now < end);
+        let message = if is_early {
+            format!("{message}; if you cannot, see docs/runbooks/unavailable.md")
+        } else {
+            let fields = if cluster.is_durable() {
+                "spec.consistency.durability and spec.recovery"
+            } else {
+                "spec.recovery"
+            };
+            format!(
+                "{message}. To go on and lose the writes that only it has, run this, and set {fields} back afterwards: {}",
+                self.command_to_end_wait()
+            )
+        };
+        match cluster.spec.recovery.afterwards {
+            Afterwards::Serve if is_early || cluster.gives_up_by_timer() => {
+                Notice::waits(reason::AWAITING_ADMISSION, message)
+            }
+            Afterwards::Serve | Afterwards::Ask => {
+                Notice::asks_person(reason::AWAITING_ADMISSION, message)
+            }
+        }
+    }
+
+    fn command_to_end_wait(&self) -> String {
+        let resume = if self.cluster.paused() {
             r#""paused":false,"#
         } else {
             ""
         };
-        let message = format!(
-            r#"token {token}: quorum requests fail, because {restarted} restarted and may not vote without {missing}, which may have the newest writes. {end}. Bring the missing replica back, or give up such writes now and set spec.recovery back afterwards: kubectl patch dynomitecluster {} --namespace {} --type merge --patch '{{"spec":{{{resume}"recovery":{{"waitSeconds":0,"afterwards":"Serve"}}}}}}'"#,
-            cluster.id.name, cluster.id.namespace
-        );
-        match cluster.spec.recovery.afterwards {
-            Afterwards::Serve => Notice::waits(reason::AWAITING_ADMISSION, message),
-            Afterwards::Ask => Notice::asks_person(reason::AWAITING_ADMISSION, message),
-        }
+        let in_memory = if self.cluster.is_durable() {
+            r#""consistency":{"durability":"Memory"},"#
+        } else {
+            ""
+        };
+        format!(
+            r#"kubectl patch dynomitecluster {} --namespace {} --type merge --patch '{{"spec":{{{resume}{in_memory}"recovery":{{"waitSeconds":0,"afterwards":"Serve"}}}}}}'"#,
+            self.cluster.id.name, self.cluster.id.namespace
+        )
     }
 }
 

@@ -2,11 +2,12 @@
 
 use dynomite_api::crd::ClusterPhase;
 
-use super::StatusInput;
-use crate::plan::{Action, StepName};
+use super::{Failure, StatusInput};
+use crate::capabilities::hibernation;
+use crate::plan::{Action, Planned, StepName};
 use crate::reason;
-use crate::safety::LeaveRefusal;
-use crate::wait::{Notice, Wait, Weight};
+use crate::ring::home;
+use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 
 impl StatusInput<'_> {
     pub(super) fn phase(&self) -> ClusterPhase {
@@ -24,7 +25,7 @@ impl StatusInput<'_> {
             ClusterPhase::Deleting
         } else if self.cluster.paused() {
             ClusterPhase::Paused
-        } else if let Some(wait) = crate::hibernation::wait(self.plan) {
+        } else if let Some(wait) = hibernation::wait(self.plan) {
             match wait.reason() {
                 reason::HIBERNATED => ClusterPhase::Hibernated,
                 _ => ClusterPhase::Hibernating,
@@ -35,7 +36,7 @@ impl StatusInput<'_> {
             ClusterPhase::Provisioning
         } else if self.available() == Some(false)
             || self.writes_refused().is_some()
-            || crate::home::notices::outage(self.cluster, self.ring).is_some()
+            || home::notices::outage(self.cluster, self.ring).is_some()
         {
             ClusterPhase::Unavailable
         } else if all_ready && self.settled() {
@@ -54,14 +55,14 @@ impl StatusInput<'_> {
     }
 
     /// The actions that change something.
-    pub(super) fn changes(&self) -> impl Iterator<Item = &crate::plan::Planned> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = &Planned> {
         let actions = self.plan.actions.iter();
         actions.filter(|planned| {
             !leaves_ring_unchanged(planned.step) && !matches!(planned.action, Action::Event { .. })
         })
     }
 
-    pub(super) fn failures(&self) -> impl Iterator<Item = &crate::plan::Failure> {
+    pub(super) fn failures(&self) -> impl Iterator<Item = &Failure> {
         let failures = self.outcome.failures.iter();
         failures.filter(|failure| !leaves_ring_unchanged(failure.step))
     }
@@ -149,7 +150,7 @@ impl Wait {
                     ..
                 }
                 | Self::MayNotReplace {
-                    refusal: LeaveRefusal::OnlyCopy,
+                    command: Some(_),
                     ..
                 }
         )

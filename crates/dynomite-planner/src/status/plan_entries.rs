@@ -62,6 +62,7 @@ fn verb(action: &Action) -> Option<&'static str> {
         | Action::MakeBackup(_)
         | Action::TakeAnnotation { .. }
         | Action::TakePodAnnotation { .. }
+        | Action::SetSecretOwners { .. }
         | Action::MakeRestore(_)
         | Action::WriteRestore { .. }
         | Action::SetRestoreFinalizer { .. }

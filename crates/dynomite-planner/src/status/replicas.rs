@@ -14,8 +14,8 @@ use super::StatusInput;
 use crate::observed::{Observed, Seen};
 use crate::reason;
 use crate::ring::Node;
+use crate::ring::write_order::leads;
 use crate::wait::Wait;
-use crate::write_order::leads;
 
 /// After this long, a ready node no longer waits for its pod to become ready.
 const KUBELET_IS_LATE: SignedDuration = SignedDuration::from_secs(5);
@@ -51,7 +51,7 @@ impl<'a> StatusInput<'a> {
     }
 
     fn serves_in_silence(&self, node: &Node<'_>) -> Option<bool> {
-        if node.address().is_none() || node.terminating() {
+        if node.live_address().is_none() {
             return Some(false);
         }
         let rack = &node.rack.name;
@@ -94,9 +94,8 @@ impl<'a> StatusInput<'a> {
         let has_majority = self.has_majority(token);
         let before = self.previous_token(token);
         let counted = self
-            .ring
-            .holders(token)
-            .filter(|node| self.ring.counts(node) && !self.ring.home.is_followed_by(node.token));
+            .counted(token)
+            .filter(|node| !self.ring.home.is_followed_by(node.token));
         counted.filter(move |node| {
             let serves = || self.serves_token(node) == Some(true);
             let has_voted = before.is_some_and(|it| it.voters.contains(&node.name));

@@ -7,10 +7,11 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::StatusInput;
-use super::conditions::ConditionValue;
+use super::conditions::{ConditionValue, no, yes};
 use crate::plan::StepName;
-use crate::rescale::ChangeProgress;
-use crate::{reason, write_order};
+use crate::reason;
+use crate::ring::rescale::ChangeProgress;
+use crate::ring::write_order;
 
 /// The figures of a copy differ in every report, and each change is a write to the API server.
 const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
@@ -112,11 +113,7 @@ impl StatusInput<'_> {
     /// `None` for a ring whose size nobody has ever changed.
     pub(super) fn rescaled(&self) -> Option<ConditionValue> {
         if let Some(change) = self.rescale() {
-            return Some(ConditionValue::new(
-                Some(false),
-                change.reason,
-                change.message,
-            ));
+            return Some(no(&change.reason, change.message));
         }
         let before = self
             .previous
@@ -126,7 +123,7 @@ impl StatusInput<'_> {
                 "the ring has its size: nodesPerRack is {}",
                 self.cluster.spec.nodes_per_rack
             );
-            ConditionValue::new(Some(true), reason::SIZE_REACHED, message)
+            yes(reason::SIZE_REACHED, message)
         })
     }
 }

@@ -6,10 +6,10 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::condition;
 
+use super::nodes::percent;
 use super::*;
 use crate::fake_cluster::{FakeCluster, resource};
 use crate::observed::{KubernetesNode, Seen};
-use crate::status::nodes::percent;
 
 fn published(world: &mut FakeCluster) -> DynomiteClusterStatus {
     let plan = world.plan();
@@ -254,7 +254,7 @@ fn a_failed_action_is_told() {
     world.observed.services.remove("ring");
     let plan = world.plan();
     let outcome = Outcome {
-        failures: vec![crate::plan::Failure {
+        failures: vec![Failure {
             step: StepName::Provision,
             target: plan.actions[0].action.target(),
             reason: "Forbidden".to_owned(),
@@ -333,6 +333,22 @@ fn donor_percent_rate_and_time_of_a_copy_stand_with_the_node() {
         "bytesPerSecond": 50, "secondsLeft": 15, "lagBytes": 7,
     });
     assert_eq!(told, expected);
+}
+
+#[test]
+fn the_first_kill_of_a_container_for_memory_is_named() {
+    let mut world = FakeCluster::settled(3, 1);
+    for (reason, count) in [("Error", 0), ("OOMKilled", 1)] {
+        let end = serde_json::json!({"reason": reason, "finishedAt": world.now});
+        let statuses = serde_json::json!([{"name": "sidecar", "lastState": {"terminated": end}}]);
+        let pod = world.observed.pods.get_mut("ring-c-0").expect("a pod");
+        pod.status.get_or_insert_default().init_container_statuses =
+            serde_json::from_value(statuses).expect("statuses");
+        let remedies = &published(&mut world).racks[2].nodes[0].remedies;
+        assert_eq!(remedies.len(), count);
+        let advice = "raise limits.memory in spec.pod.sidecarResources";
+        assert!(remedies.iter().all(|it| it.message.ends_with(advice)));
+    }
 }
 
 #[test]

@@ -6,9 +6,8 @@ use dynomite_api::crd::TokenStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::StatusInput;
-use crate::ring::Node;
 use crate::ring::quorum_racks::Headroom;
-use crate::write_order;
+use crate::ring::{Node, write_order};
 
 /// The end of both messages.
 const FINDINGS: &str = "memory or room on its volume, stands in status.racks[].nodes[].findings";
@@ -91,12 +90,21 @@ impl StatusInput<'_> {
         let (ready, required) = (number(counted.ready), number(counted.required));
         let name = |node: &Node<'_>| node.name.clone();
         let behind = self.ring.holders(token).filter(|node| self.is_behind(node));
+        let leader = self.leader(token).map(name);
+        let leader_since = self.previous_token(token).and_then(|before| {
+            if before.leader == leader {
+                before.leader_since.clone()
+            } else {
+                leader.as_ref().map(|_| Time(self.now))
+            }
+        });
         TokenStatus {
             token,
             ready,
             required,
             headroom: ready.cast_signed().saturating_sub_unsigned(required),
-            leader: self.leader(token).map(name),
+            leader,
+            leader_since,
             voters: self.voters(token).map(name).collect(),
             behind: behind.map(name).collect(),
             wait_ends_at: self.end_of_admission_wait(token).map(Time),
@@ -135,11 +143,7 @@ impl StatusInput<'_> {
         let write = self.cluster.consistency.write;
         let required = write.required(self.ring.counted.racks(self.cluster));
         self.owning_tokens().find_map(|token| {
-            let replicas: Vec<_> = self
-                .ring
-                .holders(token)
-                .filter(|it| self.ring.counts(it))
-                .collect();
+            let replicas: Vec<_> = self.counted(token).collect();
             let why = why_busy(&replicas, required).or_else(|| why(&replicas, required))?;
             Some(format!("token {token}: {why}"))
         })

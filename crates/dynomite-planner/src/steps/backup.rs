@@ -7,19 +7,23 @@ use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missi
 use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
 
-use crate::backup::completion::set_finalizer;
-use crate::backup::{self, BackupView, Busy};
+use crate::capabilities::backup::completion::set_finalizer;
+use crate::capabilities::backup::{self, BackupView, Busy, url_secrets};
 use crate::objects::metadata;
-use crate::plan::Action;
+use crate::plan::{Action, Pass, Step};
 use crate::reason;
-use crate::restore;
-use crate::step::{Pass, Step};
-use crate::url_secrets;
+use crate::turns::{backups, restores};
 use crate::wait::Wait;
 
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    let mut view = BackupView::new(pass.cluster, pass.observed, pass.ring, pass.now);
+    let mut view = BackupView::new(
+        pass.cluster,
+        pass.observed,
+        pass.ring,
+        pass.underway,
+        pass.now,
+    );
     view.moving = pass.is_moving();
     backup::triggers(&view, &mut step);
     backup::rebuild(&view, &mut step);
@@ -91,7 +95,7 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
         return;
     }
     let mut status = if let Err(missing) = view.cluster.store.kind.require(Ability::Backups)
-        && backup::is_active(backup)
+        && backups::is_active(backup)
     {
         let mut status = before;
         backup::fail(
@@ -101,11 +105,11 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
             view.now,
         );
         status
-    } else if backup::imported_directory(backup).is_some() {
+    } else if backups::imported_directory(backup).is_some() {
         backup::import(view, backup, step)
-    } else if let Some(restore) = restore::goes_before(view.cluster, view.observed, backup) {
+    } else if let Some(restore) = restores::goes_before(view.underway, backup) {
         backup::queued_behind(backup, restore, view.now)
-    } else if backup::is_active(backup) {
+    } else if backups::is_active(backup) {
         step.wait(Wait::BackingUp {
             backup: name.clone(),
         });

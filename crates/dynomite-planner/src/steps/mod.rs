@@ -9,24 +9,33 @@
 //! see `suspension`. A change of size comes after all other steps, and gives way to them.
 
 mod backup;
-pub(crate) mod node_documents;
+mod comparison;
+pub(crate) mod history;
+mod node_documents;
+pub(crate) mod orphans;
+mod overridden_settings;
+mod rest_calls;
 mod restore;
+mod store_warnings;
 mod suspension;
 mod typos;
+mod warm_up;
+mod write_conflicts;
 
 use jiff::Timestamp;
 
-use crate::backup::BackupView;
-use crate::cluster::Cluster;
+use crate::capabilities::backup::BackupView;
+use crate::capabilities::provisioning::{self, credential_owners, deletion, volume_claims};
+use crate::capabilities::repair::{renewal, schedule};
+use crate::capabilities::replacement::{self, dead_container};
+use crate::capabilities::roll::{self, pod_resources, window};
+use crate::capabilities::{access, hibernation, removed_racks, rescale};
 use crate::observed::Observed;
-use crate::plan::{Plan, Planned, StepName, Waiting};
-use crate::provisioning::{self, deletion, volume_claims};
-use crate::repair::{comparison, renewal, schedule};
-use crate::replacement::{self, dead_container};
+use crate::plan::{Pass, Plan, Planned, Step, StepName, Waiting};
 use crate::ring::Ring;
-use crate::step::{Pass, Step};
+use crate::spec::Cluster;
+use crate::turns::{Underway, restores};
 use crate::wait::Wait;
-use crate::{pod_resources, removed_racks, rest_calls, roll, warm_up};
 use suspension::{is_left_alone, tell_last_wait, yields_to_restore};
 
 pub use suspension::blocked_by_spec;
@@ -36,11 +45,12 @@ type StepFn = fn(&Pass<'_>) -> Step;
 
 const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Delete, deletion::delete),
-    (StepName::Hibernate, crate::hibernation::hibernate),
+    (StepName::Bind, credential_owners::complete),
+    (StepName::Hibernate, hibernation::hibernate),
     (StepName::Provision, provisioning::provision),
-    (StepName::Rescale, crate::rescale::rebuild),
-    (StepName::Access, crate::access::access),
-    (StepName::Bind, crate::access::bind_open_ring),
+    (StepName::Rescale, rescale::rebuild),
+    (StepName::Access, access::access),
+    (StepName::Bind, access::bind_open_ring),
     (StepName::AssignTokens, volume_claims::assign_tokens),
     (StepName::Configure, node_documents::configure),
     (StepName::Answer, answer),
@@ -54,7 +64,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Roll, roll::roll),
     (StepName::Snapshot, backup::snapshot),
     (StepName::Compare, comparison::order_and_report),
-    (StepName::Rescale, crate::rescale::rescale),
+    (StepName::Rescale, rescale::rescale),
 ];
 
 /// Decides what to do now.
@@ -63,8 +73,9 @@ const STEPS: &[(StepName, StepFn)] = &[
 /// is set, only deletions of the resource and of its backups continue.
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
+    let underway = &Underway::new(cluster, observed, &ring, now);
     let mut plan = Plan::default();
-    let backups = BackupView::new(cluster, observed, &ring, now);
+    let backups = BackupView::new(cluster, observed, &ring, underway, now);
     record(
         &mut plan,
         StepName::Snapshot,
@@ -78,12 +89,14 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
         tell_last_wait(&mut plan, observed, now);
         return plan;
     }
-    let restore = crate::restore::active(cluster, observed);
-    let compared = schedule::next(cluster, observed, &ring, now);
-    let history = crate::history::of(cluster, observed, &ring, now);
+    let compared = schedule::next(cluster, underway, &ring, now);
+    let history = history::of(cluster, observed, &ring, now);
     for (name, step) in STEPS {
-        if let Some(restore) = restore
-            && yields_to_restore(*name, crate::restore::phase(restore))
+        if cluster.deleting && !matches!(name, StepName::Delete | StepName::Configure) {
+            continue;
+        }
+        if let Some(restore) = underway.restore()
+            && yields_to_restore(*name, restores::phase(restore))
         {
             if *name == StepName::Snapshot {
                 record(
@@ -98,6 +111,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
             cluster,
             observed,
             ring: &ring,
+            underway,
             now,
             earlier: &plan,
             compared: &compared,
@@ -129,12 +143,10 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
 /// Answers the calls that wait, tells the nodes the ring's history, names each typo, and warns of stores.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
+    rest_calls::answer(pass, &mut step);
     node_documents::histories(pass, &mut step);
-    let typos = typos::notices(pass.cluster, pass.ring).into_iter();
-    for notice in typos.chain(roll::window::typos(pass.cluster, pass.now)) {
-        step.wait(notice);
-    }
-    crate::status::store_warnings::report(pass, &mut step);
+    step.wait_all(typos::notices(pass.cluster, pass.ring));
+    step.wait_all(window::typos(pass.cluster, pass.now));
+    store_warnings::report(pass, &mut step);
     step
 }

@@ -1,48 +1,44 @@
 //! Builds each node's desired document, and sends it to nodes that hold another document.
 
-use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
+use dynomite_api::contract::{DesiredLog, NodeDesired, NodeIdentity, NodeReport, Peer};
 use dynomite_api::settings::{EffectiveSettings, shown_name};
 
-use crate::access::links;
-use crate::backup::snapshot;
-use crate::repair::renewal;
-use crate::restore::{self, Terms};
-use crate::ring::Node;
-use crate::settings::{InvalidSetting, override_notice, without_values};
-use crate::status::write_conflicts;
-use crate::step::{Pass, Step};
+use super::overridden_settings::override_notice;
+use super::{comparison, write_conflicts};
+use crate::capabilities::access::links;
+use crate::capabilities::backup::snapshot;
+use crate::capabilities::repair::renewal;
+use crate::capabilities::restore::{self, Terms};
+use crate::capabilities::roll::pod_resources;
+use crate::capabilities::warm_up::donors::donors;
+use crate::capabilities::warm_up::queue::turn;
+use crate::capabilities::warm_up::{self, grant};
+use crate::capabilities::{removed_racks, rescale};
+use crate::objects::mesh;
+use crate::observed::store_kind;
+use crate::plan::{Pass, Step};
+use crate::ring::{Node, hash_tag, home, remotes, write_order};
+use crate::safety;
+use crate::spec::settings::{InvalidSetting, without_values};
 use crate::wait::Wait;
-use crate::warm_up::donors::donors;
-use crate::warm_up::grant;
-use crate::warm_up::queue::turn;
-use crate::{home, remotes, rescale, store_kind, write_order};
 
 /// Sends documents. A silent node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    for wait in remotes::waits(pass.cluster, pass.observed) {
-        step.wait(wait);
-    }
-    let unreached = remotes::unreached(pass.cluster, pass.observed, pass.ring);
-    let notices = unreached
-        .into_iter()
-        .chain(pass.ring.counted.notice(pass.cluster, pass.ring))
-        .chain(home::notices::all(pass.cluster, pass.ring))
-        .chain(write_conflicts::notices(pass.ring));
-    for notice in notices {
-        step.wait(notice);
-    }
+    step.wait_all(remotes::waits(pass.cluster, pass.observed));
+    step.wait_all(remotes::unreached(pass.cluster, pass.observed, pass.ring));
+    step.wait_all(pass.ring.counted.notice(pass.cluster, pass.ring));
+    step.wait_all(home::notices::all(pass.cluster, pass.ring));
+    step.wait_all(write_conflicts::notices(pass.ring));
     for message in refused_settings(pass) {
         step.wait(Wait::SettingRefused { message });
     }
     for node in &pass.ring.nodes {
-        if let Some(notice) = override_notice(pass.cluster, pass.ring, node) {
-            step.wait(notice);
-        }
+        step.wait_all(override_notice(pass.cluster, pass.ring, node));
     }
     // Nodes that leave still take writes and pass them on: they must know the others.
     for node in pass.ring.all() {
-        let Some(address) = node.address().filter(|_| !node.terminating()) else {
+        let Some(address) = node.live_address() else {
             continue;
         };
         let report = match &node.report {
@@ -50,15 +46,13 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
             Err(why) => {
                 step.wait(Wait::ReportUnknown {
                     node: node.name.clone(),
-                    why: crate::objects::mesh::explain(pass.ring, node, why),
+                    why: mesh::explain(pass.ring, node, why),
                 });
                 continue;
             }
         };
         if !is_known(pass, node, report) {
-            if let Some(notice) = store_kind::old_sidecar(pass.cluster, report) {
-                step.wait(notice);
-            }
+            step.wait_all(store_kind::old_sidecar(pass.cluster, report));
             // The node keeps its document until the new document can be built.
             continue;
         }
@@ -67,11 +61,10 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
             continue;
         }
         if let Some(why) = pass.observed.documents_refused.get(&node.name) {
-            let namespace = &pass.cluster.id.namespace;
             step.wait(Wait::DocumentRefused {
                 node: node.name.clone(),
                 why: why.clone(),
-                command: format!("kubectl delete pod {} --namespace {namespace}", node.name),
+                remedy: remedy_for_refusal(pass, node),
             });
         }
         let renews =
@@ -84,10 +77,20 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     step
 }
 
+fn remedy_for_refusal(pass: &Pass<'_>, node: &Node<'_>) -> String {
+    match safety::risk_of_reviving(pass.cluster, pass.ring, node, "sidecar") {
+        Some(risk) => format!("Keep the pod, because {risk}; see docs/runbooks/node-fails.md"),
+        None => format!(
+            "A new pod accepts it; once the node's replicas are ready: kubectl delete pod {} --namespace {}",
+            node.name, pass.cluster.id.namespace
+        ),
+    }
+}
+
 /// Sends documents that differ only in the ring's history. They do not count as a change of the ring.
 pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
-    for node in pass.ring.all().filter(|node| !node.terminating()) {
-        let (Ok(report), Some(address)) = (&node.report, node.address()) else {
+    for node in pass.ring.all() {
+        let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
             continue;
         };
         // Most passes end here, before a document is built.
@@ -107,10 +110,10 @@ pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
 /// ring.
 pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     for node in &pass.ring.nodes {
-        let (Ok(report), Some(address)) = (&node.report, node.address()) else {
+        let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
             continue;
         };
-        if node.terminating() || !is_known(pass, node, report) {
+        if !is_known(pass, node, report) {
             continue;
         }
         let desired = desired(pass, node, report);
@@ -201,11 +204,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
     let cluster = pass.cluster;
     let held = report.desired.as_ref().map_or(0, |held| held.generation);
     let terms = restore_terms(pass, node, report).unwrap_or_default();
-    let mut donors = [
-        home::data::remote_donors(pass, node),
-        donors(pass.ring, node),
-    ]
-    .concat();
+    let mut donors = [links::remote_donors(pass, node), donors(pass.ring, node)].concat();
     if let Some(whole) = &terms.donors {
         donors.retain(|donor| whole.contains(&donor.name));
     }
@@ -217,7 +216,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         let left = || restore::left_held(pass.ring, node, report);
         (grant(pass, node), behind.or_else(left))
     };
-    let mut store = crate::pod_resources::store_settings(cluster, pass.ring, node);
+    let mut store = pod_resources::store_settings(cluster, pass.ring, node);
     store.settings = EffectiveSettings::of(&store).settings;
     let mut desired = NodeDesired {
         cluster: cluster.id.clone(),
@@ -232,17 +231,17 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
             host: node.host.clone(),
         },
         peers: peers(pass, node),
-        links: links::for_node(pass, report),
+        links: links::for_node(pass, node, report),
         donors,
         copy_not_before: turn(pass, node),
         snapshot: snapshot::order(cluster, pass.observed, node),
         restore: terms.order,
-        compare: crate::repair::comparison::order(pass, node),
+        compare: comparison::order(pass, node),
         grant,
         distrust,
         hold: terms.hold,
         // Opened for all at once, and only once it stands in the token record.
-        serve: crate::warm_up::gate_is_open(pass),
+        serve: warm_up::gate_is_open(pass),
         majority_elsewhere: pass.ring.has_majority_without(node),
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
@@ -252,10 +251,12 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         save_copy: rescale::save_copy(pass.ring, node),
         access: pass.ring.access.for_node(report),
         history: pass.history,
-        engine: crate::hash_tag::engine_settings(cluster, pass.ring),
+        engine: hash_tag::engine_settings(cluster, pass.ring),
         store,
         health: cluster.health.clone(),
     };
+    // An earlier sidecar drops the field, and would get its document again in every pass.
+    desired.log.is_durable &= report.has_feature(DesiredLog::FEATURE_DURABILITY);
     home::naming::fit_to_sidecar(&mut desired, report);
     desired
 }
@@ -266,7 +267,7 @@ pub(crate) fn if_up_to_date<'n>(
     node: &'n Node<'_>,
 ) -> Option<(NodeDesired, &'n str)> {
     let report = node.heard()?;
-    let address = node.address().filter(|_| !node.terminating())?;
+    let address = node.live_address()?;
     restore_terms(pass, node, report)?;
     let desired = desired(pass, node, report);
     let held = report.desired.as_ref()?;
@@ -280,6 +281,7 @@ fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Optio
         cluster: pass.cluster,
         observed: pass.observed,
         ring: pass.ring,
+        underway: pass.underway,
         now: pass.now,
         holds_desired: &|_| false,
         is_lost: &|_| false,
@@ -310,7 +312,7 @@ fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
         other.as_peer(cluster, other.address().or(last.map(String::as_str)))
     });
     let local = declared
-        .chain(crate::removed_racks::leaving_peers(pass))
+        .chain(removed_racks::leaving_peers(pass))
         .chain(rescale::draining_peers(pass));
     let mut peers: Vec<Peer> = local.filter(|peer| peer.host != node.host).collect();
     if pass.ring.home.wish().is_none() {
@@ -332,7 +334,7 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
-    use crate::fake_cluster::{FakeCluster, targets};
+    use crate::fake_cluster::{self, FakeCluster, targets};
     use crate::observed::Seen;
     use crate::plan::{Action, StepName};
 
@@ -484,7 +486,7 @@ mod tests {
         world.edit(|spec| spec.consistency = dynomite_api::crd::ConsistencySpec::default());
         world.edit(|spec| drop(spec.racks.pop()));
         let older = world.resource.clone();
-        world.resource.spec.racks = crate::fake_cluster::resource(3, 1).spec.racks;
+        world.resource.spec.racks = fake_cluster::resource(3, 1).spec.racks;
         world.edit(|spec| {
             let setting = ("max_msgs".to_owned(), "300000".to_owned());
             spec.dynomite.settings.extend([setting]);

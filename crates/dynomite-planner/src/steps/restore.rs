@@ -5,15 +5,15 @@
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
 
-use super::node_documents;
-use crate::plan::{Action, AsSeen};
+use super::{node_documents, rest_calls};
+use crate::capabilities::backup::url_secrets;
+use crate::capabilities::restore::{self, RestoreView};
+use crate::capabilities::warm_up::{self, recovery};
+use crate::plan::{Action, AsSeen, Pass, Step};
 use crate::reason;
-use crate::rest_calls;
-use crate::restore::{self, RestoreView};
 use crate::ring::Node;
-use crate::step::{Pass, Step};
+use crate::turns::{restore_mark, restores};
 use crate::wait::Wait;
-use crate::{recovery, warm_up};
 
 pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
@@ -23,14 +23,14 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
             write(&mut step, settled, status, why);
             continue;
         }
-        let settled_now = restore::phase(settled).is_final()
+        let settled_now = restores::phase(settled).is_final()
             || (settled.metadata.deletion_timestamp.is_some()
-                && restore::phase(settled) == RestorePhase::Pending);
-        let mark = restore::end_mark(settled);
+                && restores::phase(settled) == RestorePhase::Pending);
+        let mark = restore_mark::end_mark(settled);
         if settled_now && (restore::has_finalizer(settled) || mark.is_some()) {
             let let_go = Action::SetRestoreFinalizer {
                 name: settled.name_any(),
-                uid: restore::uid(settled).to_owned(),
+                uid: restore_mark::uid(settled).to_owned(),
                 present: false,
                 mark,
             };
@@ -46,13 +46,13 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         step.act(Action::MakeRestore(Box::new(first)), why);
     }
     restore::on_annotation(pass.cluster, pass.observed, &mut step);
-    restore::refresh(pass.cluster, pass.observed, pass.ring, pass.now, &mut step);
-    let Some(active) = restore::active(pass.cluster, pass.observed) else {
+    restore::refresh(pass, &mut step);
+    let Some(active) = pass.underway.restore() else {
         return step;
     };
     // A restore that ended while its request is present would be repeated.
     let asked = pass.cluster.restore_asked.is_some() || rest_calls::asks_for_restore(pass.ring);
-    if asked && restore::phase(active) == RestorePhase::Pending {
+    if asked && restores::phase(active) == RestorePhase::Pending {
         return step;
     }
     for (waiting, status) in restore::queued(pass.cluster, pass.observed, active, pass.now) {
@@ -66,18 +66,32 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         cluster: pass.cluster,
         observed: pass.observed,
         ring: pass.ring,
+        underway: pass.underway,
         now: pass.now,
         holds_desired: &holds_desired,
         is_lost: &is_lost,
     };
     let before = active.status.clone().unwrap_or_default();
     let mut status = restore::advance(&view, active, &mut step);
-    crate::url_secrets::clean_restore(&mut status);
+    url_secrets::clean_restore(&mut status);
     step.wait(Wait::Restoring {
         restore: name,
         message: status.message.clone(),
         for_person: restore::waits_for_person(&status, pass.now),
     });
+    let begins = status.phase == Some(RestorePhase::Staging) && before.phase != status.phase;
+    let is_linked = pass.ring.home.wish().is_some() && pass.cluster.remote_names().next().is_some();
+    if begins && is_linked {
+        let message = format!(
+            "restore {} also replaces all data of {}. To prevent that, set its spec.abort now",
+            active.name_any(),
+            pass.cluster.remote_list()
+        );
+        step.act(
+            Action::warning(reason::DATA_WOULD_BE_REPLACED, message),
+            "other datacenters copy the home",
+        );
+    }
     if status != before {
         write(&mut step, active, status, "the restore went on");
     }

@@ -3,18 +3,18 @@
 //! Backups and restores while their own steps do not run, as in a paused ring: deletions go on, and new
 //! objects say why they wait, and fail after an hour.
 
-use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
+use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RestorePhase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::record;
-use crate::backup::{self, BackupView};
-use crate::cluster::Cluster;
+use crate::capabilities::backup::{self, BackupView};
+use crate::capabilities::restore::{self, Phases};
 use crate::observed::Observed;
-use crate::plan::{Action, Plan, StepName};
+use crate::plan::{Action, Plan, Step, StepName, wait_start};
 use crate::reason;
-use crate::restore::{self, Phases};
-use crate::step::{Step, wait_start};
+use crate::spec::Cluster;
+use crate::turns::{backups, restore_mark};
 
 /// How long a backup or a restore waits for a blocked ring.
 const LIMIT: SignedDuration = SignedDuration::from_hours(1);
@@ -58,27 +58,21 @@ pub(super) fn block<'a>(
     now: Timestamp,
 ) -> Step {
     let mut step = Step::default();
-    for backup in backups.filter(|backup| backup::is_new(backup)) {
+    for backup in backups.filter(|backup| backups::is_new(backup)) {
         let mut status = backup::status_of(backup);
-        backup::set_phase(
-            &mut status,
-            BackupPhase::Pending,
-            reason::RING_BLOCKED,
-            why,
-            now,
-        );
+        backup::postpone(&mut status, reason::RING_BLOCKED, why, now);
         if let Some(message) = overdue(&mut status.waiting_since, why, now) {
             backup::fail(&mut status, reason::RING_BLOCKED, &message, now);
         }
         super::backup::write(backup, status, &mut step);
     }
-    for restore in restores.filter(|restore| restore::is_new(restore)) {
+    for restore in restores.filter(|restore| restore_mark::is_new(restore)) {
         let mut status = restore.status.clone().unwrap_or_default();
         status.set_phase(RestorePhase::Pending, reason::RING_BLOCKED, why, now);
         if restore.spec.abort {
             restore::abort(&mut status, now);
         } else if let Some(message) = overdue(&mut status.waiting_since, why, now) {
-            status.end(RestorePhase::Failed, reason::RING_BLOCKED, &message, now);
+            status.fail(reason::RING_BLOCKED, &message, now);
         }
         if restore.status.as_ref() != Some(&status) {
             super::restore::write(&mut step, restore, status, "the ring is blocked");
@@ -100,7 +94,7 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
         return step;
     }
     let mut step = Step::default();
-    for backup in observed.backups.values().filter(|b| backup::is_new(b)) {
+    for backup in observed.backups.values().filter(|b| backups::is_new(b)) {
         let status = backup::queued_behind(backup, name, now);
         super::backup::write(backup, status, &mut step);
     }

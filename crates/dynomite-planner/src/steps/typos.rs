@@ -3,26 +3,29 @@
 use std::sync::LazyLock;
 
 use dynomite_api::annotations::{
-    ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES, ANNOTATION_BACKUP, ANNOTATION_CATALOG,
-    ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN,
-    ANNOTATION_REPLACE, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES,
+    ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES, ANNOTATION_AUTOSCALER,
+    ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL,
+    ANNOTATION_NO_LEADERS_IN, ANNOTATION_REPLACE, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS,
+    ANNOTATION_UPDATE_IMAGES,
 };
 use dynomite_api::contract::without_url_secrets;
 
-use crate::cluster::{Cluster, Violation};
-use crate::kubectl;
+use crate::capabilities::backup::url_secrets;
+use crate::capabilities::roll::image_name;
+use crate::helpers::{kubectl, quantity};
 use crate::objects::metadata;
-use crate::quantity;
+use crate::observed::store_kind;
 use crate::reason;
 use crate::ring::{Node, Ring};
-use crate::roll::image_name;
+use crate::spec::{Cluster, Violation};
 use crate::wait::Notice;
 
 pub(super) const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";
 
 /// The annotations that people set, and the object that each belongs on.
-const ANNOTATIONS: [(&str, &str); 11] = [
+const ANNOTATIONS: [(&str, &str); 12] = [
+    (ANNOTATION_AUTOSCALER, CLUSTER),
     (ANNOTATION_BACKUP, CLUSTER),
     (ANNOTATION_RESTORE, CLUSTER),
     (ANNOTATION_CATALOG, CLUSTER),
@@ -52,8 +55,9 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
     let annotations = keys
         .filter_map(|key| wrong_key(key, CLUSTER, CLUSTER))
         .chain(wrong_approval(cluster))
+        .chain(wrong_autoscaler(cluster))
         .chain(wrong_racks(cluster))
-        .chain(crate::store_kind::refused_annotations(cluster))
+        .chain(store_kind::refused_annotations(cluster))
         .chain(ring.nodes.iter().flat_map(|node| on_pod(cluster, node)));
     left_out
         .map(|message| Notice::waits(reason::FIELD_LEFT_OUT, message))
@@ -63,7 +67,7 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         )
         .chain(metadata::notice(cluster))
         .chain(floating_tag(cluster))
-        .chain(crate::url_secrets::notices(cluster))
+        .chain(url_secrets::notices(cluster))
         .collect()
 }
 
@@ -111,6 +115,16 @@ fn wrong_racks(cluster: &Cluster) -> Option<String> {
         "annotation {ANNOTATION_NO_LEADERS_IN} names {fault}: name some of {}",
         racks.join(", ")
     ))
+}
+
+fn wrong_autoscaler(cluster: &Cluster) -> Option<String> {
+    let value = cluster.autoscaler.as_deref()?;
+    (!matches!(value, "horizontal" | "vertical")).then(|| {
+        format!(
+            "annotation {ANNOTATION_AUTOSCALER} is {:?} and has no effect: set it to horizontal or vertical",
+            shown(value)
+        )
+    })
 }
 
 /// An approval that names no image. The image of an earlier upgrade is no typo.

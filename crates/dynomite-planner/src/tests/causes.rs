@@ -6,10 +6,11 @@ use jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use super::platforms::{POD, message, pod, typed};
+use crate::capabilities::hibernation;
 use crate::fake_cluster::FakeCluster;
 use crate::observed::{KubernetesNode, Seen};
-use crate::plan::Outcome;
 use crate::ring::missed_writes::Behind;
+use crate::status::{self, Outcome};
 
 /// The status in the first moment of a disturbance, while all grace periods run.
 fn first_status(world: &FakeCluster) -> DynomiteClusterStatus {
@@ -19,7 +20,7 @@ fn first_status(world: &FakeCluster) -> DynomiteClusterStatus {
         .patience
         .get_or_insert_default()
         .note(seen, &plan, world.now);
-    crate::status::status(&world.cluster(), seen, &plan, previous, &outcome, world.now)
+    status::status(&world.cluster(), seen, &plan, previous, &outcome, world.now)
 }
 
 fn node(world: &FakeCluster) -> NodeStatus {
@@ -82,7 +83,7 @@ fn a_machine_that_is_off_is_named_also_after_its_pod_is_evicted() {
             );
         }
         world.edit(|spec| spec.hibernated = true);
-        let step = world.in_pass(crate::hibernation::hibernate);
+        let step = world.in_pass(hibernation::hibernate);
         assert!(step.waits[0].message().contains(words), "{:?}", step.waits);
     }
 }

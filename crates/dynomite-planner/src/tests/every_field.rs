@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use Comes::{Later, Live, Objects, Refused, ToPods};
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteClusterSpec, definition};
 use serde_json::{Value, json};
 
-use crate::access::{SourceKind, SourceName};
-use crate::api_replies::LatestReplies;
-use crate::cluster::Cluster;
 use crate::fake_cluster::{FakeCluster, resource};
-use crate::plan::{Action, Object, ObjectKind, Plan};
+use crate::observed::LatestReplies;
+use crate::plan::{Action, Object, Plan};
+use crate::spec::{Cluster, ObjectKind, SourceKind, SourceName};
 
 const EXAMPLES: [&str; 2] = [
     include_str!("../../../../tests/e2e/tests/cluster/api/every-field-1.yaml"),
@@ -37,8 +37,6 @@ enum Comes {
     /// The API server refuses it, with these words.
     Refused(&'static str),
 }
-
-use Comes::{Later, Live, Objects, Refused, ToPods};
 
 /// By the beginning of a field's path; the first that fits counts.
 const TABLE: &[(&str, Comes)] = &[

@@ -15,7 +15,8 @@ use crate::fake_cluster::{FakeCluster, resource, targets};
 use crate::objects::{Images, Template, scratch, stateful_set};
 use crate::observed::Seen;
 use crate::plan::{Action, StepName};
-use crate::{SourceKind, SourceName};
+use crate::ring::tokens;
+use crate::spec::{SourceKind, SourceName};
 
 pub(super) const POD: &str = "ring-a-0";
 
@@ -219,7 +220,7 @@ fn a_pod_that_the_namespace_refuses_names_the_fields_to_change() {
             "Set spec.dynomite.resources.limits",
         ),
         (
-            "minimum cpu usage per Container is 20m, but request is 10m",
+            "minimum cpu usage per Container is 60m, but request is 50m",
             "spec.pod.sidecarResources.requests.cpu",
         ),
         (
@@ -286,7 +287,7 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
         let set = stateful_set(
             &cluster,
             &meshed.observed,
-            &crate::tokens::resolve(&cluster, &meshed.observed),
+            &tokens::resolve(&cluster, &meshed.observed),
             &cluster.racks[0],
             template,
             meshed.now,
@@ -329,6 +330,28 @@ fn replaced(world: &FakeCluster) -> bool {
 }
 
 #[test]
+fn a_vertical_autoscaler_sees_all_racks_and_a_horizontal_autoscaler_one() {
+    let all = "app.kubernetes.io/instance=ring,app.kubernetes.io/name=dynomite";
+    let first = format!("{all},dynomite.io/rack=a");
+    for (value, expected) in [
+        (None, first.as_str()),
+        (Some("vertical"), all),
+        (Some("VPA"), &first),
+    ] {
+        let mut world = FakeCluster::new(resource(3, 1));
+        world.resource.metadata.annotations =
+            value.map(|it| [("dynomite.io/autoscaler".to_owned(), it.to_owned())].into());
+        world.pass();
+        assert_eq!(
+            world.reasons().contains(&"AnnotationIgnored"),
+            value == Some("VPA")
+        );
+        let selector = world.resource.status.and_then(|status| status.selector);
+        assert_eq!(selector.as_deref(), Some(expected));
+    }
+}
+
+#[test]
 fn a_container_that_the_kubelet_leaves_dead_gets_a_new_pod() {
     for (dead, restarts, seconds, expected) in [
         ("store", 0, 69, false),
@@ -365,7 +388,7 @@ fn a_dead_engine_does_not_cost_the_last_copy_in_memory() {
 }
 
 fn memory(amount: &str) -> Value {
-    json!({"limits": {"memory": amount}, "requests": {"memory": amount}})
+    json!({"limits": {"memory": amount}, "requests": {"cpu": "50m", "memory": amount}})
 }
 
 /// A ring in which the first pod is being resized from 1 GiB to `amount`.

@@ -177,8 +177,11 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
         string: None,
         children: 0,
     };
-    match (kind, line::number(&bytes[1..found.end])) {
+    let digits = &bytes[1..found.end];
+    match (kind, line::number(digits)) {
         (b':', Some(_)) | (_, Some(-1)) => {}
+        // Kvrocks answers with unsigned sizes, which wrap around in a damaged key.
+        (b':', None) if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit) => {}
         (b'*', Some(count)) => head.children = u64::try_from(count).map_err(|_| wrong)?,
         (_, Some(length)) => head.string = Some(usize::try_from(length).map_err(|_| wrong)?),
         (_, None) => return Err(wrong),

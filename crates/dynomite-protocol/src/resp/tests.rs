@@ -195,6 +195,7 @@ fn no_shape_of_a_reply_is_too_much() {
         [&b"*1048577\r\n"[..], &b":1\r\n".repeat(1_048_577)].concat(),
         [b"*1\r\n".repeat(10_000), b":1\r\n".to_vec()].concat(),
         [&b"+"[..], &b"x".repeat(100_000), b"\r\n"].concat(),
+        format!("*2\r\n:{}\r\n:1\r\n", u64::MAX).into_bytes(),
     ] {
         let halves = reply.split_at(reply.len() / 2);
         let found = replies(&[halves.0, halves.1, b"+OK\r\n"]).unwrap();

@@ -90,6 +90,13 @@ impl<'a> Info<'a> {
         }
     }
 
+    /// Whether a rewrite of the append-only file runs, is due, or has failed. After a copy, the files have the
+    /// earlier data until then.
+    pub fn awaits_rewrite(&self) -> bool {
+        let rewrites = self.flag("aof_rewrite_in_progress") || self.flag("aof_rewrite_scheduled");
+        self.flag("aof_enabled") && (rewrites || self.text("aof_last_bgrewrite_status") == "err")
+    }
+
     pub fn is_primary(&self) -> bool {
         self.text("role") == "master"
     }

@@ -246,6 +246,18 @@ pub struct MissingAbility {
 }
 
 impl StoreKind {
+    /// The settings with which a store syncs each write before it answers; none for a cache.
+    pub fn sync_settings(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Redis => &[
+                ("appendfsync", "always"),
+                ("no-appendfsync-on-rewrite", "no"),
+            ],
+            Self::Kvrocks => &[("rocksdb.write_options.sync", "yes")],
+            Self::Memcached => &[],
+        }
+    }
+
     pub const ALL: [Self; 3] = [Self::Redis, Self::Kvrocks, Self::Memcached];
 
     fn row(self) -> &'static Row {

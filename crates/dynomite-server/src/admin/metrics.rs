@@ -11,7 +11,7 @@ use std::fmt::{Display, Write as _};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use dynomite_engine::{LinkReport, Now, Report};
+use dynomite_engine::{Bottleneck, LinkReport, Now, Report};
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
 use crate::access_file::AccessReport;
@@ -240,7 +240,7 @@ impl Page {
             "order_last_entry",
             "The last entry that the store has executed. A follower's lag is its leader's value \
              minus its own.",
-            position.last,
+            position.last.0,
         );
         let rejections = facts.rejections.clone().unwrap_or_default();
         let remedies = [("keys", rejections.repaired), ("copy", rejections.copied)];
@@ -254,6 +254,26 @@ impl Page {
             "order_repaired_keys_total",
             "Keys that got the leader's values after a rejection.",
             rejections.keys,
+        );
+    }
+
+    fn slowness(&mut self, report: &Report<'_>) {
+        let sample = |part: Bottleneck| {
+            (
+                format!("{{cause=\"{}\"}}", part.name()),
+                u8::from(report.bottleneck == Some(part)),
+            )
+        };
+        self.family(
+            "order_slow",
+            "gauge",
+            "Whether this replica counts as slow. The cause is `engine`, `store` or `network`.",
+            &Bottleneck::ALL.map(sample),
+        );
+        self.counter(
+            "order_slow_handovers_total",
+            "Times that this replica gave up the lead because it was slow.",
+            report.slow_handovers,
         );
     }
 
@@ -334,6 +354,7 @@ pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> St
     page.latency(report);
     page.writes(report);
     page.order(&report.order);
+    page.slowness(report);
     page.links(report);
     page.counter(
         "store_out_of_step_total",

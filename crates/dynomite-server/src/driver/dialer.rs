@@ -2,6 +2,7 @@
 //! whether it speaks TLS.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_engine::{Attempt, LinkId, STORE_GREETING};
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 use super::store_limits::{self, RejectedLifts};
 use crate::access_file::PeerKeys;
 use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
-use crate::limits::{CONNECT_TIMEOUT, READ_BYTES};
+use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, READ_BYTES};
 use crate::socket::{AsyncSocket, Socket};
 use crate::tls_handshake::{self, HandshakeError, PeerOffers, Secured};
 
@@ -27,7 +28,7 @@ pub(super) async fn store(
     endpoint: Endpoint,
     lifts_limits: bool,
 ) -> DriverEvent {
-    let dialled = in_time(async {
+    let dialled = in_time(HANDSHAKE_TIMEOUT, async {
         let socket = Socket::connect(&endpoint).await?;
         if link != LinkId::STORE {
             let to = ClearLinkTo::Store;
@@ -59,7 +60,7 @@ pub(super) async fn store(
 
 /// The engine needs meta commands, so the store must answer the simplest of them.
 pub(super) async fn memcached(attempt: Attempt, endpoint: Endpoint) -> DriverEvent {
-    let dialled = in_time(async {
+    let dialled = in_time(HANDSHAKE_TIMEOUT, async {
         let socket = AsyncSocket::new(Socket::connect(&endpoint).await?)?;
         socket.write_all(b"mn\r\n").await?;
         let (mut answer, mut count) = ([0; 4], 0);
@@ -106,7 +107,7 @@ pub(super) async fn peer(
             Err((error, _)) => why = Some(error),
         }
     }
-    match in_time(Socket::connect(&endpoint)).await {
+    match in_time(CONNECT_TIMEOUT, Socket::connect(&endpoint)).await {
         Ok(socket) => {
             let to = ClearLinkTo::Peer { endpoint, why };
             DriverEvent::ClearLinkUp(link, attempt, socket, to)
@@ -120,7 +121,7 @@ pub(super) async fn secure(
     endpoint: &Endpoint,
     keys: &PeerKeys,
 ) -> Result<Secured, (HandshakeError, PeerOffers)> {
-    let asked = in_time(async {
+    let asked = in_time(CONNECT_TIMEOUT, async {
         let socket = AsyncSocket::new(Socket::connect(endpoint).await?)?;
         io::Result::Ok((tls_handshake::ask(&socket).await?, socket))
     });
@@ -129,13 +130,16 @@ pub(super) async fn secure(
         Ok(offered) => offered,
         Err(error) => return Err((error.into(), PeerOffers::Clear)),
     };
-    let secured = in_time(tls_handshake::connect(socket, keys)).await;
+    let secured = in_time(HANDSHAKE_TIMEOUT, tls_handshake::connect(socket, keys)).await;
     secured.map_err(|error| (error, offers))
 }
 
-async fn in_time<T, E: From<io::Error>>(step: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-    timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(|_| {
-        let why = format!("no answer within {} s", CONNECT_TIMEOUT.as_secs());
+async fn in_time<T, E: From<io::Error>>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    timeout(limit, step).await.unwrap_or_else(|_| {
+        let why = format!("no answer within {} s", limit.as_secs());
         Err(io::Error::new(io::ErrorKind::TimedOut, why).into())
     })
 }

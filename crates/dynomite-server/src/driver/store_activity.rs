@@ -55,6 +55,10 @@ impl StoreActivity {
         }
     }
 
+    pub(super) fn processor_time(&self) -> Option<Duration> {
+        Some(sample(self.stat.get()?)?.processor_time())
+    }
+
     /// Whether the store has worked since the last call.
     pub(super) fn has_worked(&mut self, now: Instant) -> bool {
         let Some(sample) = self.stat.get().and_then(sample) else {

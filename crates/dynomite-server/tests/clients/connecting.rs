@@ -34,7 +34,6 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
         let is_six = bare.ask_text("INFO server").contains("redis_version:6.");
         let version = if is_six { "6.2.0" } else { "7.0.0" };
         assert!(client.ask_text("HELLO").contains(version), "not {version}");
-        client.expect_error("WAIT 1 0", "DC_QUORUM");
         client.expect_error("CLIENT KILL ID 1", "CLIENT KILL is not supported: it would");
         assert_eq!(client.ask_text("COMMAND INFO"), client.ask_text("COMMAND"));
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");

@@ -23,3 +23,4 @@ mod tracking;
 mod transactions;
 mod users;
 mod users_scripts;
+mod wait;

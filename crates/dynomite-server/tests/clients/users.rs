@@ -93,7 +93,7 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
         };
         let [ours, theirs] =
             [&mut client, &mut bare].map(|it| &names(it, "fast") | &names(it, "slow"));
-        // Stores differ in whether `WAIT` blocks, and a ring refuses it.
+        // Stores differ in whether `WAIT` blocks.
         let mut known = &ours & &theirs;
         known.remove("wait");
         assert!(known.len() > 350, "{known:?}");

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::case::{BEATS, Case, SHORT_LIFETIME};
 use super::view::View;
 use crate::order::closed_connections;
-use crate::order::restarts::resume_alone;
+use crate::order::restarts::{resume_alone, wait_for_file};
 
 pub(super) const REJECTION: &str = "a rejected effect";
 const CRASH: &str = "the leader's store has crashed or hangs";
@@ -318,10 +318,12 @@ impl Round<'_> {
 
     /// Returns the next leader.
     fn restart(&mut self, rack: usize, leads: bool) -> Result<usize, String> {
-        let is_valkey = !self.ring.store(rack).info("valkey_version").is_empty();
-        eventually("no command in the files has lost its key", || {
-            !is_valkey || !has_lost_key(&self.ring.volume(rack))
-        });
+        if !self.ring.store(rack).info("valkey_version").is_empty() {
+            wait_for_file(self.ring, rack);
+            eventually("no command in the files has lost its key", || {
+                !has_lost_key(&self.ring.volume(rack))
+            });
+        }
         if leads {
             self.ring.node(rack).get("/state/standby").unwrap();
             self.ring.leader_among(&self.ring.racks_without(rack));

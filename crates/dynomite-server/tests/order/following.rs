@@ -338,13 +338,13 @@ fn each_datacenter_knows_the_others_store_even_after_a_cut() {
     };
     let release = Info::parse(&both.home.store(0).ask_text("INFO server")).release();
     assert!(release.is_some());
-    let remote = |ring: &Ring| ring.facts(0).home.unwrap().remotes.remove(0);
-    let knows = |ring| Release::of_rank(remote(ring).store_rank) == release;
+    let remote = |ring: &Ring| ring.facts(0).home?.remotes.pop();
+    let knows = |ring| remote(ring).and_then(|it| Release::of_rank(it.store_rank)) == release;
     let rings = [&both.home, &both.following];
     eventually("both know the release", || rings.into_iter().all(knows));
     both.cut();
     eventually("the home is silent", || {
-        remote(&both.following).silent_seconds.is_some()
+        remote(&both.following).is_some_and(|it| it.silent_seconds.is_some())
     });
     assert!(rings.into_iter().all(knows));
 }

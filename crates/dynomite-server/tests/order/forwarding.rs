@@ -6,7 +6,7 @@ use dynomite_rig::{Engine, Reply, Ring, Shape, eventually, stores};
 use rustix::process::Signal;
 
 use crate::engine;
-use crate::order::restarts::resume;
+use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
 /// The far ring has the engine that `DYNOMITE_FAR_ENGINE` names, if that is set.
@@ -178,6 +178,7 @@ fn writes_during_a_roll_of_two_racks_cross_when_the_second_rack_is_back() {
             client.ask(&["INCR", "n"]).text();
             near.facts(stays).refuses_quorum && near.node(stops).get("/ping").is_none()
         });
+        wait_for_file(&near, stops);
         near.restart(stops, &stores::all()[0], |_| ());
         assert_eq!(resume(&near, stops), Ok(()));
         wait_for_copies(&near, stays, &far);

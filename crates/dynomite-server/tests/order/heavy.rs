@@ -316,10 +316,10 @@ fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
     eventually("the copy is ended", || has_replicas("1"));
     ring.wait_until_level();
     ring.set_order(false);
-    for limit in ring.ask_stores(&["CONFIG", "GET", "client-output-buffer-limit"]) {
-        assert!(
-            limit.texts()[1].contains(&format!(" {REPLICA_BUFFER} 0 0")),
-            "{limit:?}"
-        );
-    }
+    // The leader's store is a primary all along, so it may still await its engine's last commands.
+    eventually("every store has its usual limit again", || {
+        let limits = ring.ask_stores(&["CONFIG", "GET", "client-output-buffer-limit"]);
+        let usual = format!(" {REPLICA_BUFFER} 0 0");
+        limits.iter().all(|it| it.texts()[1].contains(&usual))
+    });
 }

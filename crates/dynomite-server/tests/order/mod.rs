@@ -5,7 +5,9 @@ mod repertoire;
 pub(crate) mod restarts;
 
 mod costs;
+mod durability;
 mod each_store;
+mod eviction;
 mod following;
 mod forwarding;
 mod heavy;

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use dynomite_protocol::order::Rejections;
-use dynomite_rig::{Reply, Ring, Shape, alone, eventually, stores};
-use rustix::process::{Signal, kill_process};
+use dynomite_rig::{Connection, Reply, Ring, Shape, alone, eventually, stores};
 
 use crate::order::heavy::beside_counters;
-use crate::order::restarts::resume;
+use crate::order::restarts::{resume, wait_for_file};
 use crate::order::{start_datacenters, start_ring, start_ring_with};
 
 /// Makes `key` a string behind the order's back, so that these stores reject a push to it.
@@ -22,8 +21,13 @@ fn rejections(ring: &Ring, rack: usize) -> Rejections {
     *ring.facts(rack).rejections.unwrap_or_default()
 }
 
-fn signal_store(ring: &Ring, rack: usize, signal: Signal) {
-    kill_process(ring.store_pid(rack), signal).unwrap();
+/// Asks at the store's port. While the store's relay is cut, the store still gets entries, but its engine
+/// does not learn of a rejection.
+fn wait_for_rejection(ring: &Ring, rack: usize) {
+    let mut store = Connection::to(ring.members()[rack].store.address()).unwrap();
+    eventually("the store rejects the push", || {
+        store.info("unexpected_error_replies") != "0"
+    });
 }
 
 #[test]
@@ -57,6 +61,7 @@ fn a_rejected_effect_costs_only_its_keys() {
         // A repaired store's files count again.
         eventually("the ballot is saved", || ring.facts(rack).resumable);
         ring.client(rack).ask(&["INCR", "n"]);
+        wait_for_file(&ring, rack);
         ring.restart(rack, &program, |_| ());
         assert_eq!(resume(&ring, rack), Ok(()), "{}", program.display());
     }
@@ -114,35 +119,29 @@ fn an_effect_without_its_key_delays_a_large_ring_by_less_than_a_second() {
 #[test]
 fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_repair() {
     for program in stores::all() {
-        let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+        let shape = Shape::THREE_AT_QUORUM.on_volumes().with_store_relays();
+        let ring = start_ring_with(&program, shape);
+        ring.client(0).expect("SET text kept; SET n 5", "+OK; +OK");
+        ring.set_level("dc_one");
+        ring.wait_until_level();
         let leader = ring.leader();
         let followers = ring.racks_without(leader);
-        ring.client(leader).ask_text("SET text kept; SET n 5");
-        ring.wait_until_level();
         // Only the leader's store takes the push.
-        ring.store(leader).ask(&[
-            "EVAL",
-            "redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'text')",
-            "0",
-        ]);
-        ring.set_level("dc_one");
-        let mut subscribers: Vec<_> = followers.iter().map(|it| ring.client(*it)).collect();
-        for subscriber in &mut subscribers {
-            subscriber.ask_text("SUBSCRIBE news");
-        }
+        ring.store(leader).expect(
+            "EVAL redis.set_repl(redis.REPL_NONE)~return~redis.call('DEL','text') 0",
+            ":1",
+        );
         for rack in &followers {
-            signal_store(&ring, *rack, Signal::STOP);
+            ring.store_relay(*rack).cut();
         }
         ring.client(leader)
             .ask_text("MULTI; INCR n; RPUSH text x; EXEC");
-        // A message follows the entry over the same connections.
-        ring.client(leader).ask_text("PUBLISH news sent");
-        for subscriber in &mut subscribers {
-            assert!(subscriber.answer().contains("sent"));
+        for rack in &followers {
+            wait_for_rejection(&ring, *rack);
         }
         ring.kill(leader);
         for rack in &followers {
-            signal_store(&ring, *rack, Signal::CONT);
+            ring.store_relay(*rack).mend();
         }
         eventually("both have salvaged their values", || {
             followers
@@ -185,20 +184,22 @@ fn a_store_that_waits_for_its_repair_serves_only_other_keys_and_does_not_resume(
     let Some(program) = stores::first() else {
         return;
     };
-    let shape = Shape::THREE_AT_QUORUM.on_volumes();
+    let shape = Shape::THREE_AT_QUORUM.on_volumes().with_store_relays();
     let mut both = start_datacenters(&program, shape, Duration::ZERO);
     let ring = &both.following;
     ring.client(0).ask(&["SET", "other", "1"]);
     spoil(ring, &[0], "list");
-    signal_store(ring, 0, Signal::STOP);
+    ring.store_relay(0).cut();
     both.home.client(0).ask(&["RPUSH", "list", "x"]);
-    // Each of these goes to the home and back, so the first rack's engine has the push too.
-    for _ in 0..20 {
-        ring.client(1).ask(&["INCR", "n"]);
+    wait_for_rejection(ring, 0);
+    for rack in ring.racks_without(0) {
+        eventually("the other rack has the list", || {
+            ring.store(rack).ask_text("LLEN list") == ":1"
+        });
     }
     both.cut();
-    signal_store(ring, 0, Signal::CONT);
-    eventually("the store rejects the push", || {
+    ring.store_relay(0).mend();
+    eventually("the engine learns of the rejection", || {
         rejections(ring, 0).repairing
     });
 
@@ -208,6 +209,7 @@ fn a_store_that_waits_for_its_repair_serves_only_other_keys_and_does_not_resume(
     assert_eq!(client.ask(&["GET", "other"]), Reply::of("1"));
     assert!(!ring.facts(0).position.unwrap().level);
 
+    eventually("the ballot is saved", || ring.facts(0).lineage == Some(0));
     both.following.restart(0, &program, |_| ());
     let refusal = resume(&both.following, 0).unwrap_err();
     assert!(refusal.contains("rejected a write"), "{refusal}");

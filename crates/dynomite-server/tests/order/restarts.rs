@@ -56,6 +56,15 @@ pub fn resume_alone(ring: &Ring, rack: usize) -> Result<(), String> {
     Ok(())
 }
 
+/// Waits until a store's append-only file has all executed writes. While a slow disk syncs, a store keeps
+/// new writes in its memory for up to two seconds.
+pub fn wait_for_file(ring: &Ring, rack: usize) {
+    let mut store = ring.store(rack);
+    eventually("the store has written its file", || {
+        store.info("aof_buffer_length") == "0"
+    });
+}
+
 /// The file to which a store appends.
 fn open_file(store: &Path) -> PathBuf {
     let files = fs::read_dir(store.join("appendonlydir"))
@@ -82,6 +91,7 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
             let rack = ring.racks_without(leader)[0];
             assert_eq!(ring.client(leader).ask(&["FLUSHALL"]), Reply::of("OK"));
             write(&ring, rack, 50);
+            wait_for_file(&ring, rack);
             ring.restart(rack, &program, |store| tear(store, lost));
             write(&ring, leader, 10);
             assert_eq!(
@@ -90,7 +100,7 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
                 "{} without {lost} bytes",
                 program.display()
             );
-            // A sidecar does this, because the file still has the start of the torn transaction.
+            // Without a sidecar, the file still has the start of the torn transaction.
             let mut store = ring.store(rack);
             store.ask(&["BGREWRITEAOF"]);
             eventually("the file is new", || {
@@ -100,6 +110,7 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
         assert_eq!(ring.client(0).ask(&["DBSIZE"]).text(), "4");
         let leader = ring.leader();
         write(&ring, leader, 1);
+        wait_for_file(&ring, leader);
         ring.restart(leader, &program, |_| ());
         assert!(resume(&ring, leader).is_err_and(|why| why.contains("no position")));
     }
@@ -164,8 +175,11 @@ fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
         for key in ["lease", "timer"] {
             ring.client(rack).ask(&["SET", key, "held", "PX", "3000"]);
         }
+        // The engine ends first, so that the extension need not wait for a slow disk.
+        ring.kill(rack);
+        assert_eq!(client.ask(&["PERSIST", "lease"]), Reply::Number(1));
+        wait_for_file(&ring, rack);
         ring.restart(rack, &program, |_| {
-            assert_eq!(client.ask(&["PERSIST", "lease"]), Reply::Number(1));
             eventually("the first lifetime is over", || {
                 client.ask(&["GET", "timer"]) == Reply::Nil
             });

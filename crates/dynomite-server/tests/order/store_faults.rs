@@ -66,6 +66,16 @@ fn a_hash_has_one_lifetime_after_its_expired_field_was_deleted() {
 }
 
 #[test]
+fn a_repeated_key_that_expires_at_once_spares_no_other_key() {
+    check(
+        &[stores_since(Redis, (8, 4)), stores_since(Valkey, (9, 1))].concat(),
+        "mset a 1 b 1; msetex 3 b 2 a 2 a 3 xx pxat 5",
+        "EXISTS a b",
+        ":0",
+    );
+}
+
+#[test]
 fn an_expired_field_does_not_return() {
     check(
         &stores_since(Valkey, (9, 0)),

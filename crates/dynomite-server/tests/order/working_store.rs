@@ -41,6 +41,8 @@ fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_l
     let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
+    // A new leader's store may still be changing its role, and would then never get the large write.
+    ring.client(0).expect("SET n 0", "+OK");
     let leader = ring.leader();
     ring.kill(ring.racks_without(leader)[0]);
     ring.node(leader).get("/set_timeout/2000").unwrap();

@@ -120,7 +120,7 @@ pub(crate) enum CompareError {
     #[error("the engine does not say which replica leads: {0}")]
     Engine(#[from] EngineError),
     #[error(
-        "it is unknown whether the leader or its followers have the right value: if the next comparison says so too, replace the node whose data you trust least"
+        "it is unknown whether the leader or its followers have the right value: if the next comparison says so too, replace the node whose data you trust least, which loses its values of the differing keys"
     )]
     Undecided,
     #[error("this node lags behind its leader: the next comparison looks again")]
@@ -128,10 +128,12 @@ pub(crate) enum CompareError {
     #[error("it was written meanwhile: the next comparison looks again")]
     WrittenMeanwhile,
     #[error(
-        "the key is too large, or this store cannot repair single keys, so the node needs a copy of a replica: replace the node if no copy begins"
+        "the key is too large, or this store cannot repair single keys, so the node needs a copy of a replica: replace the node if no copy begins, which loses its values of the differing keys"
     )]
     NeedsCopy,
-    #[error("no majority agrees on a key: replace the node whose data you trust least")]
+    #[error(
+        "no majority agrees on a key: if the next comparison says so too, replace the node whose data you trust least, which loses its values of the differing keys"
+    )]
     NoMajority,
 }
 

@@ -17,9 +17,33 @@ use crate::tunnel::Tapped;
 
 /// The shortest time between the beginnings of two attempts. A channel that has lasted is redialled at once.
 const REDIAL: Duration = Duration::from_secs(1);
+/// The time between two checks that a linked ring still accepts new connections.
+const TRUST_CHECK: Duration = Duration::from_secs(5);
 
-/// By datacenter and replica: why the last attempt failed; `None` while bytes arrive.
-type Errors = BTreeMap<String, Vec<Option<String>>>;
+#[derive(Debug)]
+struct LinkErrors {
+    /// By replica: why the last attempt failed; `None` while bytes arrive.
+    channels: Vec<Option<String>>,
+    distrust: Option<String>,
+}
+
+impl LinkErrors {
+    fn new(link: &DatacenterLink) -> Self {
+        Self {
+            channels: vec![None; link.replicas],
+            distrust: None,
+        }
+    }
+
+    fn gravest(&self) -> Option<String> {
+        let is_down = self.channels.iter().all(Option::is_some);
+        let first = self.channels.first().filter(|_| is_down);
+        self.distrust.clone().or_else(|| first?.clone())
+    }
+}
+
+/// By datacenter.
+type Errors = BTreeMap<String, LinkErrors>;
 
 /// Clones share the errors.
 #[derive(Clone, Debug)]
@@ -37,13 +61,11 @@ impl Dialer {
         }
     }
 
-    /// An error for each datacenter in which no replica is reached.
+    /// An error for each datacenter in which no replica is reached, or would be reached again.
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
         let all = self.lock();
-        let down = all
-            .iter()
-            .filter(|(_, errors)| errors.iter().all(Option::is_some));
-        down.filter_map(|(name, errors)| Some((name.clone(), errors.first()?.clone()?)))
+        all.iter()
+            .filter_map(|(name, errors)| Some((name.clone(), errors.gravest()?)))
             .collect()
     }
 
@@ -54,13 +76,18 @@ impl Dialer {
             let links = wanted(desired.as_deref());
             *self.lock() = links
                 .iter()
-                .map(|link| (link.datacenter.clone(), vec![None; link.replicas]))
+                .map(|link| (link.datacenter.clone(), LinkErrors::new(link)))
                 .collect();
             let mut channels = JoinSet::new();
             for link in links {
+                let client = client.with_links(desired.clone());
+                channels.spawn(self.clone().check_trust(client.clone(), link.clone()));
                 for index in 0..link.replicas {
-                    let client = client.with_links(desired.clone());
-                    channels.spawn(self.clone().redial(client, link.datacenter.clone(), index));
+                    channels.spawn(self.clone().redial(
+                        client.clone(),
+                        link.datacenter.clone(),
+                        index,
+                    ));
                 }
             }
             if view
@@ -69,6 +96,22 @@ impl Dialer {
                 .is_err()
             {
                 return;
+            }
+        }
+    }
+
+    /// Open channels outlast a new CA on either side, so only a new connection shows that the link is doomed.
+    async fn check_trust(self, client: PeerClient, link: DatacenterLink) {
+        loop {
+            tokio::time::sleep(TRUST_CHECK).await;
+            let mut error = client.distrust(&link).await;
+            if error.is_some() {
+                // A pod that stops hangs up in the same way, but only once.
+                error = client.distrust(&link).await;
+            }
+            if let Some(errors) = self.lock().get_mut(&link.datacenter) {
+                errors.distrust =
+                    error.map(|it| format!("{}, because {it}", DatacenterLink::DISTRUST));
             }
         }
     }
@@ -108,7 +151,7 @@ impl Dialer {
         let mut all = self.lock();
         let Some(last) = all
             .get_mut(datacenter)
-            .and_then(|errors| errors.get_mut(index))
+            .and_then(|errors| errors.channels.get_mut(index))
         else {
             return;
         };

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use dynomite_lifecycle::{KILLED_BY, MEMORY_SUSPECTED};
+use dynomite_lifecycle::{KILLED_BY, MEMORY_EXHAUSTED, MEMORY_SUSPECTED};
 use dynomite_protocol::hidden::{Gist, Hidden};
 use dynomite_protocol::store::log;
 use rustix::process::WaitStatus;
@@ -169,11 +169,14 @@ impl Exit {
         u8::try_from(code).unwrap_or(u8::MAX)
     }
 
-    /// Describes the exit. Adds the most likely cause of a SIGKILL that was not `ordered`.
-    pub(super) fn words(self, ordered: bool) -> String {
+    /// Describes the exit. A SIGKILL gets its cause, unless the launcher itself `has_killed` the program.
+    pub(super) fn words(self, has_killed: bool, lacked_memory: bool) -> String {
         match self {
             Self::Code(code) => format!("exit status {code}"),
-            Self::Signal(9) if !ordered => {
+            Self::Signal(9) if !has_killed && lacked_memory => {
+                format!("{KILLED_BY} 9; {MEMORY_EXHAUSTED}")
+            }
+            Self::Signal(9) if !has_killed => {
                 format!("{KILLED_BY} 9; {MEMORY_SUSPECTED}")
             }
             Self::Signal(signal) => format!("{KILLED_BY} {signal}"),
@@ -350,6 +353,15 @@ mod tests {
                 assert!(log::cannot_load(&said), "{server:?}: {said}");
             }
         }
+    }
+
+    #[test]
+    fn only_a_kill_by_others_is_blamed_on_memory() {
+        let killed = Exit::Signal(9);
+        assert_eq!(killed.words(true, true), "killed by signal 9");
+        assert!(killed.words(false, true).ends_with(MEMORY_EXHAUSTED));
+        assert!(killed.words(false, false).ends_with(MEMORY_SUSPECTED));
+        assert_eq!(Exit::Code(0).words(false, true), "exit status 0");
     }
 
     #[test]

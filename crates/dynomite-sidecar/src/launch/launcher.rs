@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
+use dynomite_lifecycle::ProcessName;
 use serde::{Deserialize, Serialize};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,13 +21,11 @@ use super::memory_limit;
 use super::messages::{Command, Lines, Message, encode};
 use super::process;
 use super::shared_volume::make_private_dir;
+use super::shortage::ShortageMeter;
 use super::thread_stat;
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
 const CONNECTIONS: usize = 8;
-
-/// How often the container's memory limit is read.
-const MEMORY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How many commands may wait; more block their sender.
 const COMMAND_QUEUE: usize = 16;
@@ -75,8 +74,11 @@ struct Launcher {
     boot: String,
     begun: Instant,
     connections: Vec<Connection>,
-    /// Whether this launcher sent the signal that ends the child.
+    /// Whether this launcher has sent the child SIGTERM.
     ordered: bool,
+    /// Whether this launcher has sent the child SIGKILL.
+    has_killed: bool,
+    meter: ShortageMeter,
     output: Option<ProgramOutput>,
     exit: bool,
 }
@@ -102,12 +104,14 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         begun: Instant::now(),
         connections: Vec::new(),
         ordered: false,
+        has_killed: false,
+        meter: ShortageMeter::new(&options.sockets, &options.name),
         output: None,
         exit: false,
         options,
     };
     let mut next_id = 0;
-    let mut looks = tokio::time::interval(MEMORY_INTERVAL);
+    let mut looks = ShortageMeter::timer();
     tracing::info!(launcher = %launcher.options.name, "holding until the sidecar says start");
     while !launcher.exit {
         let deadline = launcher.machine.deadline();
@@ -124,7 +128,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
                 Received::Command(command) => launcher.handle(Event::Command(command), Some(id)),
                 Received::Gone => launcher.disconnected(id),
             },
-            _ = looks.tick() => memory_limit::publish(&launcher.options.sockets, &launcher.options.name),
+            _ = looks.tick() => launcher.publish_resources(),
             _ = children.recv() => launcher.reap(),
             () = ends.next() => launcher.handle(Event::Terminate, None),
             () = tokio::time::sleep_until(due), if deadline.is_some() => {
@@ -151,7 +155,10 @@ impl Launcher {
                 self.ordered = true;
                 process::terminate(pid);
             }
-            Effect::Kill { pid } => process::kill(pid),
+            Effect::Kill { pid } => {
+                self.has_killed = true;
+                process::kill(pid);
+            }
             Effect::Push(message) => {
                 tracing::info!(launcher = %self.options.name, ?message, "the launcher reported an event");
                 self.send(&message, None);
@@ -163,6 +170,7 @@ impl Launcher {
 
     fn spawn(&mut self) {
         self.ordered = false;
+        self.has_killed = false;
         self.output = None;
         let event = match process::spawn_captured(&self.options.program, &self.options.args) {
             Ok((pid, output)) => {
@@ -185,7 +193,7 @@ impl Launcher {
         if let Some(exit) = process::reap(pid) {
             // Leftover children of the program must not touch the data.
             pid.into_iter().for_each(process::kill);
-            let mut how = exit.words(self.ordered);
+            let mut how = exit.words(self.has_killed, self.meter.end_run());
             let words = self
                 .output
                 .take()
@@ -233,9 +241,21 @@ impl Launcher {
         }
     }
 
+    fn publish_resources(&mut self) {
+        memory_limit::publish(&self.options.sockets, &self.options.name);
+        self.meter
+            .publish(self.machine.status().running.map(|it| it.pid));
+    }
+
     fn send_stat(&self, caller: &UnixStream) {
+        // Any thread of the engine may serve.
+        let file = if self.options.name == ProcessName::Engine.name() {
+            thread_stat::all_threads
+        } else {
+            thread_stat::serving_thread
+        };
         if let Some(running) = self.machine.status().running
-            && let Err(error) = thread_stat::send(caller, running.pid)
+            && let Err(error) = thread_stat::send(caller, &file(running.pid))
         {
             tracing::debug!(%error, "cannot send the state of the program's main thread");
         }

@@ -24,7 +24,7 @@ use super::messages::{Command, Message, Running, Status};
 /// longer than a crashed sidecar needs to come back, far shorter than a pod's grace.
 pub(super) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 
-/// Time between SIGTERM and SIGKILL when the launcher stops a program without an order.
+/// The least time between SIGTERM and SIGKILL when the launcher stops a program without an order.
 pub(super) const KILL_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -239,7 +239,11 @@ impl Machine {
         }
         match &mut self.state {
             State::Holding => Vec::new(),
-            State::Running(_) => self.stop(now + KILL_AFTER),
+            State::Running(_) => {
+                // A slow store may need the whole grace period for its last save.
+                let grace_ends = self.terminating_since.unwrap_or(now) + self.grace;
+                self.stop(grace_ends.max(now + KILL_AFTER))
+            }
             State::Stopping { running, kill_at } => {
                 // Once is enough: nothing survives SIGKILL.
                 *kill_at = None;
@@ -367,13 +371,13 @@ mod tests {
 
     #[test]
     fn the_hold_ends_by_grace_or_by_absence() {
-        // (further events at 10 s besides SIGTERM, second at which the hold must end)
-        let cases: [(&[Event], u64); 3] = [
-            (&[], 35),
-            (&[Event::Disconnected], 15),
-            (&[Event::Disconnected, Event::Connected], 35),
+        // (further events at 10 s besides SIGTERM, second of the stop, second of the kill)
+        let cases: [(&[Event], u64, u64); 3] = [
+            (&[], 35, 45),
+            (&[Event::Disconnected], 15, 35),
+            (&[Event::Disconnected, Event::Connected], 35, 45),
         ];
-        for (events, over) in cases {
+        for (events, over, killed) in cases {
             let mut machine = running();
             machine.handle(at(10), Event::Terminate);
             for event in events {
@@ -386,7 +390,7 @@ mod tests {
                 [Effect::Term { pid: 7 }],
                 "{events:?}"
             );
-            assert_eq!(machine.deadline(), Some(at(over) + KILL_AFTER));
+            assert_eq!(machine.deadline(), Some(at(killed)));
         }
     }
 

@@ -21,16 +21,19 @@
 //!
 //! A connection begins with `status`. `dynomite-sidecar launch sidecar` is the launcher of the
 //! sidecar itself and has no socket. It prepares the shared volume, runs `dynomite-sidecar run`,
-//! and restarts it after a crash.
+//! and restarts it after a crash or a hang.
 
+mod cgroup;
 mod client;
 mod exit;
+mod heartbeat;
 mod launcher;
 mod machine;
 pub(crate) mod memory_limit;
 pub(crate) mod messages;
 mod process;
 mod shared_volume;
+pub(crate) mod shortage;
 pub(crate) mod thread_stat;
 pub(crate) mod watchdog;
 
@@ -42,6 +45,7 @@ use std::time::Duration;
 
 use clap::Args;
 use dynomite_api::contract::DIR_RUN;
+use dynomite_lifecycle::Container;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 pub(crate) use client::LauncherClient;
@@ -51,7 +55,7 @@ pub(crate) use shared_volume::prepare;
 pub(crate) use watchdog::ALLOCATOR;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
-const SIDECAR: &str = "sidecar";
+const SIDECAR: &str = Container::Sidecar.name();
 
 /// `dynomite-sidecar launch`
 #[derive(Args, Clone, Debug)]

@@ -2,22 +2,27 @@
 //! program's process themselves.
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice, Read};
+use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
-use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample, stat_path};
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
-use tokio::io::AsyncReadExt;
+use dynomite_lifecycle::ProcessName;
+use dynomite_protocol::store::main_thread::{MAX_STAT, ThreadSample, stat_path};
+use rustix::io::Errno;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
 use tokio::net::UnixStream;
 
 use crate::site::Site;
 
-/// Sends the text of the serving thread's `stat` file, and attaches the open file. The engine keeps the
-/// file, because it cannot wait for a launcher that is throttled together with the store.
-pub(crate) fn send(caller: &UnixStream, pid: i32) -> io::Result<()> {
-    let mut stat = File::open(serving_thread(pid))?;
+/// Sends the text of a `stat` file, and attaches the open file. The caller keeps the
+/// file, because it cannot wait for a launcher that is throttled together with its program.
+pub(crate) fn send(caller: &UnixStream, path: &Path) -> io::Result<()> {
+    let mut stat = File::open(path)?;
     let mut text = Vec::new();
     stat.read_to_end(&mut text)?;
     let files = [stat.as_fd()];
@@ -34,7 +39,7 @@ pub(crate) fn send(caller: &UnixStream, pid: i32) -> io::Result<()> {
 }
 
 /// The `stat` file of the thread that runs requests: a thread named `worker`, or else the main thread.
-fn serving_thread(pid: i32) -> PathBuf {
+pub(crate) fn serving_thread(pid: i32) -> PathBuf {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()
         .flatten()
@@ -45,13 +50,59 @@ fn serving_thread(pid: i32) -> PathBuf {
     worker.map_or_else(|| stat_path(pid).into(), |thread| thread.join("stat"))
 }
 
-/// Asks the store's launcher. The launcher of a frozen container never answers.
-pub(crate) async fn of_store(site: &Site) -> Option<ThreadSample> {
-    let launcher = UnixStream::connect(site.run_dir.join(STAT_SOCKET)).await;
-    let mut text = Vec::new();
-    let mut answer = launcher.ok()?.take(MAX_STAT as u64);
-    answer.read_to_end(&mut text).await.ok()?;
-    ThreadSample::parse(&text)
+/// The `stat` file with the main thread's state, and the processor time of all threads.
+pub(super) fn all_threads(pid: i32) -> PathBuf {
+    format!("/proc/{pid}/stat").into()
+}
+
+/// A field of a `stat` file, counted from the state, which follows the program's name.
+pub(super) fn stat_field(stat: &str, index: usize) -> Option<&str> {
+    stat.rsplit(')').next()?.split_ascii_whitespace().nth(index)
+}
+
+/// The sidecar's view of a program in another container.
+pub(crate) struct StatReader {
+    socket: PathBuf,
+    /// The connection on which the launcher has yet to answer.
+    request: Option<UnixStream>,
+    file: Option<File>,
+}
+
+impl StatReader {
+    pub(crate) fn new(site: &Site, process: ProcessName) -> Self {
+        Self {
+            socket: site.launcher_socket(process).with_extension("stat"),
+            request: None,
+            file: None,
+        }
+    }
+
+    /// Reads the last file that the launcher has sent, and asks again, because the program may have
+    /// restarted. It never waits for the launcher, which is starved whenever its program is.
+    pub(crate) async fn sample(&mut self) -> Option<ThreadSample> {
+        self.receive();
+        if self.request.is_none() {
+            self.request = UnixStream::connect(&self.socket).await.ok();
+        }
+        let mut text = [0; MAX_STAT];
+        let length = self.file.as_ref()?.read_at(&mut text, 0).ok()?;
+        ThreadSample::parse(&text[..length])
+    }
+
+    fn receive(&mut self) {
+        let Some(request) = &self.request else { return };
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut attached = RecvAncillaryBuffer::new(&mut space);
+        let mut text = [0; MAX_STAT];
+        let pieces = &mut [IoSliceMut::new(&mut text)];
+        let received = recvmsg(request, pieces, &mut attached, RecvFlags::CMSG_CLOEXEC);
+        if !matches!(received, Err(Errno::AGAIN)) {
+            self.request = None;
+        }
+        if let Some(RecvAncillaryMessage::ScmRights(mut files)) = attached.drain().next() {
+            self.file = files.next().map(File::from);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@
 //! program can take those over without `unsafe`. Nothing else uses the two streams.
 
 use std::ffi::OsString;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -22,30 +22,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use dynomite_lifecycle::MEMORY_EXHAUSTED;
 use dynomite_protocol::backoff::doubled;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{prepare, process};
+use super::heartbeat::{Heartbeat, LONGEST_PATIENCE, PATIENCE};
+use super::shortage::ShortageMeter;
+use super::{SIDECAR, prepare, process, sockets_dir};
 use crate::driver_channels::SidecarView;
 use crate::http;
-
-/// Time from a request for a beat to the first check, which sends the next request.
-const BEAT: Duration = Duration::from_millis(200);
-
-/// Time between further checks for an overdue beat.
-const RECHECK: Duration = Duration::from_millis(100);
-
-/// After this many checks without a beat the sidecar counts as hung. Checks are counted instead of
-/// time, because a frozen machine neither beats nor checks. Detection plus restart takes less than
-/// a probe's timeout.
-const MISSED_BEATS: u32 = 8;
-
-/// Checks that a starting sidecar may miss before its first beat.
-const FIRST_BEAT: u32 = 300;
 
 /// A driver that has not updated its view for this long counts as hung.
 const DRIVER_LIMIT: Duration = Duration::from_secs(30);
@@ -81,7 +70,8 @@ pub(super) async fn run(
     let launcher = PortHolder::new(listener)?;
     let mut command = vec![OsString::from("run"), OsString::from("--beneath-launcher")];
     command.extend_from_slice(args);
-    supervise(&binary, &command, &launcher, children, ends).await
+    let meter = ShortageMeter::new(&sockets_dir(run_dir), SIDECAR);
+    supervise(&binary, &command, &launcher, meter, children, ends).await
 }
 
 /// Restarts a program whenever it ends, until it ends after SIGTERM.
@@ -89,26 +79,36 @@ async fn supervise(
     program: &Path,
     args: &[OsString],
     launcher: &PortHolder,
+    mut meter: ShortageMeter,
     mut children: Signal,
     mut ends: process::EndSignals,
 ) -> anyhow::Result<ExitCode> {
     let mut pause = Duration::ZERO;
     let mut terminating = false;
+    let mut patience = PATIENCE;
+    let mut news = None;
+    let mut looks = ShortageMeter::timer();
     loop {
         let begun = std::time::Instant::now();
         let (stdin, stdout, beats) = launcher.next()?;
-        let pid = process::spawn(program, args, &ALLOCATOR, stdin, stdout)
+        let args = [args, news.as_slice()].concat();
+        let pid = process::spawn(program, &args, &ALLOCATOR, stdin, stdout)
             .with_context(|| format!("cannot start {}", program.display()))?;
-        let mut hung = beats.watch().context("cannot watch the sidecar")?;
+        let mut hung = Heartbeat::new(patience)
+            .watch(beats, pid)
+            .context("cannot watch the sidecar")?;
+        let mut next_patience = None;
         let exit = loop {
             tokio::select! {
                 _ = children.recv() => if let Some(exit) = process::reap(Some(pid)) {
                     break exit;
                 },
-                Ok(()) = &mut hung, if !hung.is_terminated() => {
+                Ok(longer) = &mut hung, if !hung.is_terminated() => {
                     tracing::error!(pid, "the sidecar hangs and is killed");
                     process::kill(pid);
+                    next_patience = Some(longer);
                 },
+                _ = looks.tick() => meter.publish(Some(pid)),
                 () = ends.next() => {
                     terminating = true;
                     process::terminate(pid);
@@ -118,7 +118,12 @@ async fn supervise(
         if terminating {
             return Ok(ExitCode::from(exit.code()));
         }
-        tracing::warn!(how = %exit.words(false), "the sidecar ended and is run again");
+        let how = exit.words(next_patience.is_some(), meter.end_run());
+        tracing::warn!(%how, "the sidecar ended and is run again");
+        news = how
+            .ends_with(MEMORY_EXHAUSTED)
+            .then(|| OsString::from("--after-out-of-memory"));
+        patience = next_patience.unwrap_or(PATIENCE);
         pause = next_pause(pause, begun.elapsed());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -147,52 +152,10 @@ impl PortHolder {
     }
 
     /// Standard input and output for the next sidecar, and the receiver of its beats.
-    fn next(&self) -> io::Result<(OwnedFd, OwnedFd, Beats)> {
+    fn next(&self) -> io::Result<(OwnedFd, OwnedFd, UnixStream)> {
         let (here, there) = UnixStream::pair()?;
         here.set_nonblocking(true)?;
-        let beats = Beats {
-            stream: here,
-            missed: 0,
-            heard: false,
-        };
-        Ok((self.listener.try_clone()?.into(), there.into(), beats))
-    }
-}
-
-/// The beats of one sidecar.
-struct Beats {
-    stream: UnixStream,
-    missed: u32,
-    heard: bool,
-}
-
-impl Beats {
-    /// Reports a hung sidecar. A sleeping thread wakes half as often as a timer of the runtime.
-    fn watch(mut self) -> io::Result<oneshot::Receiver<()>> {
-        let (report, hung) = oneshot::channel();
-        std::thread::Builder::new().spawn(move || {
-            while !report.is_closed() && !self.look() {
-                std::thread::sleep(if self.missed == 0 { BEAT } else { RECHECK });
-            }
-            // Nobody listens if the sidecar has ended.
-            let _ = report.send(());
-        })?;
-        Ok(hung)
-    }
-
-    /// Asks for a beat, and returns whether the sidecar hangs.
-    fn look(&mut self) -> bool {
-        let mut bytes = [0; 64];
-        let has_beaten = self.stream.read(&mut bytes).is_ok_and(|read| read > 0);
-        // If the socket is full, the sidecar has enough requests to read.
-        let _ = self.stream.write(&[0]);
-        if has_beaten {
-            self.missed = 0;
-            self.heard = true;
-            return false;
-        }
-        self.missed += 1;
-        self.missed >= if self.heard { MISSED_BEATS } else { FIRST_BEAT }
+        Ok((self.listener.try_clone()?.into(), there.into(), here))
     }
 }
 
@@ -217,7 +180,7 @@ pub(crate) fn heart() -> io::Result<tokio::net::UnixStream> {
 /// Beats for as long as the driver lives.
 pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
     let mut shown = (view.borrow().report.at, Instant::now());
-    let mut requests = [0; FIRST_BEAT as usize];
+    let mut requests = [0; LONGEST_PATIENCE as usize];
     while let Ok(1..) = heart.read(&mut requests).await {
         let at = view.borrow().report.at;
         if at != shown.0 {
@@ -232,8 +195,11 @@ pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receive
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
     use super::*;
     use crate::fixture;
+    use crate::launch::heartbeat::BEAT;
 
     #[test]
     fn pauses_grow_to_a_second_and_reset() {
@@ -245,27 +211,6 @@ mod tests {
         }
         assert_eq!(pause, LONGEST_PAUSE);
         assert_eq!(next_pause(pause, STEADY_AFTER), Duration::ZERO);
-    }
-
-    #[tokio::test]
-    async fn a_sidecar_hangs_after_so_many_looks_without_a_beat() {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let launcher = PortHolder::new(listener).unwrap();
-        let (_stdin, stdout, mut beats) = launcher.next().unwrap();
-        for _ in 1..FIRST_BEAT {
-            assert!(!beats.look(), "it may take its time to start");
-        }
-        assert!(beats.look());
-        let heart = UnixStream::from(stdout);
-        for _ in 0..3 {
-            (&heart).write_all(&[0]).unwrap();
-            assert!(!beats.look());
-            assert_eq!(beats.missed, 0);
-            for _ in 1..MISSED_BEATS {
-                assert!(!beats.look());
-            }
-            assert!(beats.look());
-        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use dynomite_api::contract::{
     PATH_REPLICATION, PATH_REPORT, PATH_RING, Peer, Received, RemoteReplica, RingView,
     UPGRADE_REPLICATION,
 };
-use dynomite_lifecycle::CutSight;
+use dynomite_lifecycle::CutObservation;
 use http_body_util::{BodyExt, Empty, Full, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::SendRequest;
@@ -148,7 +148,7 @@ impl PeerClient {
         &self,
         donor: &Donor,
         ask: &ReplicationAsk,
-    ) -> Result<CutSight, PeerError> {
+    ) -> Result<CutObservation, PeerError> {
         let asked = async {
             let request = donor_request(PATH_CUT, donor, ask).body(Empty::new());
             let mut sender = self.reach(&Endpoint::of(donor)).await?;
@@ -156,11 +156,11 @@ impl PeerClient {
             match response.status() {
                 StatusCode::OK => {
                     let cut = json(response, CUT_LIMIT).await?;
-                    Ok(CutSight::Cut(Box::new(cut)))
+                    Ok(CutObservation::Cut(Box::new(cut)))
                 }
                 StatusCode::NOT_IMPLEMENTED => {
                     let why = refusal(response).await.to_string();
-                    Ok(CutSight::Unnumbered { why })
+                    Ok(CutObservation::Unnumbered { why })
                 }
                 _ => Err(refusal(response).await),
             }

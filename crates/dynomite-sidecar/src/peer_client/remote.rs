@@ -87,6 +87,23 @@ impl PeerClient {
         within(CHANNEL_TIMEOUT, "its gateway", opened).await
     }
 
+    /// Why a new connection to a linked ring fails, if the cause is a certificate.
+    pub(crate) async fn distrust(&self, link: &DatacenterLink) -> Option<LinkError> {
+        for index in 0..link.replicas {
+            match self
+                .report(&Donor::in_datacenter(&link.datacenter, index))
+                .await
+            {
+                Ok(_) => break,
+                Err(PeerError::Link(error @ LinkError::Untrusted(_))) => return Some(error),
+                Err(PeerError::Http(_)) => return Some(LinkError::Distrusted),
+                // This replica is down, and the next one may answer.
+                Err(_) => {}
+            }
+        }
+        None
+    }
+
     pub(super) async fn reach_remote(
         &self,
         replica: &RemoteReplica,

@@ -88,6 +88,7 @@ impl Page {
             let node = &desired.node;
             let labels = vec![
                 ("cluster", desired.cluster.name.clone()),
+                ("ring", desired.cluster.name.clone()),
                 ("node", report.node.clone()),
                 ("datacenter", node.datacenter.clone()),
                 ("rack", node.rack.clone()),
@@ -117,11 +118,14 @@ impl Page {
             (labels, u64::from(finding.remedies))
         });
         self.family("node_finding_remedies", help, findings);
-        if let Some(heard) = view.operator_heard_at {
-            let help = "Time since the operator last spoke";
-            let silence = now.saturating_duration_since(heard).as_secs();
-            self.seconds("operator_silence", help, silence);
-        }
+        // After a power cut, the operator may stay away although all nodes have started again.
+        let heard = view.operator_heard_at.unwrap_or(view.started_at);
+        let silence = now.saturating_duration_since(heard).as_secs();
+        self.seconds(
+            "operator_silence",
+            "Time since the operator last spoke",
+            silence,
+        );
     }
 
     fn comparison(&mut self, view: &SidecarView) {
@@ -332,19 +336,24 @@ mod tests {
     }
 
     #[test]
+    fn the_silence_of_an_operator_that_was_never_heard_counts_from_the_start() {
+        let view = fixture::view();
+        let samples = samples(&view, view.started_at + Duration::from_secs(9));
+        assert!(
+            samples
+                .iter()
+                .any(|it| it == "dynomite_operator_silence_seconds 9")
+        );
+    }
+
+    #[test]
     fn an_unknown_fact_is_not_zero() {
         let mut view = fixture::view();
         view.report.store = None;
         view.report.engine = None;
         view.desired = None;
         let samples = samples(&view, Instant::now());
-        for absent in [
-            "store_keys",
-            "engine_state",
-            "warm_up",
-            "silence",
-            "node_info",
-        ] {
+        for absent in ["store_keys", "engine_state", "warm_up", "node_info"] {
             assert!(
                 !samples.iter().any(|line| line.contains(absent)),
                 "{absent}"

@@ -16,7 +16,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{Hidden, PATH_LIVE, PATH_READY, PATH_STARTUP, Persistence};
+use dynomite_api::contract::{
+    Hidden, NodePhase, NodeReport, PATH_LIVE, PATH_READY, PATH_STARTUP, Persistence,
+};
 use dynomite_protocol::acl::password_hash;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
@@ -36,6 +38,8 @@ use resolver::Resolver;
 /// How long a restarted sidecar delays a "not ready" answer, because the node may have been ready
 /// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
 const TAKE_UP: Duration = Duration::from_millis(900);
+/// The further delay while a slow sidecar takes over a node that has a proof.
+const SLOW_TAKE_UP: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlainRoute {
@@ -175,6 +179,8 @@ impl PlainServer {
             let ready = view.wait_for(|view| view.ready);
             // The caller reads the view again for its answer.
             let _ = tokio::time::timeout_at(self.taken_up, ready).await;
+            let decided = view.wait_for(|view| view.ready || !is_opening(&view.report));
+            let _ = tokio::time::timeout_at(self.taken_up + SLOW_TAKE_UP, decided).await;
         }
     }
 
@@ -222,6 +228,12 @@ impl PlainServer {
         };
         refusal(needed.as_ref()?, request.headers())
     }
+}
+
+/// Whether the node has a proof, and its sidecar has yet to confirm that the node serves.
+fn is_opening(report: &NodeReport) -> bool {
+    report.proof.since.or(report.proof.remembered).is_some()
+        && matches!(report.phase, NodePhase::Starting | NodePhase::CatchingUp)
 }
 
 fn ring_unknown() -> Answer {

@@ -18,9 +18,10 @@ const FIELDS: &[(&str, &str)] = &[
         history"),
     ("/desired/history", ALL),
     ("/desired/order", "kind waitSeconds"),
-    ("/desired/log", "backlogBytes yields home localWrites"),
+    ("/desired/log", "backlogBytes yields home localWrites isDurable"),
     ("/proof", "kind since exact before remembered servedUntil accepted"),
-    ("/unproven", "since permission account"),
+    ("/unproven", "since permission account bookmark"),
+    ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),
     ("/store", "runId version make role loading keys usedMemoryBytes maxMemoryBytes \
         replicationOffset complaint"),
@@ -28,7 +29,7 @@ const FIELDS: &[(&str, &str)] = &[
         storeConnected unreached forwarding access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
-        resumable resumption knowsHomes home rescale"),
+        resumable resumption knowsHomes home rescale lineage isDurable"),
     ("/engine/order/resumption", "kind done left why"),
     ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
         localWrites"),

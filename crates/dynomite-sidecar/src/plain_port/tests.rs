@@ -157,6 +157,19 @@ async fn a_new_sidecar_delays_not_ready_while_it_takes_over_the_node() {
     assert_eq!(begun.elapsed(), TAKE_UP, "and once");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_slow_sidecar_gets_longer_to_take_over_a_node_with_a_proof() {
+    let node = node();
+    node.view.send_modify(|view| {
+        view.ready = false;
+        view.report.phase = NodePhase::Starting;
+        view.report.proof.remembered = Some(view.report.at);
+    });
+    let begun = Instant::now();
+    node.server.take_up("/readyz").await;
+    assert_eq!(begun.elapsed(), TAKE_UP + SLOW_TAKE_UP);
+}
+
 /// An engine that takes connections and answers `page`, or nothing at all.
 fn engine(page: Option<&'static str>) -> u16 {
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();

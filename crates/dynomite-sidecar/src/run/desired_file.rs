@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::NodeDesired;
+use dynomite_api::contract::{ConsistencyLevel, NodeDesired, Persistence};
 use dynomite_api::settings::EffectiveSettings;
 use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::Ability;
@@ -81,6 +81,9 @@ impl DesiredFile {
         {
             return ReadOutcome::Refused(format!("{missing}: add `order: {{kind: one}}`"));
         }
+        if let Err(remedy) = add_sync_settings(&mut desired) {
+            return ReadOutcome::Refused(format!("log.isDurable needs {remedy}"));
+        }
         // The operator would replace the same harmful settings.
         let effective = EffectiveSettings::of(&desired.store);
         for explanation in &effective.explanations {
@@ -118,5 +121,77 @@ impl DesiredFile {
             desired.generation = 1;
         }
         Some(desired)
+    }
+}
+
+/// Does the operator's part for a durable ring. An error names what the document lacks.
+fn add_sync_settings(desired: &mut NodeDesired) -> Result<(), String> {
+    if !desired.log.is_durable {
+        return Ok(());
+    }
+    let (store, log) = (&mut desired.store, desired.log);
+    let syncs = store.kind.sync_settings();
+    let needs = [
+        (!syncs.is_empty(), "a store with files"),
+        (!desired.order.is_classical(), "`order: {kind: one}`"),
+        (
+            store.persistence == Persistence::Aof,
+            "`store.persistence: aof`",
+        ),
+        (
+            desired.consistency.write != ConsistencyLevel::DcOne,
+            "`consistency.write: DC_QUORUM`",
+        ),
+        (log.backlog_bytes.is_some(), "a number in log.backlogBytes"),
+        (log.local_writes.is_none(), "a ring without log.localWrites"),
+    ];
+    if let Some((_, need)) = needs.into_iter().find(|(is_met, _)| !is_met) {
+        return Err(need.to_owned());
+    }
+    for &(name, value) in syncs {
+        let mut given = store.settings.iter();
+        if given.any(|it| it.0.eq_ignore_ascii_case(name) && !it.1.eq_ignore_ascii_case(value)) {
+            return Err(format!("`{name} {value}`: remove store.settings.{name}"));
+        }
+        store.settings.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::{DesiredWriteOrder, StoreKind};
+
+    use super::*;
+
+    #[test]
+    fn a_durable_document_gets_its_settings_unless_it_contradicts_itself() {
+        let with = |change: fn(&mut NodeDesired)| {
+            let mut desired = crate::fixture::desired();
+            desired.order = DesiredWriteOrder::One { wait_seconds: None };
+            desired.store.persistence = Persistence::Aof;
+            desired.consistency.write = ConsistencyLevel::DcQuorum;
+            (desired.log.is_durable, desired.log.backlog_bytes) = (true, Some(0));
+            change(&mut desired);
+            add_sync_settings(&mut desired).map(|()| desired.store.settings)
+        };
+        assert_eq!(with(|_| ()).unwrap()["appendfsync"], "always");
+        for (outcome, words) in [
+            (with(|it| it.store.kind = StoreKind::Memcached), "files"),
+            (with(|it| it.order = DesiredWriteOrder::Classical), "order"),
+            (with(|it| it.store.persistence = Persistence::Rdb), "aof"),
+            (
+                with(|it| it.consistency.write = ConsistencyLevel::DcOne),
+                "DC_QUORUM",
+            ),
+            (with(|it| it.log.backlog_bytes = None), "backlogBytes"),
+            (with(|it| it.log.local_writes = Some(1)), "localWrites"),
+            (
+                with(|it| it.store.settings = [("AppendFsync".into(), "no".into())].into()),
+                "remove",
+            ),
+        ] {
+            assert!(outcome.is_err_and(|it| it.contains(words)), "{words}");
+        }
     }
 }

@@ -201,7 +201,6 @@ pub(super) fn before_store_starts(
     if outlived {
         return remove_outlived(site, store).map(|()| None);
     }
-    store.inspect_files(site);
     Ok(last_written(site, store))
 }
 

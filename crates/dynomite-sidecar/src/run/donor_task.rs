@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{Peer, ProofKind, WarmUpStage};
-use dynomite_lifecycle::{CommandId, DonorSight, Event};
+use dynomite_api::contract::{NodeReport, Peer, ProofKind, WarmUpStage};
+use dynomite_lifecycle::{CommandId, DonorObservation, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -126,13 +126,13 @@ fn begins_copy(view: &SidecarView) -> bool {
     copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting)
 }
 
-/// Adds when the donor's unproven data was accepted, which matters before the copy begins. Also
+/// Adds when the donor's unproven data was accepted, and its position, which matter before the copy begins. Also
 /// identifies a store that has no id of its own.
 async fn add_report(
-    mut sight: DonorSight,
+    mut sight: DonorObservation,
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
-) -> Result<DonorSight, PeerError> {
+) -> Result<DonorObservation, PeerError> {
     let donor = {
         let view = view.borrow();
         view.donor
@@ -143,10 +143,11 @@ async fn add_report(
         return Ok(sight);
     };
     // The donor has just answered at the same port, so a failure is most likely one lost connection.
-    let proof = match client.report(&donor).await {
-        Ok(report) => report.proof,
-        Err(_) => client.report(&donor).await?.proof,
+    let NodeReport { proof, engine, .. } = match client.report(&donor).await {
+        Ok(report) => report,
+        Err(_) => client.report(&donor).await?,
     };
+    sight.order = engine.and_then(|it| it.order).map(Box::new);
     // Older sidecars report only their own acceptance.
     let own = proof
         .since

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Received};
-use dynomite_lifecycle::{EngineObservation, EngineSight, Event, PingAnswer};
+use dynomite_lifecycle::{EngineInfo, EngineObservation, Event, PingAnswer, ProcessName};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
 use dynomite_protocol::hidden::{Gist, Hidden};
 use serde::de::DeserializeOwned;
@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
+use super::check_timer::{CheckTimer, Timeout};
 use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction};
 use crate::driver_channels::answer;
 use crate::engine_rest::{EngineError, InfoReader, get, post};
@@ -40,6 +41,7 @@ pub(super) async fn attend(
     events: mpsc::Sender<Event>,
 ) {
     let mut reader = InfoReader::default();
+    let mut timer = CheckTimer::new(&site, ProcessName::Engine);
     loop {
         let event = match inbox.turn().await {
             TaskAction::Command(id, command) => {
@@ -48,7 +50,7 @@ pub(super) async fn attend(
                     Err(_) => Event::Failed(id, "the engine's REST did not answer".to_owned()),
                 }
             }
-            TaskAction::Look(pace) => Event::Engine(look(&site, &mut reader, pace).await),
+            TaskAction::Look(pace) => look(&site, &mut reader, &mut timer, pace).await,
             TaskAction::End => return,
         };
         if events.send(event).await.is_err() {
@@ -57,22 +59,32 @@ pub(super) async fn attend(
     }
 }
 
-async fn look(site: &Site, reader: &mut InfoReader, pace: Pace) -> EngineObservation {
-    let rest = tokio::time::timeout(pace.timeout, see(reader, site.admin()));
-    let (seen, ping) = tokio::join!(rest, ping(site, pace));
-    match seen {
-        Ok(Ok(mut sight)) => {
-            sight.ping = ping;
+async fn look(site: &Site, reader: &mut InfoReader, timer: &mut CheckTimer, pace: Pace) -> Event {
+    // One port may answer while the other port times out.
+    let (mut seen, mut answer) = (None, PingAnswer::Slow);
+    let both = async {
+        let rest = async { seen = Some(see(reader, site.admin()).await) };
+        let client = async { answer = ping(site, pace).await };
+        tokio::join!(rest, client);
+    };
+    let outcome = timer.wait(pace.timeout, both).await;
+    let observation = match seen {
+        Some(Ok(mut sight)) => {
+            sight.ping = answer;
             EngineObservation::Facts(Box::new(sight))
         }
-        Ok(Err(error)) => EngineObservation::Unreachable {
+        Some(Err(error)) => EngineObservation::Unreachable {
             why: error.to_string(),
         },
-        Err(_) => EngineObservation::Slow,
+        None => EngineObservation::Slow,
+    };
+    match outcome {
+        Err(Timeout::Busy(used)) => Event::BusyEngine(observation, used),
+        Ok(()) | Err(Timeout::Idle) => Event::Engine(observation),
     }
 }
 
-async fn see(reader: &mut InfoReader, admin: SocketAddr) -> Result<EngineSight, EngineError> {
+async fn see(reader: &mut InfoReader, admin: SocketAddr) -> Result<EngineInfo, EngineError> {
     let info = reader.read(admin).await?;
     let state = match info.get("state").and_then(Value::as_str) {
         Some(state) => parse_state(state),
@@ -98,7 +110,7 @@ fn parse_state(text: &str) -> EngineState {
 
 /// Missing fields get defaults, because Netflix's engine reports less than ours. A new field
 /// must be among our engine's `health_fields`.
-fn read_info(info: &Value, state: EngineState) -> EngineSight {
+fn read_info(info: &Value, state: EngineState) -> EngineInfo {
     let text = |name: &str| {
         let value = info.get(name).and_then(Value::as_str);
         value.unwrap_or_default().to_owned()
@@ -113,7 +125,7 @@ fn read_info(info: &Value, state: EngineState) -> EngineSight {
             .or_else(|| pool.and_then(|pool| pool.get(name)))
             .and_then(Value::as_u64)
     };
-    EngineSight {
+    EngineInfo {
         facts: EngineFacts {
             state,
             incarnation: text("incarnation"),
@@ -234,9 +246,8 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
     let Some(ping) = pace.client_port else {
         return PingAnswer::NotAsked;
     };
-    let answer = tokio::time::timeout(pace.timeout, ping_once(site, ping.request)).await;
-    match answer {
-        Ok(Ok(line))
+    match ping_once(site, ping.request).await {
+        Ok(line)
             if ping
                 .healthy
                 .iter()
@@ -244,16 +255,15 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
         {
             PingAnswer::Pong
         }
-        Ok(Ok(line)) => PingAnswer::Refused {
+        Ok(line) => PingAnswer::Refused {
             why: format!(
                 "answers PING at its client port with: {}",
                 Gist::of_answer(line.reveal())
             ),
         },
-        Ok(Err(error)) => PingAnswer::Refused {
+        Err(error) => PingAnswer::Refused {
             why: format!("does not answer PING at its client port: {error}"),
         },
-        Err(_) => PingAnswer::Slow,
     }
 }
 

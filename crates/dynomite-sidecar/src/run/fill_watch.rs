@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dynomite_api::contract::{CutPoint, Received};
-use dynomite_lifecycle::{CommandId, CutSight, Event, FillProgress};
+use dynomite_lifecycle::{CommandId, CutObservation, Event, FillProgress};
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -74,8 +74,8 @@ impl RunningFill<'_> {
             .await
             .map_err(io::Error::other)?
         {
-            CutSight::Cut(cut) => Ok(cut),
-            CutSight::Unnumbered { why } => Err(io::Error::other(why)),
+            CutObservation::Cut(cut) => Ok(cut),
+            CutObservation::Unnumbered { why } => Err(io::Error::other(why)),
         }
     }
 }

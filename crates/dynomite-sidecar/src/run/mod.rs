@@ -1,13 +1,14 @@
 //! `dynomite-sidecar run`: starts the driver and the servers of one node.
 //!
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
-//!   [`volume_task`] and [`disk_task`]; [`tasks`] has what they share.
+//!   [`start_task`], [`volume_task`] and [`disk_task`]; [`tasks`] and [`check_timer`] have what they share.
 //! - [`fill_watch`]: the copy of a store without a replication stream.
 //! - [`disk`], [`access_file`], [`kept_files`],
 //!   [`unloadable_files`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`desired_file`]: the desired document of a node without an operator.
 
 mod access_file;
+mod check_timer;
 mod desired_file;
 pub(crate) mod disk;
 mod disk_task;
@@ -18,6 +19,7 @@ mod engine_task;
 mod fakes;
 mod fill_watch;
 mod kept_files;
+mod start_task;
 mod store_task;
 mod tasks;
 #[cfg(test)]
@@ -64,6 +66,9 @@ pub(crate) struct Arguments {
     /// the heartbeat
     #[arg(long, hide = true)]
     beneath_launcher: bool,
+    /// Set by the launcher: the kernel has killed the previous sidecar for its memory
+    #[arg(long, hide = true)]
+    after_out_of_memory: bool,
 }
 
 /// The arguments alone, as the launcher passes them on.
@@ -97,6 +102,9 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let site = Arc::new(arguments.site());
     disk::prepare(&site).context("cannot prepare the node's directories")?;
     let (inputs, received_inputs) = mpsc::channel(INPUT_QUEUE);
+    if arguments.after_out_of_memory {
+        inputs.send(Input::OutOfMemory).await?;
+    }
     let credentials = Certificates::watch(site.tls_dir.clone());
     let gate = Arc::<tunnel::Gate>::default();
     let client = PeerClient::new(credentials.clone());

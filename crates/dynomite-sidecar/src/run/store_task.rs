@@ -1,16 +1,14 @@
 //! The task that polls the store and sends it commands.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_lifecycle::{CommandId, Event, ProcessName, StoreObservation};
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 
+use super::check_timer::{CheckTimer, Timeout};
 use super::tasks::{Inbox, TaskAction};
 use crate::driver_channels::SidecarView;
-use crate::launch::thread_stat;
 use crate::site::Site;
 use crate::store::{StoreClient, StoreCommand};
 use crate::tunnel::Gate;
@@ -23,6 +21,7 @@ pub(super) async fn attend(
     mut inbox: Inbox<StoreCommand>,
     events: mpsc::Sender<Event>,
 ) {
+    let mut timer = CheckTimer::new(&site, ProcessName::Store);
     let mut store = StoreTask {
         site,
         gate,
@@ -32,7 +31,7 @@ pub(super) async fn attend(
     loop {
         let event = match inbox.turn().await {
             TaskAction::Command(id, command) => store.obey(id, command).await,
-            TaskAction::Look(pace) => Event::Store(store.look(pace.timeout).await),
+            TaskAction::Look(pace) => Event::Store(store.look(&mut timer, pace.timeout).await),
             TaskAction::End => return,
         };
         if events.send(event).await.is_err() {
@@ -49,16 +48,28 @@ struct StoreTask {
 }
 
 impl StoreTask {
-    async fn look(&mut self, timeout: Duration) -> StoreObservation {
-        let site = Arc::clone(&self.site);
-        let mut has_worked = false;
-        let seen = tokio::select! {
-            seen = tokio::time::timeout(timeout, self.client().observe()) => seen,
-            never = watch_work(&site, timeout, &mut has_worked) => match never {},
+    async fn look(&mut self, timer: &mut CheckTimer, timeout: Duration) -> StoreObservation {
+        let reads_bookmark = {
+            let view = self.view.borrow();
+            view.report.unproven.is_some()
+                && view.desired.as_ref().is_some_and(|it| it.keeps_position())
         };
-        let seen = match seen.unwrap_or(StoreObservation::Slow) {
-            StoreObservation::Slow if has_worked => StoreObservation::Working,
-            seen => seen,
+        let client = self.client();
+        let check = async {
+            match client.observe().await {
+                // The client's own timeout cannot tell whether the store works.
+                StoreObservation::Slow => std::future::pending().await,
+                StoreObservation::Facts(mut seen) if reads_bookmark && !seen.facts.loading => {
+                    seen.bookmark = client.bookmark().await;
+                    StoreObservation::Facts(seen)
+                }
+                seen => seen,
+            }
+        };
+        let seen = match timer.wait(timeout, check).await {
+            Ok(seen) => seen,
+            Err(Timeout::Busy(_)) => StoreObservation::Working,
+            Err(Timeout::Idle) => StoreObservation::Slow,
         };
         if !matches!(seen, StoreObservation::Facts(_)) {
             // A late reply must not be taken for the reply to the next command.
@@ -84,20 +95,6 @@ impl StoreTask {
     }
 }
 
-/// Samples the store's main thread while a check waits. A prompt answer costs no sample.
-async fn watch_work(site: &Site, timeout: Duration, has_worked: &mut bool) -> Infallible {
-    let pause = (timeout / 8).min(Duration::from_millis(100));
-    let mut last = None;
-    loop {
-        tokio::time::sleep(pause).await;
-        if let Some(sample) = thread_stat::of_store(site).await
-            && let Some((earlier, at)) = last.replace((sample, Instant::now()))
-        {
-            *has_worked |= sample.has_worked_since(earlier, at.elapsed());
-        }
-    }
-}
-
 #[cfg(test)]
 mod slow_request_tests {
     use dynomite_protocol::store::main_thread::STAT_SOCKET;
@@ -106,6 +103,7 @@ mod slow_request_tests {
 
     use super::*;
     use crate::fixture::real_store::Store;
+    use crate::launch::thread_stat;
     use crate::run::tests::site_in;
 
     const ENDLESS: &str = "while true do end";
@@ -129,7 +127,9 @@ mod slow_request_tests {
     }
 
     async fn sees(task: &mut StoreTask, wanted: StoreObservation) {
-        let looks = async { while task.look(Duration::from_millis(200)).await != wanted {} };
+        let mut timer = CheckTimer::new(&task.site, ProcessName::Store);
+        let looks =
+            async { while task.look(&mut timer, Duration::from_millis(200)).await != wanted {} };
         let seen = tokio::time::timeout(Duration::from_secs(30), looks).await;
         assert!(seen.is_ok(), "never: {wanted:?}");
     }
@@ -145,7 +145,7 @@ mod slow_request_tests {
             let launcher = UnixListener::bind(socket).unwrap();
             tokio::spawn(async move {
                 while let Ok((caller, _)) = launcher.accept().await {
-                    let _ = thread_stat::send(&caller, pid);
+                    let _ = thread_stat::send(&caller, &thread_stat::serving_thread(pid));
                 }
             });
             let _client = begin(&store, "EVAL", ENDLESS);

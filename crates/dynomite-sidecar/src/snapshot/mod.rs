@@ -43,7 +43,7 @@ use dynomite_api::contract::{
     Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState, SnapshotReport, StoreKind,
 };
 use dynomite_bucket::RetryPolicy;
-use dynomite_lifecycle::DataSight;
+use dynomite_lifecycle::DataObservation;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -86,7 +86,7 @@ struct Results {
     restore: Option<RestoreReport>,
     /// The order that is loaded without staging, and its size in bytes.
     direct: Option<(RestoreOrder, u64)>,
-    previous: Option<DataSight>,
+    previous: Option<DataObservation>,
 }
 
 impl SnapshotService {
@@ -155,31 +155,31 @@ impl SnapshotService {
     }
 
     /// The state of the ordered restore's data. Unstaged data counts only if `direct` allows it.
-    pub(crate) fn staged(&self, direct: bool) -> DataSight {
+    pub(crate) fn staged(&self, direct: bool) -> DataObservation {
         let results = self.results();
         let report = results.restore.as_ref();
         let Some(report) = report.filter(|_| direct || results.direct.is_none()) else {
-            return DataSight::Missing;
+            return DataObservation::Missing;
         };
         let restore = report.restore.clone();
         match &report.state {
-            RestoreState::Staged { keys, expiring, .. } => DataSight::Ready {
+            RestoreState::Staged { keys, expiring, .. } => DataObservation::Ready {
                 restore,
                 keys: *keys,
                 expiring: *expiring,
             },
-            RestoreState::Failed { message, .. } => DataSight::Failed {
+            RestoreState::Failed { message, .. } => DataObservation::Failed {
                 restore,
                 why: message.clone(),
             },
-            _ => DataSight::Missing,
+            _ => DataObservation::Missing,
         }
     }
 
     /// The state of the rollback file, which has the store's data from before a restore.
-    pub(crate) fn previous(&self) -> DataSight {
+    pub(crate) fn previous(&self) -> DataObservation {
         let results = self.results();
-        results.previous.clone().unwrap_or(DataSight::Missing)
+        results.previous.clone().unwrap_or(DataObservation::Missing)
     }
 }
 

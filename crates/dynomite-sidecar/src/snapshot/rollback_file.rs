@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use dynomite_api::contract::StoreKind;
-use dynomite_lifecycle::DataSight;
+use dynomite_lifecycle::DataObservation;
 use tokio::fs;
 
 use super::failure::{JobFailure, unwritable};
@@ -15,12 +15,12 @@ impl SnapshotService {
     /// Starts to save the rollback file. [`Self::previous`] reports the progress.
     pub(crate) fn save_previous(self: &Arc<Self>, kind: StoreKind, restore: String) {
         let mut results = self.results();
-        if matches!(&results.previous, Some(DataSight::Coming { restore: of, .. }) if *of == restore)
+        if matches!(&results.previous, Some(DataObservation::Coming { restore: of, .. }) if *of == restore)
         {
             // A save is running already. A second save would write the same file.
             return;
         }
-        results.previous = Some(DataSight::Coming {
+        results.previous = Some(DataObservation::Coming {
             restore: restore.clone(),
             bytes: 0,
         });
@@ -28,12 +28,12 @@ impl SnapshotService {
         let work = Arc::clone(self);
         self.worker.spawn(async move {
             let sight = match save(&work, kind, &restore).await {
-                Ok((keys, expiring)) => DataSight::Ready {
+                Ok((keys, expiring)) => DataObservation::Ready {
                     restore,
                     keys,
                     expiring,
                 },
-                Err(broken) => DataSight::Failed {
+                Err(broken) => DataObservation::Failed {
                     restore,
                     why: broken.message,
                 },
@@ -55,7 +55,7 @@ async fn save(
     fs::create_dir_all(&directory).await.map_err(unwritable)?;
     let progress = |bytes| {
         let restore = restore.to_owned();
-        snapshots.results().previous = Some(DataSight::Coming { restore, bytes });
+        snapshots.results().previous = Some(DataObservation::Coming { restore, bytes });
     };
     let path = in_format(site.previous(restore), store.format());
     let counts = store.save(site, &path, &progress).await?;

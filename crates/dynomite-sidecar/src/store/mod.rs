@@ -17,9 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
+use dynomite_api::contract::Bookmark;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::{CommandId, DonorSight, Event, FillProgress, StoreObservation};
+use dynomite_lifecycle::{CommandId, DonorObservation, Event, FillProgress, StoreObservation};
 use dynomite_protocol::store::{StoreKind, Unreadable};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -52,8 +53,10 @@ pub(crate) trait Store: Sync {
     /// The files and folders in the store's directory from which it loads its data.
     fn data_files(&self) -> &'static [&'static str];
 
-    /// Called before each start of the store. It must be quick.
-    fn inspect_files(&self, _site: &Site) {}
+    /// Called before each start of the store. It may block.
+    fn mend_files(&self, _site: &Site, _desired: &NodeDesired) -> io::Result<()> {
+        Ok(())
+    }
 
     fn upkeep(&self, _site: &Site) -> Option<Upkeep> {
         None
@@ -87,7 +90,7 @@ pub(crate) trait Store: Sync {
         &self,
         site: &Site,
         begins_copy: &(dyn Fn() -> bool + Sync),
-    ) -> Result<DonorSight, DonorError>;
+    ) -> Result<DonorObservation, DonorError>;
 
     /// Whether a donor needs memory for a second process.
     fn forks_for_copy(&self) -> bool {
@@ -152,6 +155,10 @@ pub(crate) type Upkeep = Box<dyn FnMut() -> io::Result<()> + Send>;
 pub(crate) trait StoreClient: Send {
     /// The caller limits the time.
     async fn observe(&mut self) -> StoreObservation;
+
+    async fn bookmark(&mut self) -> Bookmark {
+        Bookmark::Absent
+    }
 
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event;
 }

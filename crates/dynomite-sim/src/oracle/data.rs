@@ -4,7 +4,7 @@
 //! write is owed once all proven replicas have it, or at once in a scenario without failures.
 //!
 //! A write is no longer owed when a person accepts its loss, when a single rack loses its store, or
-//! when all replicas of the token are lost. If all replicas shut down cleanly, nothing may be lost.
+//! when all replicas of the token are lost. If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -136,6 +136,9 @@ impl World {
 
     /// Where all replicas but one have crashed, that one goes on without the writes that it lacks.
     pub(crate) fn excuse_what_survivors_lack(&mut self) {
+        if self.config.durable {
+            return;
+        }
         let holders = || {
             self.ring
                 .nodes
@@ -252,6 +255,9 @@ impl World {
             self.oracle.fail(format!(
                 "{name} keeps what it has, and nobody has accepted that"
             ));
+        }
+        if self.config.durable {
+            return;
         }
         self.oracle.ledger.give_up(token, node);
         if !self.config.in_order {

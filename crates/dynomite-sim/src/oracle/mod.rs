@@ -56,6 +56,12 @@ impl Oracle {
         self.violation.get_or_insert(what);
     }
 
+    /// A new resource counts its generations from the beginning.
+    pub fn learn_new_resource(&mut self, resource: &DynomiteCluster) {
+        self.generations.clear();
+        self.learn_spec(resource);
+    }
+
     /// Remembers the size and the engine settings of this generation of the resource.
     pub fn learn_spec(&mut self, resource: &DynomiteCluster) {
         let generation = resource.metadata.generation.unwrap_or_default();
@@ -225,18 +231,14 @@ impl World {
         if !began || !self.node(name).is_some_and(counts) {
             return;
         }
-        // While the size changes, the spec names nodes that do not exist yet, or omits nodes that serve.
-        let declared = self
-            .config
-            .grows_to
-            .map_or_else(|| self.declared(), |_| self.pods_of_sets());
+        let declared = self.expected_nodes();
         let mut others = declared.iter().filter(|other| *other != name);
         let down = others.find(|other| !self.node(other).is_some_and(Node::is_ready));
         if let Some(other) = down {
             let what = format!("{name} is taken out while {other} is down");
             self.oracle.fail(what);
         }
-        self.take_out(name, |_| true);
+        self.take_out(name, |other| declared.contains(other));
     }
 
     /// Checks a node that was told to give up its proof. From then on it counts as taken out.
@@ -271,7 +273,7 @@ impl World {
             return;
         }
         let mut found = Vec::new();
-        for name in self.declared() {
+        for name in self.expected_nodes() {
             let node = self.node(&name).filter(|node| node.is_ready());
             let Some(node) = node else {
                 found.push(format!("{set} is retired while {name} is down"));

@@ -8,17 +8,19 @@ use crate::ring::Node;
 use crate::world::World;
 
 impl World {
-    pub(super) fn pods_of_sets(&self) -> BTreeSet<String> {
-        let pods = self
-            .server
-            .objects
-            .stateful_sets
-            .iter()
-            .flat_map(|(name, set)| {
-                let replicas = set.spec.as_ref().and_then(|it| it.replicas).unwrap_or(0);
-                (0..replicas).map(move |ordinal| format!("{name}-{ordinal}"))
-            });
-        pods.collect()
+    /// The nodes of the spec's racks. While the size changes, the spec names nodes that do not exist yet,
+    /// or omits nodes that serve, so the sets say how many there are.
+    pub(super) fn expected_nodes(&self) -> BTreeSet<String> {
+        if self.config.grows_to.is_none() {
+            return self.declared();
+        }
+        let nodes = self.server.resource.spec.racks.iter().flat_map(|rack| {
+            let name = format!("ring-{}", rack.name);
+            let set = self.server.objects.stateful_sets.get(&name);
+            let replicas = set.and_then(|it| it.spec.as_ref()?.replicas).unwrap_or(0);
+            (0..replicas).map(move |ordinal| format!("{name}-{ordinal}"))
+        });
+        nodes.collect()
     }
 
     /// No rack gets a pod that neither its former size nor its new size needs.
@@ -34,7 +36,16 @@ impl World {
         let group = self.oracle.tokens.remove(name);
         self.oracle.with_serve_order.remove(name);
         self.oracle.taken.remove(name);
-        if group.is_some_and(|it| self.ring.has_range(it)) {
+        // A joining ring routes by its own map until it has the home's.
+        let is_given_up = |id: dynomite_api::Token| {
+            let lacks =
+                |wish: &RescaleWish| wish.map.owners.list().iter().all(|it| it.group.0 != id.0);
+            self.config.follows
+                && self
+                    .nodes()
+                    .all(|node| node.rescale_wish().is_some_and(lacks))
+        };
+        if group.is_some_and(|it| self.ring.has_range(it) && !is_given_up(it)) {
             self.oracle
                 .fail(format!("{name} is removed while its group owns a range"));
         }

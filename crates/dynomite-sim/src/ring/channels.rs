@@ -14,9 +14,11 @@ use crate::world::{DATACENTERS, RACKS};
 const DISTANCE: Duration = ms(50);
 const DIAL_AGAIN: Duration = ms(500);
 
-/// The simulation has no link Secrets, so its planners know only the first replica of the home.
+/// Without link Secrets, a planner knows only the first replica of the home.
 pub(super) fn add_remote_donors(desired: &mut NodeDesired) {
-    if let Some(first) = desired.donors.iter().find_map(|it| it.remote.clone()) {
+    if let Some(first) = desired.donors.iter().find_map(|it| it.remote.clone())
+        && desired.links.is_empty()
+    {
         desired
             .donors
             .extend((1..RACKS.len()).map(|index| Donor::in_datacenter(&first.datacenter, index)));
@@ -56,7 +58,18 @@ impl Ring {
             DATACENTERS[other.datacenter] == remote.datacenter
                 && other.token() == self.nodes[node].token()
         };
-        self.all().filter(is_replica).nth(remote.index)
+        self.all()
+            .filter(is_replica)
+            .nth(remote.index)
+            .filter(|it| self.are_linked(node, *it))
+    }
+
+    fn are_linked(&self, a: usize, b: usize) -> bool {
+        let has_link = |from: usize, to: usize| {
+            let desired = self.nodes[from].life().and_then(|it| it.desired());
+            desired.is_some_and(|it| it.link(DATACENTERS[self.nodes[to].datacenter]).is_some())
+        };
+        !self.needs_links || has_link(a, b) && has_link(b, a)
     }
 
     pub(super) fn open_channels(&mut self) {
@@ -67,7 +80,11 @@ impl Ring {
                     .channels
                     .get(&(a, b))
                     .is_some_and(|wire| self.is_open(*wire));
+                if is_open && !self.are_linked(a, b) {
+                    self.break_wires(a, b);
+                }
                 if !is_open
+                    && self.are_linked(a, b)
                     && self.are_connected(a, b)
                     && let (Some(first), Some(second)) = (self.greeting(a, b), self.greeting(b, a))
                 {

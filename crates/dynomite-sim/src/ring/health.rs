@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_api::contract::Bookmark;
 use dynomite_lifecycle::{EngineObservation, Event, PingAnswer, StoreObservation};
 
 use super::network::Part;
@@ -61,6 +62,17 @@ impl Ring {
             (Some(store), Freeze::Nothing) => {
                 let mut sight = store.sight(sidecar.tunnel.link());
                 sight.facts.loading = self.now < pod.loaded_at;
+                let is_proven = pod
+                    .disk
+                    .record
+                    .proof
+                    .as_ref()
+                    .is_some_and(|it| it.run_id == store.run_id);
+                sight.bookmark = if is_proven || sight.facts.loading {
+                    Bookmark::Unread
+                } else {
+                    store.data.bookmark().into()
+                };
                 sight.durable = self.now >= pod.durable_at || self.without == Without::Files;
                 StoreObservation::Facts(Box::new(sight))
             }

@@ -131,12 +131,12 @@ impl Ring {
             _ if pod.runs(name) => {}
             ProcessName::Store => {
                 let mut store = Store::new(self.random.below(u64::MAX), pod.disk.files.clone());
-                if pod
-                    .disk
-                    .desired
-                    .as_ref()
-                    .is_some_and(NodeDesired::keeps_position)
-                {
+                store.is_upgraded = pod.has_newer_image;
+                let desired = pod.disk.desired.as_ref();
+                for (name, value) in desired.iter().flat_map(|it| &it.store.settings) {
+                    store.configure(name, value);
+                }
+                if desired.is_some_and(NodeDesired::keeps_position) {
                     store.start_as_replica();
                 }
                 if self.without == Without::Proof {

@@ -14,6 +14,7 @@ mod node;
 mod ownership;
 mod server;
 mod sidecar;
+mod slowdown;
 mod tunnel;
 mod volume;
 
@@ -29,6 +30,7 @@ pub use self::clients::{Operation, Reply};
 use self::network::{Network, Part};
 pub use self::node::{Freeze, Node};
 pub use self::server::Commit;
+pub use self::slowdown::Slowdown;
 pub use self::volume::Disk;
 use crate::mutation::Without;
 use crate::random::Random;
@@ -91,6 +93,10 @@ pub struct Ring {
     clients: Vec<Client>,
     /// The latest wire between each two replicas in different datacenters.
     channels: BTreeMap<(usize, usize), usize>,
+    /// Whether the operators read link Secrets, and only nodes with a link reach another datacenter.
+    pub(crate) needs_links: bool,
+    /// The datacenter that a person has last named as the home.
+    pub(crate) home: usize,
     /// From `DYNOMITE_TEST_TRACE`: 1 prints the transcript at once, 2 also every message.
     verbosity: u8,
     queue: BTreeMap<(Duration, u64), Timer>,
@@ -112,6 +118,8 @@ impl Ring {
             copies: 0,
             distant_copies: 0,
             channels: BTreeMap::new(),
+            needs_links: false,
+            home: 0,
             commits: Vec::new(),
             complaints: Vec::new(),
             log: Vec::new(),
@@ -178,6 +186,9 @@ impl Ring {
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Tick(node) => {
+                if let Some(stall) = self.stall(node, Part::Engine) {
+                    return self.after(stall, timer);
+                }
                 self.after(TICK, timer);
                 if !self.is_frozen(node, Part::Engine) {
                     self.start_containers(node);
@@ -204,12 +215,14 @@ impl Ring {
             store: Some(store),
             name,
             clock_ms,
+            durable_at,
             ..
         } = &mut self.nodes[node]
         else {
             return;
         };
         store.set_clock(unix_millis(self.now, *clock_ms));
+        store.rewrites = self.now < *durable_at;
         let known = store.complaints.len();
         act(store);
         let new = store.complaints.iter().skip(known);

@@ -255,7 +255,7 @@ impl Ring {
         let longest = match self.network.slow.get(&way) {
             Some(slow) => *slow,
             None if way.0 == way.1 => self.network.delay / 8,
-            None => self.network.delay,
+            None => self.network.delay * self.network_factor(way),
         };
         let micros = u64::try_from(longest.as_micros()).unwrap();
         let mut delay = Duration::from_micros(1 + self.random.below(micros));
@@ -299,6 +299,9 @@ impl Ring {
             if is_blocked || end.is_paused || self.is_frozen(end.node, end.part) {
                 self.network.stuck.insert((wire, to));
                 return;
+            }
+            if let Some(stall) = self.stall(end.node, end.part) {
+                return self.after(stall, Timer::Arrival(wire, to));
             }
             let incoming = &mut self.network.wires[wire].ends[to].incoming;
             let mut bytes = BytesMut::new();

@@ -12,6 +12,7 @@ use dynomite_protocol::rescale::{RescaleFacts, RescaleWish};
 use super::launcher::Launcher;
 use super::server::Server;
 use super::sidecar::Sidecar;
+use super::slowdown::Slowdown;
 use super::volume::Disk;
 use crate::store::{Keys, Store, StoreFiles};
 
@@ -37,11 +38,13 @@ pub struct Node {
     /// The pod's UID; empty without a pod.
     pub uid: String,
     pub(crate) address: String,
+    pub(crate) has_newer_image: bool,
     /// Since when the pod is told to end.
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has ended after the other containers.
     pub exited: bool,
     pub(super) freeze: Freeze,
+    pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
     /// When a sidecar that is down comes back.
     pub(super) sidecar_at: Duration,
@@ -101,6 +104,10 @@ impl Node {
 
     pub fn is_primary(&self) -> bool {
         self.store.as_ref().is_some_and(Store::is_primary)
+    }
+
+    pub(crate) fn syncs(&self) -> bool {
+        self.store.as_ref().is_some_and(|it| it.syncs)
     }
 
     /// The keys of the store; none while it is down.
@@ -207,7 +214,10 @@ impl Node {
     pub fn describe(&self) -> String {
         let position = self.facts().position.map(|it| {
             let (term, leader) = (it.term.election(), it.term.leader % 1000);
-            format!("at {term}.{leader}:{} committed {}", it.last, it.committed)
+            format!(
+                "at {term}.{leader}:{} committed {}",
+                it.last.0, it.committed.0
+            )
         });
         format!(
             "{} {}{}",

@@ -1,4 +1,4 @@
-//! Which group truly owns a key: by the latest ring map that any node has had.
+//! Which group truly owns a key: by the latest ring map that any node of the home has had.
 
 use dynomite_api::Token;
 use dynomite_protocol::hash::Placement;
@@ -16,12 +16,16 @@ impl Ring {
 
     /// A power cut can make all nodes forget that a move was completed. They then end its epoch again.
     pub(super) fn note_maps(&mut self) {
-        let maps = self.nodes.iter().filter_map(|node| {
-            Some([
-                Some(node.rescale_wish()?.map.clone()),
-                node.rescale_facts().map,
-            ])
-        });
+        let maps = self
+            .nodes
+            .iter()
+            .filter(|it| it.datacenter == self.home)
+            .filter_map(|node| {
+                Some([
+                    Some(node.rescale_wish()?.map.clone()),
+                    node.rescale_facts().map,
+                ])
+            });
         if let Some(latest) = maps.flatten().flatten().max_by_key(RingMap::rank)
             && self.map.as_ref().is_none_or(|it| it.epoch <= latest.epoch)
         {

@@ -6,7 +6,7 @@ use dynomite_api::contract::{
     ConsistencyLevel, EngineFacts, EngineState, NodeDesired, Persistence, Received,
 };
 use dynomite_engine::{Backlog, Committed, Engine, LinkId, Now, RunState, Settings, VolumeJob};
-use dynomite_lifecycle::{Command, EngineSight, PingAnswer, ProcessName};
+use dynomite_lifecycle::{Command, EngineInfo, PingAnswer, ProcessName};
 use dynomite_protocol::config::Config;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderWish;
@@ -15,7 +15,7 @@ use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::token::Token;
 use serde_json::json;
 
-use super::{Freeze, Ring};
+use super::Ring;
 use crate::mutation::Without;
 use crate::store::FEED_PORT;
 use crate::time::{ms, unix_millis};
@@ -155,11 +155,13 @@ impl Ring {
         if self.now >= server.seeds_at {
             self.read_seeds(node);
         }
-        let store_works = self.nodes[node].freeze == Freeze::BusyStore;
+        let store_works = self.is_store_runnable(node);
+        let used = self.processor_use(node);
         self.with_engine(node, |engine, now| {
             if store_works && engine.awaits_store() {
                 engine.note_store_works(now);
             }
+            engine.set_processor_use(used);
             engine.handle_tick(now);
         });
     }
@@ -286,12 +288,12 @@ impl Ring {
     }
 
     /// What a sidecar reads from `/info`.
-    pub(super) fn engine_sight(&self, node: usize, ping: PingAnswer) -> Option<EngineSight> {
+    pub(super) fn engine_sight(&self, node: usize, ping: PingAnswer) -> Option<EngineInfo> {
         let (engine, now) = (self.nodes[node].engine()?, self.clock(node));
         let report = engine.report();
         let connected = || report.links.iter().filter(|link| link.connected);
         let peers = connected().filter(|link| link.peer.is_some());
-        Some(EngineSight {
+        Some(EngineInfo {
             facts: EngineFacts {
                 state: STATES.iter().find(|it| it.1 == report.state)?.0,
                 incarnation: report.settings.incarnation.clone(),

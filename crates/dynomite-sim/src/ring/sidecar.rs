@@ -265,7 +265,11 @@ impl Ring {
                 store.promote();
                 store.follow_feed();
             }),
-            // The model store has no settings and no scripts.
+            Command::StoreSetting { name, value } => {
+                self.with_store(node, |store| store.configure(name, value));
+                return Ok(());
+            }
+            // The model store has no scripts.
             _ => return Ok(()),
         }
         self.close_stream(node);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use dynomite_api::contract::{CutPoint, Persistence};
 use dynomite_engine::{Cut, CutId, CutRefused};
-use dynomite_lifecycle::{CommandId, CutSight, DonorSight, Event, ReplicaLink};
+use dynomite_lifecycle::{CommandId, CutObservation, DonorObservation, Event, ReplicaLink};
 
 use super::Ring;
 use super::network::Part;
@@ -76,14 +76,19 @@ impl Ring {
         Ok(found)
     }
 
-    pub(super) fn read_donor(&mut self, node: usize) -> Result<DonorSight, String> {
+    pub(super) fn read_donor(&mut self, node: usize) -> Result<DonorObservation, String> {
         if self.is_lost() {
             return Err("the donor gives no answer in time".to_owned());
         }
         let donor = &self.nodes[self.reach_donor(node, None)?];
         let store = donor.store.as_ref().ok_or("the donor's store is gone")?;
-        Ok(DonorSight {
+        Ok(DonorObservation {
             accepted: donor.proof().and_then(|it| it.accepted),
+            order: donor
+                .outline()
+                .and_then(|it| it.engine.as_ref()?.order.clone())
+                .map(Box::new)
+                .filter(|_| self.without != Without::DonorPosition),
             ..store.donor_sight()
         })
     }
@@ -234,7 +239,7 @@ impl Ring {
                     keys: cut.keys,
                     received: cut.received,
                 };
-                Event::Cut(command, CutSight::Cut(Box::new(point)))
+                Event::Cut(command, CutObservation::Cut(Box::new(point)))
             }
             Err(why) => Event::Failed(command, why.to_string()),
         };

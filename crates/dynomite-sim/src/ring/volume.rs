@@ -47,9 +47,9 @@ impl Ring {
             return;
         };
         let events = server.volume_jobs.drain(..).filter_map(|job| match job {
-            VolumeJob::SaveBallot(ballot) => {
+            VolumeJob::SaveHardState(ballot) => {
                 pod.disk.ballot = ballot.into();
-                Some(VolumeEvent::BallotSaved)
+                Some(VolumeEvent::HardStateSaved)
             }
             VolumeJob::Backlog(job) => server
                 .backlog
@@ -70,6 +70,11 @@ impl Ring {
         }
     }
 
+    /// The store gets no further than into its next large write, so a power cut finds its files torn there.
+    pub(crate) fn tear_large_write(&mut self, node: usize) {
+        self.with_store(node, |store| store.stops_in_large_write = true);
+    }
+
     /// The machine loses its power. The store's files are as they were `synced`, the backlog ends inside a
     /// record, and a ballot that was on its way is old, new or torn.
     pub fn cut_power(&mut self, node: usize, synced: StoreFiles) {
@@ -82,7 +87,7 @@ impl Ring {
         let (disk, random) = (&mut self.nodes[node].disk, &mut self.random);
         disk.files = synced;
         for job in jobs.unwrap_or_default() {
-            if let VolumeJob::SaveBallot(new) = job {
+            if let VolumeJob::SaveHardState(new) = job {
                 let written = random.choose(&[0, new.len() / 2, new.len()]);
                 disk.ballot
                     .splice(..written.min(disk.ballot.len()), new.slice(..written));

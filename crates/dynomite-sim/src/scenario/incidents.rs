@@ -217,7 +217,7 @@ impl World {
 
     pub(super) fn set_racks(&mut self, letters: &[&str]) {
         let racks = letters.iter().map(|letter| RackSpec {
-            name: format!("dc1-{letter}"),
+            name: format!("{}-{letter}", self.server.resource.spec.datacenter),
             zone: Some(format!("zone-{letter}")),
             ..RackSpec::default()
         });

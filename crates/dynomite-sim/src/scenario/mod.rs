@@ -2,6 +2,7 @@
 
 mod changes;
 mod datacenters;
+mod durability;
 mod incidents;
 mod network_faults;
 mod node_faults;
@@ -13,6 +14,7 @@ use std::fmt;
 use dynomite_api::contract::OrderRole;
 
 pub use self::datacenters::seeds_of_local_trouble;
+pub use self::durability::seeds_of_durable_trouble;
 use crate::mutation::Without;
 use crate::random::Random;
 use crate::world::{World, WorldConfig};
@@ -107,12 +109,20 @@ pub enum Scenario {
     RescaleStaleReads,
     /// A person pauses a change of size, or asks for another size half-way.
     RescaleSecondThoughts,
-    /// A roll, a replacement, a restart of all pods or a lost record interrupts a change of size.
+    /// A replacement, a restart of all pods or a lost record interrupts a change of size.
     RescaleOtherWork,
     /// Three datacenters write the same keys locally, through three troubles.
     LocalWrites,
     /// The same with the usual rings and one trouble, which the seed names.
     LocalTrouble,
+    /// A following ring detaches, the home grows, and that ring and a new ring join it.
+    LinkedGrowth,
+    /// Two or three operations overlap, with a slow node or unequal clocks.
+    Overlap,
+    /// A durable ring loses its power at each step of elections, restarts and recoveries, and often a volume.
+    DurablePowerCut,
+    /// A durable ring has its last writes on a single volume, by a trouble that the seed names.
+    DurableTrouble,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -161,6 +171,10 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("rescale_other_work", Scenario::RescaleOtherWork),
     ("local_writes", Scenario::LocalWrites),
     ("local_trouble", Scenario::LocalTrouble),
+    ("linked_growth", Scenario::LinkedGrowth),
+    ("overlap", Scenario::Overlap),
+    ("durable_power_cut", Scenario::DurablePowerCut),
+    ("durable_trouble", Scenario::DurableTrouble),
 ];
 
 impl Scenario {
@@ -168,6 +182,37 @@ impl Scenario {
     pub fn name(self) -> &'static str {
         let found = SCENARIOS.iter().find(|(_, scenario)| *scenario == self);
         found.map_or("", |(name, _)| name)
+    }
+
+    /// Every eighth seed runs with `durability: Disk`, unless the scenario contradicts that.
+    fn is_durable(self, seed: u64) -> bool {
+        match self {
+            Self::DurablePowerCut | Self::DurableTrouble => true,
+            Self::KillThings
+            | Self::Roll
+            | Self::CalmRoll
+            | Self::AllReplicasLost
+            | Self::AllDeleted
+            | Self::OneEndsFirst
+            | Self::PowerCut
+            | Self::Partition
+            | Self::LostForGood
+            | Self::HeldRing
+            | Self::StoppedByHand
+            | Self::LossyLinks
+            | Self::ClockJumps
+            | Self::SecondRestart
+            | Self::LeaderFaults
+            | Self::DatacenterJoins
+            | Self::DatacenterFaults
+            | Self::Switchover
+            | Self::TroubledSwitchover
+            | Self::ForcedPromotion
+            | Self::Rescale
+            | Self::RescaleTroubles
+            | Self::RescalePowerCut => seed % 8 == 7,
+            _ => false,
+        }
     }
 
     pub fn by_name(name: &str) -> Option<Self> {
@@ -202,10 +247,12 @@ pub struct FailedRun {
     pub log: Vec<String>,
 }
 
+/// `{}` shows the end of the transcript, and `{:#}` all of it.
 impl fmt::Display for FailedRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const LAST: usize = 120;
-        let begin = self.log.len().saturating_sub(LAST);
+        let shown = if f.alternate() { usize::MAX } else { LAST };
+        let begin = self.log.len().saturating_sub(shown);
         for line in &self.log[begin..] {
             writeln!(f, "{line}")?;
         }
@@ -330,7 +377,13 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         | Scenario::RescaleOtherWork => {
             rescale::configure(scenario, seed, &mut chance, &mut config);
         }
+        Scenario::DurablePowerCut | Scenario::DurableTrouble => {
+            (config.nodes, config.write_every, config.misses_writes) = (1, 2, true);
+        }
         _ => {}
+    }
+    if scenario.is_durable(seed) {
+        config.make_durable();
     }
     config
 }
@@ -370,6 +423,9 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
         Scenario::RescaleStaleReads => rescale::stale_reads(world),
         Scenario::RescaleSecondThoughts => rescale::second_thoughts(world),
         Scenario::RescaleOtherWork => rescale::other_work(world),
+        Scenario::DurablePowerCut | Scenario::DurableTrouble => {
+            durability::play(scenario, seed, world)
+        }
         _ => unreachable!("{scenario:?} makes its own worlds"),
     }
 }

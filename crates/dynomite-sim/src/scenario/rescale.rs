@@ -69,7 +69,7 @@ pub(super) fn configure(
 }
 
 impl World {
-    fn set_size(&mut self, size: u32) {
+    pub(super) fn set_size(&mut self, size: u32) {
         self.edit(|spec| {
             spec.nodes_per_rack = size;
             spec.rescale.get_or_insert_default().allow_separate_keys = true;
@@ -387,7 +387,7 @@ pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
     world.check_no_request_fails(first)
 }
 
-/// Other work comes in between: a roll, a replaced node, an orderly restart of all pods, a lost token
+/// Other work comes in between: a replaced node, an orderly restart of all pods, a lost token
 /// record, or a store with full memory.
 pub(super) fn other_work(world: &mut World) -> Result<(), String> {
     world.fill()?;
@@ -399,14 +399,13 @@ pub(super) fn other_work(world: &mut World) -> Result<(), String> {
                 return Ok(());
             }
             let name = world.any_node();
-            match world.random.below(5) {
-                0 if world.config.racks > 1 => world.change_settings(world.now),
-                1 if world.config.racks > 1 => world.annotate_replace(&name),
-                2 if world.config.persistent => world
+            match world.random.below(4) {
+                0 if world.config.racks > 1 => world.annotate_replace(&name),
+                1 if world.config.persistent => world
                     .running()
                     .iter()
                     .for_each(|it| world.begin_deletion(it)),
-                3 => {
+                2 => {
                     for refusal in [Some(MEMORY_FULL), None] {
                         world.say(format!("the store of {name} refuses writes: {refusal:?}"));
                         world

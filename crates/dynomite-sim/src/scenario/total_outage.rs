@@ -6,7 +6,8 @@ use crate::oracle::{ARRIVES_MS, Ledger};
 use crate::world::{RACKS, World};
 
 impl World {
-    /// Within `most` milliseconds, these nodes lose their power, and all that their stores write from now on.
+    /// Within `most` milliseconds, these nodes lose their power, and all that their stores write from now on,
+    /// unless those sync each write.
     pub(super) fn cut_power(&mut self, names: Vec<String>, most: u64) -> Result<(), String> {
         let files = |name: String| {
             (
@@ -17,8 +18,11 @@ impl World {
         let synced: Vec<_> = names.into_iter().map(files).collect();
         let since_sync = self.pause(0, most)?;
         for (files, name) in synced {
+            let syncs = self.node_mut(&name).syncs();
             self.remove_pod(&name);
-            self.node_mut(&name).disk.files = files;
+            if !syncs {
+                self.node_mut(&name).disk.files = files;
+            }
         }
         self.say(format!(
             "the power is cut, {since_sync} ms after the last sync"

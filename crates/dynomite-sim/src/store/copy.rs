@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use dynomite_api::contract::{StoreFacts, StoreRole};
-use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
+use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::RequestParser;
 
@@ -80,10 +80,10 @@ impl Store {
     }
 
     /// The answer to a health check. A store that follows its own engine counts as a primary.
-    pub(crate) fn sight(&self, link: ReplicaLink) -> StoreSight {
+    pub(crate) fn sight(&self, link: ReplicaLink) -> StoreInfo {
         let (keys, offset) = (self.data.keys.len() as u64, self.offset() as u64);
         let left = self.old_id.clone().filter(|_| self.is_primary());
-        StoreSight {
+        StoreInfo {
             facts: StoreFacts {
                 run_id: self.run_id.clone(),
                 role: if self.follows_tunnel() {
@@ -105,14 +105,14 @@ impl Store {
                 .follows_tunnel()
                 .then_some(ReplicaLink { offset, ..link }),
             left: left.map(|(history, next)| (history, next as u64 - 1)),
-            ..StoreSight::default()
+            ..StoreInfo::default()
         }
     }
 
     /// The answer to the sidecar of a node that copies this store.
-    pub(crate) fn donor_sight(&self) -> DonorSight {
+    pub(crate) fn donor_sight(&self) -> DonorObservation {
         let refuses = self.refusal.filter(|error| *error == VOLUME_FULL);
-        DonorSight {
+        DonorObservation {
             run_id: self.run_id.clone(),
             replication_id: self.id.clone(),
             offset: self.offset() as u64,
@@ -121,6 +121,7 @@ impl Store {
             data_bytes: 0,
             refuses: refuses.map(str::to_owned),
             accepted: None,
+            order: None,
         }
     }
 }

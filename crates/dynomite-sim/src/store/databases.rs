@@ -2,10 +2,12 @@
 
 use std::fmt::Write as _;
 
+use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::keyspace::{Execution, Expiry, Outcome};
-use super::{Keys, Store};
+use super::{Keys, Store, Value};
 
 pub(super) const DATABASES: usize = 3;
 
@@ -31,6 +33,13 @@ impl StoreFiles {
         match number {
             0 => &mut self.keys,
             _ => &mut self.further[number - 1],
+        }
+    }
+
+    pub(crate) fn bookmark(&self) -> Option<AppliedPosition> {
+        match &self.further[0].get(BOOKMARK_KEY)?.value {
+            Value::Text(text) => AppliedPosition::parse(text.as_bytes()),
+            _ => None,
         }
     }
 

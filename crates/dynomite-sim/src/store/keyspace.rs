@@ -249,7 +249,9 @@ impl Execution<'_> {
                 let value = |key: &&str| bulk(self.text(key).unwrap_or_default().as_deref());
                 Ok(array(keys.iter().map(value).collect()))
             }
-            ["EXISTS", key] => Ok(count(self.item(key).is_some().into())),
+            ["EXISTS", ref keys @ ..] => Ok(count(
+                keys.iter().filter(|it| self.item(it).is_some()).count(),
+            )),
             ["RENAME", from, to] => {
                 let item = self.item(from).ok_or("ERR no such key")?.clone();
                 self.keys.remove(from);

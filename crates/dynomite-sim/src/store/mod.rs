@@ -28,6 +28,9 @@ use crate::random::Random;
 pub(crate) const FEED_PORT: u16 = 22123;
 const TUNNEL_PORT: u16 = 22124;
 
+/// The stores of this image report a later release than all others.
+pub(crate) const NEWER_IMAGE: &str = "docker.io/library/redis:7.2";
+
 /// The error of a store with a full volume, for writes and for `PING`.
 pub const VOLUME_FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
 /// The error of a store with full memory, for writes.
@@ -36,6 +39,9 @@ pub const MEMORY_FULL: &str = "OOM command not allowed";
 /// The effect of a `DECRBY` of this key lacks the key, so every replica rejects it.
 pub const FAULTY_KEY: &str = "faulty";
 const FAULTY_EFFECT: [&str; 2] = ["DECR", "lost"];
+
+/// Bytes of a write that a follower gets outside the transaction of its bookmark.
+pub(crate) const LARGE_WRITE: usize = 5 << 20;
 
 /// An action that a store asks for; the numbers name connections.
 pub(crate) enum Action {
@@ -70,9 +76,17 @@ struct Connection {
 }
 
 /// One run of a store.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Store {
     pub(crate) run_id: String,
     pub(crate) data: StoreFiles,
+    /// Whether it runs the release of [`NEWER_IMAGE`].
+    pub(crate) is_upgraded: bool,
+    /// Whether it has `appendfsync always`.
+    pub(crate) syncs: bool,
+    /// Whether its files still lack its last copy.
+    pub(crate) rewrites: bool,
+    pub(crate) stops_in_large_write: bool,
     /// The setting `replica-read-only`.
     is_read_only: bool,
     /// A store that has started as a replica has no history that a primary could continue.
@@ -118,6 +132,10 @@ impl Store {
         let mut store = Self {
             run_id: format!("{seed:x}"),
             data,
+            is_upgraded: false,
+            syncs: false,
+            rewrites: false,
+            stops_in_large_write: false,
             is_read_only: true,
             wants_copy: false,
             actions: Vec::new(),
@@ -143,6 +161,12 @@ impl Store {
 
     pub(crate) fn start_as_replica(&mut self) {
         (self.feed, self.wants_copy) = (Some(Feed::Down(0)), true);
+    }
+
+    pub(crate) fn configure(&mut self, name: &str, value: &str) {
+        if name == "appendfsync" {
+            self.syncs = value == "always";
+        }
     }
 
     pub(crate) fn files(&self) -> StoreFiles {
@@ -265,6 +289,9 @@ impl Store {
                 return;
             };
             let name = name(&request);
+            if self.stops_in_large_write && request.raw().len() > LARGE_WRITE {
+                self.paused_until = i64::MAX;
+            }
             let replicates = is_write(&name) || name == "PUBLISH";
             if replicates && self.clock < self.paused_until {
                 connection.blocked = Some(request);
@@ -395,6 +422,9 @@ impl Store {
             )
             .into(),
             ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
+            ["CONFIG", "GET", "*appendfsync*"] if self.syncs => {
+                write::strings_reply(["appendfsync", "always", "no-appendfsync-on-rewrite", "no"])
+            }
             ["ROLE"] | ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
             ["REPLCONF", "ACK", ..] | ["CLIENT", "REPLY" | "SETNAME", _] => Bytes::new(),
             ["CONFIG", "SET", "replica-read-only", value] => {
@@ -487,15 +517,17 @@ impl Store {
         let second = second.map_or("-1".to_owned(), |old| old.1.to_string());
         let keyspace = self.data.info();
         format!(
-            "redis_version:7.0.15\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n\
+            "redis_version:{}\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n\
              unexpected_error_replies:{}\r\n{role}\r\nconnected_slaves:{}\r\nmaster_replid:{}\r\n\
              master_repl_offset:{}\r\nsecond_repl_offset:{second}\r\nrepl_backlog_active:{}\r\n\
-             master_replid2:{former}\r\n{keyspace}",
+             aof_enabled:1\r\naof_rewrite_in_progress:{}\r\nmaster_replid2:{former}\r\n{keyspace}",
+            if self.is_upgraded { "7.2.11" } else { "7.0.15" },
             self.complaints.len() + self.rejected,
             self.replicas().count(),
             self.id,
             self.offset(),
             u8::from(self.stream.is_some()),
+            u8::from(self.rewrites),
         )
     }
 

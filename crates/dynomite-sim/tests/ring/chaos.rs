@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use dynomite_engine::{Engine, Protection, RunState};
+use dynomite_order::Protection as Rule;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{OrderRole, OrderWish};
 use dynomite_sim::history::{Checker, check, judge, judge_dc_one};
@@ -377,30 +378,36 @@ fn expect_needed(protection: Protection, mut checker: Option<Checker>) {
 
 #[test]
 fn the_promise_of_a_vote_is_needed() {
-    expect_needed(Protection::Promise, Checker::from_environment());
+    expect_needed(
+        Protection::Order(Rule::Promise),
+        Checker::from_environment(),
+    );
 }
 
 #[test]
 fn the_wait_for_a_majority_is_needed() {
-    expect_needed(Protection::Majority, Checker::from_environment());
+    expect_needed(
+        Protection::Order(Rule::Majority),
+        Checker::from_environment(),
+    );
 }
 
 #[test]
 fn the_comparison_of_positions_in_a_vote_is_needed() {
-    expect_needed(Protection::Replay, Checker::from_environment());
+    expect_needed(Protection::Order(Rule::Replay), Checker::from_environment());
 }
 
 #[test]
 fn the_repair_of_a_tail_is_needed() {
-    expect_needed(Protection::Repair, Checker::from_environment());
+    expect_needed(Protection::Order(Rule::Repair), Checker::from_environment());
 }
 
 #[test]
 fn the_admission_after_a_restart_is_needed() {
-    expect_needed(Protection::Admission, None);
+    expect_needed(Protection::Order(Rule::Admission), None);
 }
 
 #[test]
 fn the_detection_of_duplicates_is_needed() {
-    expect_needed(Protection::Duplicates, None);
+    expect_needed(Protection::Order(Rule::Duplicates), None);
 }

@@ -196,6 +196,10 @@ fn leaders_that_stall_again_and_again_cause_few_elections() {
         world.run(ms(300));
         world.settle(ms(3000));
     }
-    let elections = term(&world, leader) - before;
+    // A leader that keeps its lead through five such stalls is slow, and hands over on purpose.
+    let engines = world.nodes.iter().filter_map(|it| it.engine());
+    let handovers: u64 = engines.map(|it| it.report().slow_handovers).sum();
+    assert!(handovers <= 2, "{handovers} handovers");
+    let elections = term(&world, leader) - before - handovers;
     assert!((1..=4).contains(&elections), "{elections} elections");
 }

@@ -4,7 +4,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `testbed`, `clients`, `load` | the ring with its documents, and its clients |
-//! | `races`, `failures`, `heavy_requests`, `rejections`, `renewal`, `restarts` | scenarios with exact values |
+//! | `races`, `failures`, `heavy_requests`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `chaos` | random faults in one order |
 //! | `cut/` | random faults around the exact cut of the classical mode |
@@ -22,4 +22,5 @@ mod renewal;
 mod reported_facts;
 mod rescale;
 mod restarts;
+mod slow_nodes;
 mod testbed;

@@ -46,6 +46,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
         wait: Some(ms(30_000)),
         home: None,
         local_writes: None,
+        is_durable: false,
     });
     let mut world = Testbed::new(Plan {
         wish,

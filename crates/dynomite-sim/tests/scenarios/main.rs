@@ -77,8 +77,36 @@ fn seeds_that_found_faults() {
         (Scenario::AllDeleted, 44),
         // All pods of the heir stop after the seal, and before their first election.
         (Scenario::TroubledSwitchover, 4),
+        // A new resource has another size than its volumes, and the message names the right size.
+        (Scenario::Overlap, 63),
+        // A leader drops a write, answers the read behind it, and hands over.
+        (Scenario::Overlap, 186),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
+            panic!("{broken}");
+        }
+    }
+}
+
+#[test]
+fn durable_power_cut() {
+    seeds(Scenario::DurablePowerCut, 4);
+}
+
+#[test]
+fn durable_trouble() {
+    seeds(Scenario::DurableTrouble, 7);
+}
+
+/// A long run reaches these seeds in all scenarios.
+#[test]
+fn durable_rings_roll_change_their_size_and_move_their_home() {
+    for scenario in [
+        Scenario::CalmRoll,
+        Scenario::RescalePowerCut,
+        Scenario::Switchover,
+    ] {
+        if let Err(broken) = run(scenario, 7, Without::Nothing) {
             panic!("{broken}");
         }
     }
@@ -222,6 +250,16 @@ fn silent_rack() {
 #[test]
 fn datacenter_joins() {
     seeds(Scenario::DatacenterJoins, 1);
+}
+
+#[test]
+fn linked_growth() {
+    seeds(Scenario::LinkedGrowth, 1);
+}
+
+#[test]
+fn overlap() {
+    seeds(Scenario::Overlap, 4);
 }
 
 #[test]

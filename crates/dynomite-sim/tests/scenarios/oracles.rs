@@ -3,7 +3,7 @@
 use dynomite_engine::Protection;
 use dynomite_order::Protection as Rule;
 use dynomite_sim::mutation::Without;
-use dynomite_sim::scenario::{Scenario, run, seeds_of_local_trouble};
+use dynomite_sim::scenario::{Scenario, run, seeds_of_durable_trouble, seeds_of_local_trouble};
 use dynomite_sim::world::{World, WorldConfig};
 
 /// Some seed fails with one of these complaints.
@@ -24,7 +24,7 @@ fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
 fn expect_need(rule: Rule, trouble: &str, expected: &str) {
     let (seeds, without) = (
         seeds_of_local_trouble(trouble).take(20),
-        Without::Engine(Protection::Local(rule)),
+        Without::Engine(Protection::Order(rule)),
     );
     expect_among(seeds, Scenario::LocalTrouble, without, &[expected]);
 }
@@ -47,6 +47,26 @@ fn expect_among(
         }
     }
     panic!("without {without:?}, no seed fails with {expected:?}: {others:#?}");
+}
+
+#[test]
+fn a_durable_ring_needs_each_of_its_rules() {
+    const LOSS: &[&str] = &["acknowledged write"];
+    const OUTAGE: &[&str] = &["a majority is back"];
+    let rule = |rule| Without::Engine(Protection::Order(rule));
+    for (without, trouble, expected) in [
+        (rule(Rule::LeaderRank), "only the leader", LOSS),
+        (rule(Rule::WrittenCopy), "unwritten copy", LOSS),
+        (rule(Rule::SavedSerials), "only a follower", OUTAGE),
+        (rule(Rule::Serial), "old volume", LOSS),
+        (rule(Rule::WholeFiles), "only a follower", OUTAGE),
+        (rule(Rule::Floor), "large write", OUTAGE),
+        (Without::Bookmarks, "only the leader", OUTAGE),
+        (Without::DonorPosition, "survivor behind", OUTAGE),
+    ] {
+        let seeds = seeds_of_durable_trouble(trouble).take(5);
+        expect_among(seeds, Scenario::DurableTrouble, without, expected);
+    }
 }
 
 #[test]
@@ -196,7 +216,7 @@ fn a_status_that_goes_by_ready_pods_while_clients_get_errors() {
 fn a_leader_that_answers_before_a_majority_has_the_write() {
     expect_complaint(
         Scenario::LeaderFaults,
-        Without::Engine(Protection::Majority),
+        Without::Engine(Protection::Order(Rule::Majority)),
         &["acknowledged write", "lost"],
     );
 }
@@ -205,7 +225,7 @@ fn a_leader_that_answers_before_a_majority_has_the_write() {
 fn a_deposed_leader_that_keeps_its_uncommitted_writes() {
     expect_complaint(
         Scenario::LeaderFaults,
-        Without::Engine(Protection::Repair),
+        Without::Engine(Protection::Order(Rule::Repair)),
         &["different writes", "repeated a write", "twice"],
     );
 }
@@ -259,7 +279,11 @@ fn local_writes_in_memory_only() {
 
 #[test]
 fn local_writes_that_the_home_does_not_remember() {
-    expect_need(Rule::Ledger, "flapping links", "has repeated a write");
+    expect_need(
+        Rule::VersionVector,
+        "flapping links",
+        "has repeated a write",
+    );
 }
 
 #[test]
@@ -275,7 +299,7 @@ fn local_writes_that_are_forgotten_on_delivery() {
 #[test]
 fn local_writes_that_ignore_later_writes() {
     expect_need(
-        Rule::Rivals,
+        Rule::ConcurrentWrites,
         "a partition",
         "the end is not the result of the latest write",
     );
@@ -293,7 +317,7 @@ fn local_writes_that_extend_a_lifetime_too_late() {
 
 #[test]
 fn local_writes_on_a_stale_draft() {
-    expect_need(Rule::Drafts, "a partition", "a quorum read lacks");
+    expect_need(Rule::Overlays, "a partition", "a quorum read lacks");
 }
 
 #[test]

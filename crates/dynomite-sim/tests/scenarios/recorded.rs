@@ -164,7 +164,7 @@ fn a_node_record_of_format_2_has_its_account_and_position() {
     let received = account.received.expect("numbered writes");
     assert_eq!(received.sources().len(), 14);
     let position = received.position.expect("a position");
-    assert_eq!((position.term.counter, position.committed), (7, 15_053));
+    assert_eq!((position.term.counter, position.committed.0), (7, 15_053));
     assert_eq!(position.history, 18_017_420_600_858_482_511);
 }
 

@@ -5,6 +5,7 @@ use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, DynomiteBackup, DynomiteBackupSpec, DynomiteRestore,
     DynomiteRestoreSpec, DynomiteRestoreStatus, RestoreFrom, RestorePhase,
 };
+use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde_json::json;
 
@@ -15,6 +16,9 @@ use crate::progress::{self, Progress};
 use crate::ring::Ring;
 use crate::text::{self, or_gap, table};
 use crate::view::View;
+
+/// How long a good restore may wait for nodes that do not copy.
+const USUAL_WAIT: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) async fn take(
     ring: &Ring,
@@ -109,6 +113,7 @@ pub(super) async fn restore(
     waiting: Waiting,
 ) -> Result<()> {
     ensure_store(ring, None)?;
+    let elsewhere = super::links::stake_of_restore(ring)?;
     let source = read(ring, backup).await?;
     let status = source.status.unwrap_or_default();
     ensure!(
@@ -116,11 +121,11 @@ pub(super) async fn restore(
         "backup {backup} is not complete: choose another from `kubectl dynomite backups`"
     );
     let stake = format!(
-        "Ring {}/{} has {} keys now. They are replaced by the {} keys of backup {backup}, taken of ring {} {}. All later writes are lost, and clients are not served while the data is exchanged.",
+        "In ring {}/{}, all {} are replaced by the {} of backup {backup}, taken of ring {} {}. All later writes are lost, and clients are not served while the data is exchanged.{elsewhere}",
         ring.api().namespace(),
         ring.name(),
-        or_gap(View::gather(ring).await.keys()),
-        or_gap(status.keys),
+        text::keys(View::gather(ring).await.keys()),
+        text::keys(status.keys),
         source.spec.cluster,
         or_gap(status.started_at.map(|at| text::ago(at.0))),
     );
@@ -177,9 +182,18 @@ fn restore_progress(name: &str, status: &DynomiteRestoreStatus) -> Result<Progre
         RestorePhase::Leveling => 66,
         _ => 0,
     };
+    let waiting_since = status.waiting_since.as_ref();
+    let is_late =
+        waiting_since.is_some_and(|it| Timestamp::now().duration_since(it.0) > USUAL_WAIT);
+    // The status quotes the errors with which nodes refuse clients until they have copied.
+    let message = if phase == RestorePhase::Leveling && status.reason.is_empty() && !is_late {
+        "The replicas copy the restored data."
+    } else {
+        &status.message
+    };
     Ok(Progress::Going {
         percent,
-        message: format!("{phase:?}. {}", status.message),
+        message: format!("{phase:?}. {message}"),
     })
 }
 

@@ -7,15 +7,17 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, anyhow};
 use dynomite_api::contract::PORT_CLIENT;
 
+use crate::kubernetes::NO_KUBECTL;
 use crate::ring::Ring;
 use crate::scrape;
-use crate::store::{NO_KUBECTL, engine_address, ensure_client, redis_cli};
+use crate::store::{engine_address, ensure_client, redis_cli};
 
 pub(super) async fn run(ring: &Ring, node: Option<&str>, words: &[String]) -> Result<ExitCode> {
+    ring.ensure_awake()?;
     ensure_client(ring).map_err(|why| {
-let (name, namespace) = (ring.name(), ring.api().namespace());
-anyhow!("{why}: run `kubectl port-forward --namespace {namespace} service/{name} {PORT_CLIENT}`, and connect your own")
-})?;
+        let (name, namespace) = (ring.name(), ring.api().namespace());
+        anyhow!("{why}: run `kubectl port-forward --namespace {namespace} service/{name} {PORT_CLIENT}`, and connect your own")
+    })?;
     let node = if let Some(name) = node {
         ring.node(name)?
     } else {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_api::contract::DIGEST_SCRIPT;
-use dynomite_api::crd::NodeStatus;
+use dynomite_api::crd::{NodeStatus, RangeStatus};
 use dynomite_protocol::hash::{HashTag, Placement};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -25,10 +25,12 @@ const SAME_EXPIRY_MILLIS: u64 = 5000;
 const NO_DIGEST: &str = "?";
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Location {
     key: String,
     hash: u32,
     token: Token,
+    range_end: Token,
     verdict: Verdict,
     replicas: Vec<Replica>,
 }
@@ -64,6 +66,7 @@ pub(super) async fn show(
     is_hex: bool,
     format: Format,
 ) -> Result<ExitCode> {
+    ring.ensure_awake()?;
     let key = &if is_hex {
         from_hex(name).context("--hex needs two hexadecimal digits for each byte, as in 6b00ff")?
     } else {
@@ -71,12 +74,12 @@ pub(super) async fn show(
     };
     let hash = placement(ring)?.token(key).0;
     // The key's range has the next end at or above the hash, going round the ring.
-    let token = ring
+    let range = ring
         .ranges()
-        .iter()
-        .min_by_key(|range| range.end.0.wrapping_sub(hash))
-        .map(|range| range.token);
-    let token = token.context("the ring has no tokens yet: `kubectl dynomite status` says why")?;
+        .into_iter()
+        .min_by_key(|range| range.end.0.wrapping_sub(hash));
+    let RangeStatus { end, token } =
+        range.context("the ring has no tokens yet: `kubectl dynomite status` says why")?;
     let mut replicas = Vec::new();
     for _ in 0..ATTEMPTS {
         let owners = ring.nodes().filter(|node| node.token == token);
@@ -93,6 +96,7 @@ pub(super) async fn show(
         },
         hash,
         token,
+        range_end: end,
         verdict: verdict(&replicas),
         replicas,
     };
@@ -209,10 +213,13 @@ fn draw(location: &Location) -> String {
         ]
     });
     let Location {
-        key, hash, token, ..
+        key,
+        hash,
+        range_end,
+        ..
     } = location;
     format!(
-        "{verdict}\nKey \"{}\" has the hash {hash}, and belongs to token {token}.\n\n{}",
+        "{verdict}\nKey \"{}\" has the hash {hash}, and belongs to token {range_end}.\n\n{}",
         plain(key),
         table(["NODE", "TYPE", "MEMORY", "EXPIRES", "DIGEST"], rows)
     )

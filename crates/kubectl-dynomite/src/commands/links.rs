@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use dynomite_api::contract::HomeRole;
 use dynomite_api::crd::{ConditionType, HomeSpec, RemoteDatacenter, condition};
-use dynomite_protocol::store::Release;
+use dynomite_protocol::store::{Ability, Release};
 use serde_json::{Value, json};
 
 use crate::arguments::{Consent, OtherRing, Waiting};
@@ -22,16 +23,19 @@ pub(super) async fn join(
     consent: Consent,
     waiting: Waiting,
 ) -> Result<()> {
-    let other = &find(ring, to).await?;
+    let other = &find(
+        ring,
+        &to.name,
+        to.namespace.as_deref(),
+        to.context.as_deref(),
+    )
+    .await?;
+    let (ring, other) = (
+        &after_moves(ring, waiting).await?,
+        &after_moves(other, waiting).await?,
+    );
     let home = shared_home(ring, other)?;
     for side in [ring, other] {
-        side.ensure_active()?;
-        ensure!(
-            side.status().is_none_or(|it| it.rescale.is_none())
-                && side.ranges().iter().all(|it| it.end == it.token),
-            "the ring of datacenter {} has changed its size, so it cannot be linked: start a new ring from its backup, and link that ring",
-            side.spec().datacenter
-        );
         ensure!(
             to.context.is_none() || side.spec().gateway.is_some(),
             "the ring of datacenter {} cannot be reached from another Kubernetes cluster: set its spec.gateway, for example to {{type: LoadBalancer}}",
@@ -40,6 +44,11 @@ pub(super) async fn join(
     }
     if home.datacenter == other.spec().datacenter {
         compare_stores(ring, other)?;
+    }
+    let takes_map =
+        !ring.ranges().is_empty() && !other.ranges().is_empty() && ring.ranges() != other.ranges();
+    if takes_map {
+        check_map(ring, other, &home)?;
     }
     if ring.spec().home.is_none() {
         let stake = format!(
@@ -53,12 +62,27 @@ pub(super) async fn join(
     // The operator checks this too, but only after the home is named.
     for key in ["tokens", "hash", "hashTag"] {
         ensure!(
-            own[key] == theirs[key],
+            own[key] == theirs[key] || key == "tokens" && takes_map,
             "the rings differ in their {key}, and would place keys on different nodes: create the joining ring with the same nodesPerRack, racks[].tokens, hash and hash_tag, as docs/guides/datacenters.md shows"
         );
     }
-    link(other, &ring.spec().datacenter, own, &home).await?;
-    link(ring, &other.spec().datacenter, theirs, &home).await?;
+    let mut spec = json!({});
+    if home.datacenter == other.spec().datacenter
+        && ring.spec().home.as_ref().is_some_and(|it| it.detached)
+    {
+        spec["home"] = json!({"detached": null});
+    }
+    if takes_map {
+        // The home accepts only a Secret that names its own map.
+        let tokens = theirs["tokens"].clone();
+        spec["nodesPerRack"] = json!(other.ranges().len());
+        link(ring, &other.spec().datacenter, theirs, &home, spec).await?;
+        let own = published_with(ring, &tokens).await?;
+        link(other, &ring.spec().datacenter, own, &home, json!({})).await?;
+    } else {
+        link(other, &ring.spec().datacenter, own, &home, json!({})).await?;
+        link(ring, &other.spec().datacenter, theirs, &home, spec).await?;
+    }
     if local_writes {
         let change = json!({"spec": {"home": {"localWrites": true}}});
         let changed = ring.read_again().await?.patch(change).await?;
@@ -73,6 +97,92 @@ pub(super) async fn join(
         look(&ring.read_again().await?, &other.spec().datacenter)
     })
     .await
+}
+
+/// The ring once its own change of size has ended.
+async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
+    let (mut ring, start, mut is_told) = (ring.clone(), Instant::now(), false);
+    loop {
+        ring.ensure_active()?;
+        // A following ring moves no keys, and gets its size by this join.
+        let follows = home_of(&ring).is_some_and(|(home, _)| *home != ring.spec().datacenter);
+        let change = ring.status().and_then(|it| it.rescale.as_ref());
+        // A linked ring refuses another size, and must still be able to renew its link.
+        let Some(change) = change.filter(|it| !follows && it.reason != "RescaleUnsupported") else {
+            return Ok(ring);
+        };
+        let state = format!(
+            "datacenter {} changes its size: {}",
+            ring.spec().datacenter,
+            change.message
+        );
+        ensure!(
+            !waiting.no_wait
+                && activity(&ring).is_ok()
+                && waiting.timeout.is_none_or(|it| start.elapsed() < it),
+            "nothing was changed, so join again later, because {state}"
+        );
+        if !std::mem::replace(&mut is_told, true) {
+            output::note(&format!("The join waits, because {state}"));
+        }
+        tokio::time::sleep(INTERVAL).await;
+        ring = ring.read_again().await?;
+    }
+}
+
+/// Fails unless the operator will let a ring take the ring map of the other ring.
+fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
+    let differ = "the rings differ in their tokens, and nothing was changed";
+    ensure!(
+        home.datacenter == other.spec().datacenter
+            && home_of(ring).is_none_or(|(named, _)| *named == home.datacenter),
+        "{differ}: only a following ring takes another ring map, so join each ring to the home first"
+    );
+    let (own, theirs) = (ring.ranges(), other.ranges());
+    let is_shared = |token| theirs.iter().any(|it| it.token == token);
+    let has_data = ring
+        .status()
+        .and_then(|it| it.home.as_ref())
+        .is_some_and(|it| !it.lacks_data);
+    let fits = if has_data {
+        own.len() < theirs.len() && own.iter().all(|it| is_shared(it.token))
+    } else {
+        ring.nodes().next().is_some_and(|it| is_shared(it.token))
+    };
+    let tokens: Vec<_> = theirs.iter().map(|it| it.token.0).collect();
+    ensure!(
+        fits && ring.spec().store.kind.has(Ability::Resharding),
+        "{differ}: create the joining ring again, with nodesPerRack {} and racks[].tokens {tokens:?}. First send its clients to the home, and delete its volumes and its token record too, as docs/guides/remove.md shows. That loses the keys that only this ring has",
+        tokens.len()
+    );
+    output::note(&format!(
+        "Datacenter {} takes the ring map of {}, and gets nodesPerRack {}.",
+        ring.spec().datacenter,
+        home.datacenter,
+        tokens.len()
+    ));
+    Ok(())
+}
+
+/// The names of the datacenters that share this ring's home; `None` if there are none.
+pub(super) fn linked_names(ring: &Ring) -> Option<String> {
+    let remotes = ring.spec().remote_datacenters.iter();
+    let names: Vec<&str> = remotes.map(|it| it.name.as_str()).collect();
+    (ring.spec().home.is_some() && !names.is_empty()).then(|| names.join(", "))
+}
+
+/// The sentence about what a restore does to other datacenters. Fails unless this ring is their home.
+pub(super) fn stake_of_restore(ring: &Ring) -> Result<String> {
+    if let Some(home) = ring.status().and_then(|it| it.home.as_ref()) {
+        ensure!(
+            home.role == HomeRole::Home,
+            "this ring is not the home, whose data would replace the backup again, so nothing was changed: restore the backup in the home {}",
+            home.datacenter
+        );
+    }
+    let stake = linked_names(ring)
+        .map(|names| format!(" THE DATA OF ALL LINKED DATACENTERS IS REPLACED TOO: {names}."));
+    Ok(stake.unwrap_or_default())
 }
 
 /// Warns of a store that is older than the home's. A ring must not get a home that it cannot copy.
@@ -93,13 +203,19 @@ fn compare_stores(ring: &Ring, home: &Ring) -> Result<()> {
     Ok(())
 }
 
-async fn find(ring: &Ring, to: &OtherRing) -> Result<Ring> {
-    let api = match &to.context {
+/// Another ring, by default in the namespace and context of this ring.
+pub(super) async fn find(
+    ring: &Ring,
+    name: &str,
+    namespace: Option<&str>,
+    context: Option<&str>,
+) -> Result<Ring> {
+    let api = match context {
         Some(context) => ring.api().in_context(context).await?,
         None => ring.api().clone(),
     };
-    let namespace = to.namespace.as_deref().unwrap_or(ring.api().namespace());
-    Ring::read(api.in_namespace(namespace), &to.name).await
+    let namespace = namespace.unwrap_or(ring.api().namespace());
+    Ring::read(api.in_namespace(namespace), name).await
 }
 
 /// The home for a ring that names none: the home of the other ring, or else the other ring itself.
@@ -130,6 +246,7 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
             force_epoch: None,
             local_writes: false,
             journal_size: None,
+            detached: false,
         }),
     }
 }
@@ -187,8 +304,33 @@ async fn published(ring: &Ring) -> Result<Value> {
     }
 }
 
-/// Gives a ring the link Secret of a datacenter, and names both in its spec.
-async fn link(ring: &Ring, datacenter: &str, mut data: Value, home: &HomeSpec) -> Result<()> {
+/// The entries of a ring's link Secret, once they name these tokens.
+async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
+    let start = Instant::now();
+    loop {
+        let now = ring.read_again().await?;
+        let entries = published(&now).await?;
+        if entries["tokens"] == *tokens {
+            return Ok(entries);
+        }
+        ensure!(
+            start.elapsed() < ring.api().patience(),
+            "datacenter {} has not taken the home's ring map, which needs an operator as new as this plugin. Join again after this: {}",
+            ring.spec().datacenter,
+            activity(&now).unwrap_or_else(|error| error.to_string())
+        );
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Gives a ring the link Secret of a datacenter, and names both in its spec, together with the changes in `spec`.
+async fn link(
+    ring: &Ring,
+    datacenter: &str,
+    mut data: Value,
+    home: &HomeSpec,
+    mut spec: Value,
+) -> Result<()> {
     let ring = &ring.read_again().await?;
     let mut remotes = ring.spec().remote_datacenters.clone();
     let place = remotes
@@ -223,7 +365,7 @@ async fn link(ring: &Ring, datacenter: &str, mut data: Value, home: &HomeSpec) -
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data});
         ring.api().create(CORE, "secrets", &secret).await?;
     }
-    let mut spec = json!({"remoteDatacenters": remotes});
+    spec["remoteDatacenters"] = json!(remotes);
     if ring.spec().home.is_none() {
         spec["home"] = json!(home);
     }
@@ -246,7 +388,7 @@ fn look(ring: &Ring, other: &str) -> Result<Progress> {
         }
     }
     Ok(Progress::Done(format!(
-        "Datacenters {} and {other} are linked. If a tool applies these rings from Git, copy spec.home and spec.remoteDatacenters there.",
+        "Datacenters {} and {other} are linked. If a tool applies these rings from Git, copy spec.nodesPerRack, spec.home and spec.remoteDatacenters there.",
         ring.spec().datacenter
     )))
 }

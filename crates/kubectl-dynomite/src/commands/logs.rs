@@ -29,6 +29,9 @@ pub(super) fn path((pod, container): Source<'_>, range: &str) -> String {
 }
 
 pub(super) async fn print(ring: &Ring, node: Option<&str>, tail: u32, follow: bool) -> Result<()> {
+    if !follow {
+        ring.ensure_awake()?;
+    }
     let nodes = match node {
         Some(name) => vec![ring.node(name)?],
         None => ring.nodes().collect(),

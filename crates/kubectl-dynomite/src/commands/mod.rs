@@ -2,6 +2,7 @@
 
 mod backups;
 mod cli;
+mod detachment;
 mod key;
 mod leaders;
 mod links;
@@ -17,17 +18,17 @@ mod top;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use dynomite_protocol::store::Ability;
 
-use crate::arguments::{Arguments, Command};
-use crate::kubernetes::Kubernetes;
+use crate::arguments::{Arguments, CLI_HINT, Command};
+use crate::kubernetes::{Kubernetes, Missing};
 use crate::page;
 use crate::ring::Ring;
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     let api = Kubernetes::connect(arguments.connection).await?;
-    let ring = &Ring::find(api, arguments.command.target()).await?;
+    let ring = &find_ring(api, &arguments.command).await?;
     if let Some(ability) = needed_ability(&arguments.command) {
         ring.spec().store.kind.require(ability)?;
     }
@@ -53,6 +54,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             waiting,
             ..
         } => Box::pin(links::join(ring, &other, local_writes, consent, waiting)).await,
+        Command::Detach {
+            home,
+            consent,
+            waiting,
+            ..
+        } => Box::pin(detachment::detach(ring, &home, consent, waiting)).await,
         Command::Backup {
             name,
             store,
@@ -105,6 +112,20 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         } => report::write(ring, file, &operator_namespace).await,
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn find_ring(api: Kubernetes, command: &Command) -> Result<Ring> {
+    Ring::find(api, command)
+        .await
+        .map_err(|error| match command {
+            // In `cli ping`, the Redis command is taken for a ring's name.
+            Command::Cli {
+                target, command, ..
+            } if target.ring.is_some() && command.is_empty() && error.is::<Missing>() => {
+                anyhow!("{error}; or {CLI_HINT}")
+            }
+            _ => error,
+        })
 }
 
 fn needed_ability(command: &Command) -> Option<Ability> {

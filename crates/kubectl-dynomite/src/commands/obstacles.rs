@@ -7,12 +7,14 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use futures::{StreamExt as _, stream};
 
+use crate::kubernetes::NO_KUBECTL;
 use crate::output;
 use crate::ring::Ring;
-use crate::store::{NO_KUBECTL, SESSIONS_MAX, engine_address, redis_cli};
+use crate::store::{SESSIONS_MAX, engine_address, redis_cli};
 use crate::text::plain;
 
 pub(super) async fn show(ring: &Ring) -> Result<()> {
+    ring.ensure_awake()?;
     let questions =
         stream::iter(ring.nodes()).map(async |it| (&it.name, ask(ring, &it.name).await));
     let answers: Vec<_> = questions.buffered(SESSIONS_MAX).collect().await;

@@ -17,7 +17,7 @@ use crate::kubernetes::CORE;
 use crate::output;
 use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
-use crate::text::or_gap;
+use crate::text;
 use crate::view::View;
 
 pub(super) async fn restart(ring: &Ring, waiting: Waiting) -> Result<()> {
@@ -88,7 +88,7 @@ pub(super) async fn replace(
 
 fn stake(view: &View, node: &NodeStatus, force: bool) -> Result<String> {
     let name = &node.name;
-    let keys = or_gap(
+    let keys = text::keys(
         view.nodes
             .iter()
             .find(|it| it.name == *name)
@@ -103,7 +103,7 @@ fn stake(view: &View, node: &NodeStatus, force: bool) -> Result<String> {
         .join(", ");
     ensure!(
         force || !others.is_empty(),
-        "no replica of node {name} is ready, so its {keys} keys may be the only copy: bring a replica back, or accept the loss with --force"
+        "no replica of node {name} is ready, so its {keys} may be the only copy: wait for a replica, or bring one back. If none can return, see docs/runbooks/lost-zone.md"
     );
     let outcome = if others.is_empty() {
         "No replica is ready, so ALL THESE KEYS MAY BE LOST.".to_owned()
@@ -115,7 +115,7 @@ fn stake(view: &View, node: &NodeStatus, force: bool) -> Result<String> {
         )
     };
     Ok(format!(
-        "The volume of node {}/{name} is deleted with its {keys} keys. {outcome}",
+        "The volume of node {}/{name} is deleted with its {keys}. {outcome}",
         view.namespace
     ))
 }

@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::HomeRole;
 use dynomite_api::crd::{ConditionType, HomeStatus, condition};
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use crate::arguments::{Consent, Waiting};
@@ -36,15 +38,25 @@ pub(super) async fn promote(
         .status()
         .and_then(|it| it.home.as_ref())
         .context("spec.home is not in force yet: `kubectl dynomite status` says why")?;
+    ensure_data(ring, home, force)?;
+    if ring.spec().racks.len() < 3 && home.role != HomeRole::Home {
+        output::note(
+            "WARNING: this ring has fewer than three racks. While it is the home, one lost node can stop or lose the writes of all datacenters, also at DC_QUORUM. Add racks, or switch back soon.",
+        );
+    }
     if force {
         output::confirm(&stake(own, home), consent.yes)?;
     } else if home.role == HomeRole::Home {
         return output::sentence(&format!("Datacenter {own} is the home already."));
     } else {
+        ensure!(
+            !named.detached,
+            "this ring is detached: run `kubectl dynomite join` first"
+        );
         // A planned switchover cannot be withdrawn, and would happen whenever the home returns.
         ensure!(
             is_reachable(home) || home.role == HomeRole::TakingOver,
-            "no home is reachable that could hand over: wait for it, or add --force if it is lost"
+            "no home is reachable that could hand over: wait for it, or add --force if it is lost for good, which gives up the writes that have not arrived"
         );
         match &home.promotion_risk {
             Some(risk) if risk.starts_with(HomeStatus::STORE_RISK) => {
@@ -57,12 +69,30 @@ pub(super) async fn promote(
     let is_requested = !force && home.role == HomeRole::TakingOver && named.datacenter == *own;
     let epoch = named.epoch.max(home.epoch) + u16::from(!is_requested);
     if !is_requested {
-        ring.patch(json!({"spec": {"home": {"datacenter": own, "epoch": epoch, "forceEpoch": force.then_some(epoch)}}})).await?;
+        ring.patch(json!({"spec": {"home": {"datacenter": own, "epoch": epoch, "forceEpoch": force.then_some(epoch), "detached": null}}})).await?;
     }
     progress::follow("the promotion", waiting, async || {
         look(&ring.read_again().await?, epoch)
     })
     .await
+}
+
+/// The operator holds such a promotion back too, but the spec's epoch could not be lowered again.
+fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
+    if !home.lacks_data || !force && is_reachable(home) {
+        return Ok(());
+    }
+    let refusal = format!(
+        "this ring has not copied the home {}, so nothing was changed: repair the link, and wait until the ring is ready",
+        home.datacenter
+    );
+    ensure!(force, "{refusal}");
+    let consent = HomeStatus::consent_to_erase(&ring.resource().uid().unwrap_or_default());
+    ensure!(
+        ring.resource().annotations().get(ANNOTATION_ACCEPT_LOSS) == Some(&consent),
+        "{refusal}. A promotion would ERASE ALL KEYS that this ring lacks, in every datacenter. It needs the annotation {ANNOTATION_ACCEPT_LOSS}={consent} on this ring"
+    );
+    Ok(())
 }
 
 /// Reads a home again for a while, because a person may switch back right after a switchover.

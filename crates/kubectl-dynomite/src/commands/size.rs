@@ -1,9 +1,10 @@
 //! `scale`, which sets `spec.nodesPerRack` and follows the keys as they move.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::json;
 
 use crate::arguments::Waiting;
+use crate::output;
 use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 
@@ -19,6 +20,17 @@ pub(super) async fn scale(
         "the operator has not reported the size of ring {}: check that it runs, or upgrade it and its definitions",
         ring.name()
     );
+    let is_change = ring.status().and_then(|it| it.nodes_per_rack) != Some(nodes);
+    if let Some(names) = super::links::linked_names(ring).filter(|_| is_change) {
+        bail!(
+            "the ring is linked to {names}, and linked rings must have the same size, so nothing was changed. To grow, `detach` each following ring, `scale` the home, and `join` them again"
+        );
+    }
+    if ring.spec().home.is_some() && ring.status().and_then(|it| it.nodes_per_rack) > Some(nodes) {
+        output::note(
+            "WARNING: a detached ring cannot join a home that has shrunk. You must delete such a ring with its volumes, and add its region again.",
+        );
+    }
     let mut spec = json!({"nodesPerRack": nodes});
     if allow_separate_keys {
         spec["rescale"] = json!({"allowSeparateKeys": true});

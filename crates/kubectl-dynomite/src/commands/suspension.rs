@@ -52,7 +52,7 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
     );
     if let Some(home) = ring.status().and_then(|it| it.home.as_ref()) {
         if home.tokens_at_home > 0 && !home.remotes.is_empty() {
-            stake.push_str(" This ring is the home, so writes fail in all datacenters: promote another ring first.");
+            stake.push_str(" This ring is the home, so writes fail in all datacenters, except local writes: promote another ring first.");
         }
         if home.local_writes.as_ref().is_some_and(|it| it.pending > 0) {
             stake.push_str(

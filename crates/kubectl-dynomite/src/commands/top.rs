@@ -22,8 +22,18 @@ const SAMPLE: Duration = Duration::from_secs(1);
 /// The length of each ranking.
 const PLACES: usize = 10;
 /// The commands with which sidecars and engines check, configure and copy a store.
-const UPKEEP: &str = "BGREWRITEAOF BGSAVE CLIENT CONFIG INFO PING PSYNC REPLCONF REPLICAOF SAVE \
-                      SLAVEOF _DB_NAME _FETCH_FILE _FETCH_META";
+const UPKEEP: &str = "BGREWRITEAOF BGSAVE CLIENT COMMAND CONFIG ECHO INFO PING PSYNC REPLCONF \
+                      REPLICAOF ROLE SAVE SLAVEOF SLOWLOG _DB_NAME _FETCH_FILE _FETCH_META";
+/// The beginnings of the scripts that compare and repair replicas, and of the plugin's own scripts.
+const UPKEEP_SCRIPTS: [&str; 7] = [
+    "-- Computes a key's digest (type",
+    "-- Reads a value in small steps,",
+    "-- Writes the key again as it is.",
+    "-- Writes data again as it is.",
+    "local found = {} for i, key in ipairs(KEYS) do found[i] = r",
+    "-- The store's slow log.",
+    "-- Measures one page of keys",
+];
 
 #[derive(Serialize)]
 struct Top {
@@ -65,8 +75,10 @@ struct SlowCommand {
 
 impl SlowCommand {
     fn is_upkeep(&self) -> bool {
-        let name = self.command.split(' ').next();
-        UPKEEP.split(' ').any(|it| Some(it) == name)
+        match self.command.split_once(' ').unwrap_or_default() {
+            ("EVAL" | "EVAL_RO", script) => UPKEEP_SCRIPTS.iter().any(|it| script.contains(it)),
+            (name, _) => UPKEEP.split(' ').any(|it| it == name),
+        }
     }
 }
 
@@ -107,6 +119,7 @@ fn keep_highest<T, K: Ord>(ranking: &mut Vec<T>, more: Vec<T>, score: impl Fn(&T
 }
 
 pub(super) async fn show(ring: &Ring, keys_max: u64, format: Format) -> Result<()> {
+    ring.ensure_awake()?;
     // The traffic is measured first, because the search for keys adds to the latency.
     let earlier = scrape::all(ring).await;
     tokio::time::sleep(SAMPLE).await;
@@ -271,8 +284,8 @@ fn draw(top: &Top) -> String {
     ];
     parts.retain(|table| table.lines().count() > 1);
     let mut footer = vec![format!(
-        "Examined {examined_keys} of {} keys; --keys sets the limit for each token.",
-        or_gap(top.keys)
+        "Examined {examined_keys}{} keys; --keys sets the limit for each token.",
+        top.keys.map(|all| format!(" of {all}")).unwrap_or_default()
     )];
     footer.extend(top.gaps.iter().map(|gap| format!("Gap: {}", plain(gap))));
     parts.push(footer.join("\n"));
@@ -299,6 +312,33 @@ mod tests {
         }
         let found = rankings.hottest.iter().map(|it| (&*it.key, it.frequency));
         assert_eq!(found.collect::<Vec<_>>(), [("b", Some(14)), ("a", Some(6))]);
+    }
+
+    #[test]
+    fn only_the_scripts_of_clients_are_slow_commands() {
+        let is_upkeep = |script: &str| {
+            ["EVAL", "EVAL_RO"].map(|name| {
+                let command = format!("{name} {script:.60}");
+                SlowCommand {
+                    node: String::new(),
+                    unix_time: 0,
+                    microseconds: 1,
+                    command,
+                }
+                .is_upkeep()
+            })
+        };
+        for script in [
+            dynomite_api::contract::DIGEST_SCRIPT,
+            include_str!("../../../dynomite-sidecar/src/comparison/readers.lua"),
+            include_str!("../../../dynomite-sidecar/src/comparison/rewrite.lua"),
+            include_str!("../../../dynomite-engine/src/store/redis/order/faults/restatement.lua"),
+            include_str!("top_commands.lua"),
+            include_str!("top_keys.lua"),
+        ] {
+            assert_eq!(is_upkeep(script), [true; 2], "{script}");
+        }
+        assert_eq!(is_upkeep("-- Computes a rate limit."), [false; 2]);
     }
 
     #[test]

@@ -70,7 +70,7 @@ function ring({ racks, ranges, moving, nodes, datacenters }) {
     const [x, y] = along(node, 0.5);
     const d = `M${along(node, gap)} ${turn} ${x},${y} ${turn} ${along(node, 1 - gap)}`;
     const mark = node.leader ? '★' : ({ Critical: '✕', Warning: '!' }[node.health] ?? '');
-    const title = svg('title', {}, `${node.name}: ${node.state}, token ${node.token}`);
+    const title = svg('title', {}, `${node.name}: ${node.state}, token ${ranges[tokens.indexOf(node.token)].end}`);
     return [
       svg('path', { d, class: `arc ${classes(node)}`, 'stroke-width': band * 0.8 }, title),
       svg('text', { x, y, class: 'mark' }, mark),
@@ -87,7 +87,7 @@ function ring({ racks, ranges, moving, nodes, datacenters }) {
     const x = (400 * (index + 0.5)) / datacenters.length - 200;
     return [
       svg('path', { d: `M0,192 L${x},214`, class: 'rule' }),
-      svg('circle', { cx: x, cy: 230, r: 13, class: `remote ${state === 'reached' ? 'Healthy' : 'Warning'}` }),
+      svg('circle', { cx: x, cy: 230, r: 13, class: `remote ${state.startsWith('reached') ? 'Healthy' : 'Warning'}` }),
       svg('text', { x, y: 257 }, name),
     ];
   });
@@ -152,16 +152,16 @@ function nodeCard(node) {
 }
 
 function details(view) {
-  const plan = view.plan.map((entry) => `${entry.reason}: ${entry.message}`);
-  const isNews = (problem) => !plan.some((entry) => entry.includes(problem));
   const sections = {
-    Nodes: view.nodes.flatMap((node) => node.problems.filter(isNews).map((problem) => `${node.name}: ${problem}`)),
+    Nodes: view.troubles.nodes,
+    'Last failover': view.lastFailover ? [view.lastFailover] : [],
     Size: view.rescale,
     Home: view.home ? [view.home] : [],
     'Local writes': view.localWrites,
     Datacenters: view.datacenters.map(({ name, nodes, state }) => `${name}${nodes === null ? '' : ` (${nodes} nodes)`}: ${state}`),
+    Writes: [view.writes],
     Backups: [view.backups],
-    Operator: plan.length ? plan : ['waits for nothing'],
+    Operator: view.troubles.operator,
     'Gaps (?)': view.gaps,
   };
   return Object.entries(sections)
@@ -177,7 +177,7 @@ function headline({ health, reason, message, runbook }) {
 
 function draw({ view, history }) {
   fill('name', view.name);
-  fill('facts', [`namespace ${view.namespace}`, view.datacenter, view.store, view.phase ?? '?', view.consistency].join(' · '));
+  fill('facts', [`namespace ${view.namespace}`, view.datacenter, view.storeRelease ?? view.store, view.phase ?? '?', view.consistency].join(' · '));
   fill('updated', `read-only · updated ${clock(history.at(-1)[0])}`);
   fill('ring', ring(view));
   fill('traffic', ...chart(history, { readsPerSecond: 'reads', writesPerSecond: 'writes' }, count));

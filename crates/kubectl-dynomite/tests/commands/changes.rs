@@ -59,6 +59,44 @@ fn a_failed_backup_or_restore_fails_the_command() {
 }
 
 #[test]
+fn a_node_names_its_ring() {
+    let server = Server::healthy();
+    let other = object("ring.json").to_string().replace("ring", "other");
+    server.put("dynomiteclusters/other", &other.parse().unwrap());
+    server.expect("replace ring-dc1-a-0", 1, "Ready replicas: ring-dc1-b-0");
+    server.expect("logs --node other-dc1-a-0", 0, "a log of other-dc1-a-0");
+    server.expect("replace third-0", 1, "no ring of namespace shop has a node");
+}
+
+#[test]
+fn a_good_restore_shows_no_unknown_count_and_no_error() {
+    fn level(objects: &mut Objects, since: jiff::Timestamp) {
+        for restore in objects
+            .values_mut()
+            .filter(|it| it["kind"] == "DynomiteRestore")
+        {
+            restore["status"] =
+                json!({"phase": "Leveling", "message": "-ERR", "waitingSince": since});
+        }
+    }
+    let server = Server::healthy();
+    server.put(RING, &json!({"spec": {"store": {"kind": "kvrocks"}}}));
+    let backup =
+        json!({"metadata": {}, "spec": {"cluster": "ring"}, "status": {"phase": "Completed"}});
+    server.put("dynomitebackups/first", &backup);
+    server.expect("replace ring-dc1-a-0", 1, "deleted with its keys");
+    let restore = "restore first --yes --timeout 0s";
+    server.after_write(|objects| level(objects, jiff::Timestamp::now()));
+    let said = server.expect(restore, 1, "all keys are replaced by the keys of");
+    assert!(
+        said.contains("replicas copy") && !said.contains("-ERR"),
+        "{said}"
+    );
+    server.after_write(|objects| level(objects, jiff::Timestamp::UNIX_EPOCH));
+    server.expect(restore, 1, "-ERR");
+}
+
+#[test]
 fn restart_waits_for_new_pods() {
     let server = Server::healthy();
     server.expect("restart --timeout 0s", 1, "stays requested");
@@ -212,6 +250,13 @@ fn a_risk_stops_a_switchover_and_is_shown_before_a_forced_promotion() {
     server.expect("promote", 1, "because a store is full");
     server.expect("promote --force", 1, "WARNING: a store is full");
     assert!(server.writes().is_empty());
+}
+
+#[test]
+fn the_promotion_of_a_ring_without_a_quorum_warns() {
+    let server = follower(true);
+    server.put(RING, &json!({"spec": {"racks": [{"name": "dc1-a"}]}}));
+    server.expect("promote --no-wait", 0, "fewer than three racks");
 }
 
 #[test]

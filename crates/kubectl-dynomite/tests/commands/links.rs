@@ -118,3 +118,99 @@ fn an_older_store_is_named_before_it_joins() {
         assert_eq!(far.writes().is_empty(), code == 1);
     }
 }
+
+/// Both rings after a join.
+fn linked() -> [Server; 2] {
+    let regions = regions();
+    regions[1].expect(JOIN, 0, "Requested the link");
+    for (side, role) in regions.iter().zip(["Home", "Following"]) {
+        let home = json!({"datacenter": "dc1", "epoch": 1, "role": role});
+        side.put(RING, &json!({"status": {"home": home, "nodesPerRack": 2}}));
+    }
+    regions
+}
+
+#[test]
+fn a_ring_without_the_homes_data_is_not_promoted() {
+    let [_, far] = linked();
+    far.put(
+        RING,
+        &json!({"metadata": {"uid": "7"}, "status": {"home": {"lacksData": true}}}),
+    );
+    let writes = far.writes();
+    assert!(
+        !far.expect("promote", 1, "repair the link")
+            .contains("--force")
+    );
+    far.expect("promote --force --yes", 1, "ERASE ALL KEYS");
+    assert_eq!(far.writes(), writes);
+    let consent = json!({"dynomite.io/accept-loss": "erase-other-datacenters-7"});
+    far.put(RING, &json!({"metadata": {"annotations": consent}}));
+    far.expect("promote --force --yes --no-wait", 0, "Requested");
+}
+
+#[test]
+fn scale_and_restore_name_the_other_datacenters_before_they_change_anything() {
+    let regions = linked();
+    for (side, words) in regions.iter().zip(["REPLACED TOO: dc2", "in the home dc1"]) {
+        let backup = json!({
+            "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup", "metadata": {"name": "old"},
+            "spec": {"cluster": "ring"}, "status": {"phase": "Completed"},
+        });
+        side.put("dynomitebackups/old", &backup);
+        let writes = side.writes();
+        side.expect("scale 3", 1, "is linked to");
+        side.expect("restore old", 1, words);
+        assert_eq!(side.writes(), writes);
+    }
+}
+
+#[test]
+fn the_home_drops_a_ring_only_after_it_has_detached() {
+    const DETACH: &str = "detach ring --from ring --from-context near --yes --timeout 0s";
+    let [near, far] = linked();
+    far.expect("detach ring --from ring --yes", 1, "does not follow");
+    far.expect(DETACH, 1, "stays requested");
+    assert_eq!(far.get(RING)["spec"]["home"]["detached"], true);
+    near.expect("scale 3 --no-wait", 1, "`detach` each");
+    far.after_write(|objects| {
+        let ring = objects.get_mut(RING).unwrap();
+        ring["status"]["observedGeneration"] = ring["metadata"]["generation"].clone();
+        ring["status"]["conditions"][0]["type"] = json!("DatacentersLevel");
+        ring["status"]["conditions"][0]["reason"] = json!("Detached");
+    });
+    far.expect(DETACH, 0, "is detached");
+    near.expect("scale 3 --no-wait", 0, "Requested");
+}
+
+#[test]
+fn a_ring_joins_a_grown_home_after_its_last_move() {
+    let [near, far] = linked();
+    far.put(RING, &json!({"spec": {"home": {"detached": true}}}));
+    let writes = far.writes();
+    let change = dynomite_api::crd::RescaleStatus::default();
+    near.put(RING, &json!({"status": {"rescale": change}}));
+    far.expect(JOIN, 1, "dc1 changes its size");
+    let ranges =
+        [1_383_429_731_u32, 3_530_913_378, 9].map(|it| json!({"token": it, "end": it + 1}));
+    near.put(
+        RING,
+        &json!({"status": {"rescale": null, "ranges": ranges[..1]}}),
+    );
+    far.expect(JOIN, 1, "create the joining ring again");
+    assert_eq!(far.writes(), writes);
+
+    near.put(RING, &json!({"status": {"ranges": ranges}}));
+    near.put(LINK, &json!({"data": {"tokens": "grown"}}));
+    far.after_write(|objects| objects.get_mut(LINK).unwrap()["data"]["tokens"] = json!("grown"));
+    far.expect(JOIN, 0, "gets nodesPerRack 3");
+    let spec = &far.get(RING)["spec"];
+    assert_eq!(
+        (&spec["nodesPerRack"], &spec["home"]["detached"]),
+        (&json!(3), &Value::Null)
+    );
+    assert_eq!(
+        near.get("secrets/ring-link-to-dc2")["data"]["tokens"],
+        "grown"
+    );
+}

@@ -2,6 +2,9 @@
 //! test the commands that need real stores.
 
 mod changes;
+mod connection;
+mod kubelet;
 mod links;
 mod server;
+mod tls;
 mod views;

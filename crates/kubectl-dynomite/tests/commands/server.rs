@@ -1,14 +1,18 @@
 //! An API server on loopback that holds recorded objects, and the plugin pointed at it.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
-use http::{Method, StatusCode, Uri};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use http::request::Parts;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -17,18 +21,22 @@ pub const RING: &str = "dynomiteclusters/ring";
 /// The time of a call to a node. Asking 48 nodes in turn would take more than two seconds.
 const NODE_DELAY: Duration = Duration::from_millis(50);
 
-/// Objects by their path within the namespace. A string is served as text, and null never answers.
+/// Objects by their path within the namespace. A string is served as text, a number is the code of an
+/// error, and null never answers.
 pub type Objects = BTreeMap<String, Value>;
 
 struct Cluster {
     objects: Objects,
     writes: Vec<Value>,
+    /// The method, address and headers of each request.
+    requests: Vec<String>,
     /// What the operator does after a write.
     operator: fn(&mut Objects),
 }
 
 pub struct Server {
     cluster: Arc<Mutex<Cluster>>,
+    address: SocketAddr,
     directory: TempDir,
 }
 
@@ -80,6 +88,7 @@ impl Server {
         let cluster = Arc::new(Mutex::new(Cluster {
             objects,
             writes: Vec::new(),
+            requests: Vec::new(),
             operator: |_| (),
         }));
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -89,19 +98,30 @@ impl Server {
         let listener = runtime
             .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
             .unwrap();
+        let address = listener.local_addr().unwrap();
         let config = json!({
             "current-context": "test",
             "contexts": [{"name": "test", "context": {"cluster": "test", "namespace": "shop"}}],
-            "clusters": [{"name": "test", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
+            "clusters": [{"name": "test", "cluster": {"server": format!("http://{address}")}}],
         });
         let router = Router::new().fallback(answer).with_state(cluster.clone());
         std::thread::spawn(move || runtime.block_on(axum::serve(listener, router).into_future()));
         let server = Self {
             cluster,
+            address,
             directory: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(),
         };
         std::fs::write(server.file("config"), config.to_string()).unwrap();
         server
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn has_seen(&self, part: &str) -> bool {
+        let requests = &self.cluster.lock().unwrap().requests;
+        requests.iter().any(|it| it.contains(part))
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -133,40 +153,42 @@ impl Server {
         self.cluster.lock().unwrap().operator = operator;
     }
 
+    /// The program finds no kubectl, whose start would take most of the tests' time.
     pub fn command(&self, program: impl AsRef<Path>, words: &str) -> Command {
         let mut command = Command::new(program.as_ref());
         command
             .env_clear()
+            .env("PATH", self.directory.path())
+            .env("HOME", self.directory.path())
             .env("KUBECONFIG", self.file("config"))
             .current_dir(&self.directory);
         command.args(words.split(' ')).stdin(Stdio::null());
         command
     }
 
-    /// Runs the plugin, checks its exit code and a part of its output, and returns all output.
     #[track_caller]
     pub fn expect(&self, words: &str, code: i32, part: &str) -> String {
-        let output = self
-            .command(PROGRAM, words)
-            .arg("--node-timeout=8s")
-            .output()
-            .unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(
-            output.status.code() == Some(code) && text.contains(part),
-            "{words}: {}\n{text}",
-            output.status
-        );
-        text
+        expect(&mut self.command(PROGRAM, words), code, part)
     }
 }
 
-async fn answer(
-    State(cluster): State<Arc<Mutex<Cluster>>>,
-    method: Method,
-    uri: Uri,
-    body: String,
-) -> (StatusCode, String) {
+/// Runs the plugin, checks its exit code and a part of its output, and returns all output.
+#[track_caller]
+pub fn expect(plugin: &mut Command, code: i32, part: &str) -> String {
+    let output = plugin.arg("--node-timeout=8s").output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(
+        output.status.code() == Some(code) && text.contains(part),
+        "{plugin:?}: {}\n{text}",
+        output.status
+    );
+    text
+}
+
+async fn answer(State(cluster): State<Arc<Mutex<Cluster>>>, head: Parts, body: String) -> Response {
+    let (method, uri) = (&head.method, &head.uri);
+    let request = format!("{method} {uri} {:?}", head.headers);
+    cluster.lock().unwrap().requests.push(request);
     let mut path = uri
         .path()
         .split_once("/namespaces/shop/")
@@ -198,9 +220,16 @@ async fn answer(
         }
     };
     match found {
-        None => (StatusCode::NOT_FOUND, "not found".to_owned()),
+        None => (StatusCode::NOT_FOUND, "not found").into_response(),
+        Some(Value::Number(code)) => {
+            let code: StatusCode = code.to_string().parse().unwrap();
+            (code, "you cannot get it").into_response()
+        }
+        Some(Value::String(page)) if path.ends_with("/portforward") => {
+            crate::kubelet::forward(Request::from_parts(head, Body::empty()), &page)
+        }
         Some(Value::Null) => std::future::pending().await,
-        Some(Value::String(text)) => (StatusCode::OK, text),
-        Some(object) => (StatusCode::OK, object.to_string()),
+        Some(Value::String(text)) => text.into_response(),
+        Some(object) => object.to_string().into_response(),
     }
 }

@@ -2,28 +2,28 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::server::{PROGRAM, RING, Server, metrics_path, object, recorded};
+use crate::server::{PROGRAM, RING, Server, metrics_path, nodes, object, recorded};
 
 /// A command that runs until this is dropped.
-struct Running(Child, BufReader<ChildStdout>);
+pub struct Running(Child, BufReader<ChildStdout>);
 
 impl Running {
     fn start(server: &Server, words: &str) -> Self {
-        let mut child = server
-            .command(PROGRAM, words)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        Self::of(&mut server.command(PROGRAM, words))
+    }
+
+    pub fn of(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap());
         Self(child, lines)
     }
 
-    fn line_with(&mut self, text: &str) -> String {
+    pub fn line_with(&mut self, text: &str) -> String {
         (&mut self.1)
             .lines()
             .map(Result::unwrap)
@@ -61,6 +61,64 @@ fn status_shows_leader_lag_memory_and_disk() {
         &json!({"spec": {"remoteDatacenters": [{"name": "dc2", "seeds": ["h:1:r:dc2:1"]}]}}),
     );
     server.expect("status", 0, "dc2 (1 nodes)");
+}
+
+#[test]
+fn status_says_what_acknowledged_writes_survive() {
+    let server = Server::healthy();
+    server.expect(
+        "status",
+        0,
+        "or rack; a power cut of all racks can lose the last",
+    );
+    server.put(
+        RING,
+        &json!({"spec": {"consistency": {"durability": "Disk"}}}),
+    );
+    for (value, code, words) in [
+        ("False", 3, "but not yet a power cut"),
+        ("True", 0, "or rack, and a power cut"),
+    ] {
+        let mut ring = server.get(RING);
+        let conditions = ring["status"]["conditions"].as_array_mut().unwrap();
+        let last = conditions.last_mut().unwrap();
+        (last["type"], last["status"]) = (json!("Durable"), json!(value));
+        server.put(RING, &ring);
+        server.expect("status", code, words);
+    }
+    for (spec, words) in [
+        (
+            json!({"consistency": {"durability": null}, "store": {"persistence": "none"}}),
+            "can lose all data",
+        ),
+        (
+            json!({"consistency": {"order": "Classical"}}),
+            "without leaders",
+        ),
+        (
+            json!({"consistency": {"write": "DC_ONE"}}),
+            "or rack, set spec.consistency.write to DC_QUORUM",
+        ),
+        (
+            json!({"racks": [{"name": "a"}, {"name": "b"}]}),
+            "a third rack",
+        ),
+        (json!({"racks": [{"name": "a"}]}), "have one copy"),
+        (json!({"store": {"kind": "memcached"}}), "is a cache"),
+    ] {
+        server.put(RING, &json!({"spec": spec}));
+        server.expect("status", 0, words);
+    }
+}
+
+#[test]
+fn status_names_a_slow_node_and_the_cause() {
+    let server = Server::healthy();
+    let page = "dynomite_engine_order_slow_handovers_total 1\n\
+                dynomite_engine_order_slow{cause=\"engine\"} 0\n\
+                dynomite_engine_order_slow{cause=\"store\"} 1\n";
+    server.put(&metrics_path("ring-dc1-b-0"), &json!(page));
+    server.expect("status", 0, "ring-dc1-b-0: its store was slow lately");
 }
 
 #[test]
@@ -115,7 +173,7 @@ fn an_outdated_status_is_not_called_healthy() {
         &json!("dynomite_node_ready 0"),
     );
     server.expect("status", 3, "ring-dc1-b-0 is not ready");
-    for node in crate::server::nodes(&mut server.get(RING)) {
+    for node in nodes(&mut server.get(RING)) {
         server.put(
             &metrics_path(node["name"].as_str().unwrap()),
             &json!("dynomite_operator_silence_seconds 500"),
@@ -309,6 +367,11 @@ fn a_ring_that_changes_its_size_is_shown_by_its_ranges() {
             screen.contains(&format!("N={ordinal} owns 100%")),
             "{screen}"
         );
+        assert!(
+            screen.contains(&format!("\n{ordinal}  7 ")) && !screen.contains(&token.to_string()),
+            "{screen}"
+        );
+        server.expect("key greeting", 3, "belongs to token 7.");
         server.expect("key greeting", 3, &format!("ring-dc1-a-{ordinal}"));
     }
 }
@@ -329,4 +392,105 @@ fn each_kind_of_store_shows_what_it_has_and_refuses_the_rest() {
     server.expect("backup", 1, "lacks the ability \"backups\"");
     server.expect("hibernate --yes", 1, "data on a volume");
     assert!(server.writes().is_empty());
+}
+
+#[test]
+fn figures_come_through_a_port_forward_where_the_api_server_cannot_reach_a_pod() {
+    let server = Server::healthy();
+    for (node, failure) in [
+        ("ring-dc1-b-0", json!(503)),
+        ("ring-dc1-b-1", json!(403)),
+        ("ring-dc1-c-0", Value::Null),
+    ] {
+        server.put(&metrics_path(node), &failure);
+        server.put(
+            &format!("pods/{node}/portforward"),
+            &json!(recorded("metrics.txt")),
+        );
+    }
+    let screen = server.expect("status", 0, "Healthy");
+    assert!(!screen.contains('?'), "{screen}");
+    assert!(!server.has_seen("ring-dc1-a-0/portforward"));
+}
+
+#[test]
+fn a_gap_names_the_right_that_would_close_it() {
+    let server = Server::healthy();
+    server.put("pods/ring-dc1-b-0/portforward", &json!(403));
+    for (code, right) in [
+        (503, "get and create pods/portforward"),
+        (403, "get pods/proxy"),
+    ] {
+        server.put(&metrics_path("ring-dc1-b-0"), &json!(code));
+        server.expect("status", 0, &format!("you lack the right to {right}"));
+    }
+}
+
+#[test]
+fn each_dead_machine_is_named_once() {
+    let mut ring = object("ring.json");
+    ring["status"] = object("machine-off.json");
+    let dead = nodes(&mut ring).next().unwrap().to_string();
+    let pods = [
+        ("a-0", "node1"),
+        ("a-1", "node1"),
+        ("a-2", "node7"),
+        ("a-3", "node7"),
+    ]
+    .map(|(pod, machine)| {
+        serde_json::from_str::<Value>(&dead.replace("a-0", pod).replace("node1", machine)).unwrap()
+    });
+    ring["status"]["racks"][0]["nodes"] = json!(pods);
+    let server = Server::with(ring);
+    server.put(&metrics_path("ring-a-0"), &json!(503));
+    let screen = server.expect("status", 3, "FloatingTag");
+    for words in [
+        "node1",
+        "node7",
+        "ring-a-0",
+        "ring-a-1",
+        "ring-a-2, ring-a-3",
+    ] {
+        assert_eq!(screen.matches(words).count(), 1, "{words}: {screen}");
+    }
+}
+
+#[test]
+fn status_shows_the_release_and_the_last_failover_and_no_lag_of_a_lost_region() {
+    let mut ring = object("ring.json");
+    ring["spec"]["remoteDatacenters"] = json!([{"name": "dc2", "linkSecret": "far"}]);
+    let status = &mut ring["status"];
+    status["storeRelease"] = json!("Valkey 8.1.1");
+    status["tokens"][0]["leaderSince"] = json!("2026-01-02T00:00:00Z");
+    status["tokens"][1]["leaderSince"] = json!("2026-01-01T00:00:00Z");
+    status["home"] = json!({"datacenter": "dc1", "epoch": 1, "role": "Home",
+        "remotes": [{"name": "dc2", "reachable": false, "lagSeconds": 0, "lagWrites": 0}]});
+    let server = Server::with(ring);
+    server.expect("status", 0, "store Valkey 8.1.1");
+    server.expect("status", 0, "ring-dc1-a-0 took the lead at 2026-01-02T");
+    server.expect("status", 0, "dc2: unreachable\n");
+}
+
+#[test]
+fn the_commands_that_need_pods_name_a_hibernation() {
+    let mut ring = object("ring.json");
+    ring["spec"]["hibernated"] = json!(true);
+    nodes(&mut ring).for_each(|node| node["podUid"] = Value::Null);
+    let server = Server::with(ring);
+    for words in ["top", "key a", "cli", "obstacles", "logs"] {
+        server.expect(words, 1, "is hibernated: run `kubectl dynomite resume`");
+    }
+}
+
+#[test]
+fn cli_explains_where_a_command_goes() {
+    let server = Server::healthy();
+    for (words, code) in [
+        ("cli GET foo", 2),
+        ("cli get foo", 2),
+        ("-n shop cli ring PING", 2),
+        ("cli ping", 1),
+    ] {
+        server.expect(words, code, "put -- before a Redis command");
+    }
 }

@@ -144,6 +144,8 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
         // A node's name resolves nowhere; without this logs and exec fail.
         ("kubelet-preferred-address-types", "InternalIP"),
         ("allow-privileged", "true"),
+        // Fair queues cost time in every request, and no client here floods the server.
+        ("enable-priority-and-fairness", "false"),
         ("profiling", "false"),
         ("audit-policy-file", &policy.display().to_string()),
         ("audit-log-path", &layout.audit().display().to_string()),

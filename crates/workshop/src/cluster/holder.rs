@@ -122,8 +122,8 @@ fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
             format!("{}:/usr/sbin:/sbin", path.to_string_lossy()),
         )
         .env("HOME", "/root")
-        // Kubernetes is written in Go. Processors are scarcer here than memory, so collect less often.
-        .envs([("GOGC", "400"), ("GOMEMLIMIT", "768MiB")])
+        .envs(crate::process::go_settings())
+        .env("GOMEMLIMIT", "768MiB")
         .env(workspace::CACHE_VARIABLE, workspace::cache())
         .env("CARGO_MANIFEST_DIR", workspace::root())
         .current_dir("/")

@@ -104,6 +104,8 @@ impl Host {
             ("root-dir", &format!("{directory}/kubelet")),
             ("cert-dir", &format!("{directory}/kubelet/pki")),
             ("node-labels", &labels),
+            // Measuring a container reads dozens of files, and only evictions need the result.
+            ("housekeeping-interval", "60s"),
         ]);
         let proxy = arguments(&[("config", &format!("{directory}/kube-proxy.yaml"))]);
         for (name, arguments) in [("kubelet", kubelet), ("kube-proxy", proxy)] {

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stage::{Stage, Stages};
 use crate::{prebuilt, process, workspace};
-pub use debian::source as debian_source;
+pub use debian::{DebianPackages, missing as missing_debian_tool, source as debian_source};
 pub use dynomite::{
     BINARIES, PUBLIC_AUTHORITIES, build_earlier, check_out, earlier_checkout, write_release,
 };

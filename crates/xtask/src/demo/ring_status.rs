@@ -20,6 +20,7 @@ pub(super) fn view(cluster: &RunningCluster) -> Result<String> {
     let mut status = Command::new(plugin::program());
     status
         .args(["status", RING, "--namespace", NAMESPACE])
+        .env("KUBECTL_PATH", &cluster.kubectl)
         .env("KUBECONFIG", &cluster.kubeconfig);
     let output = status.output().context("starting the plugin")?;
     ensure!(

@@ -41,8 +41,6 @@ pub(super) fn environment(
         ("DYNOMITE_E2E_KUBECONFIG", cluster.kubeconfig.clone().into()),
         ("DYNOMITE_E2E_KUBECTL", cluster.kubectl.clone().into()),
         ("DYNOMITE_E2E_HELM", cluster::helm(stages)?.into()),
-        // kubectl runs thousands of times, and would spend a quarter of its time collecting garbage.
-        ("GOGC", "400".into()),
         ("DYNOMITE_E2E_HELM_3", helm_3.into()),
         ("DYNOMITE_E2E_PLUGIN", plugin::program().into()),
         (
@@ -68,6 +66,8 @@ pub(super) fn environment(
         ),
     ];
     environment.extend(same_cluster(options));
+    // kubectl runs thousands of times.
+    environment.extend(process::go_settings().map(|(name, value)| (name, value.into())));
     environment.push((
         "DYNOMITE_E2E_OPERATOR_MARK",
         forget_operator(options)?.into(),

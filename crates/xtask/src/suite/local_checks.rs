@@ -6,11 +6,12 @@ use std::time::Instant;
 
 use anyhow::Result;
 use workshop::checker::{self, CHECKER_VARIABLE};
+use workshop::prebuilt;
 
 use super::admission::Size;
 use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
-use super::{Arguments, Part, Run, chart, checkov, deny, guides, workflows};
+use super::{Arguments, Part, Run, chart, checkov, deny, guides, luacheck, workflows};
 use crate::stage::Stage;
 use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
 
@@ -21,7 +22,7 @@ const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--
 const SCENARIOS: &str = "dynomite-sim scenarios";
 
 impl Run<'_> {
-    /// Fetches the stores and the checker for the unit tests.
+    /// Fetches the stores, the checker and kubectl for the unit tests.
     pub(super) fn fetch_unit_tools(&mut self) {
         if !self.wants(Part::Unit) {
             return;
@@ -30,6 +31,12 @@ impl Run<'_> {
         self.inputs.stores = self.note("stores", stores).unwrap_or_default();
         let checker = checker::ensure(&mut self.stages);
         self.inputs.checker = self.note("checker", checker);
+        if prebuilt::run_here() {
+            let programs = prebuilt::KUBECTL.ensure(&mut self.stages);
+            let programs = self.note("kubectl", programs);
+            let kubectl = programs.map(|it| ("KUBECTL_PATH", it.join("kubectl")));
+            self.inputs.stores.named.extend(kubectl);
+        }
         if self.arguments.long {
             self.fetch_pymemcache();
         }
@@ -162,6 +169,12 @@ impl Run<'_> {
         self.stage("clippy", clippy);
         let tidy = tidy::check(&mut self.stages);
         self.note("tidy", tidy);
+        if let Some(tool) = workshop::image::missing_debian_tool() {
+            let why = format!("it comes in a Debian package, and {tool} is missing");
+            self.stages.skip("luacheck", &why);
+        } else {
+            self.stage("luacheck", luacheck::check);
+        }
         self.stage("book", book::build);
         if deny::available() {
             self.stage("cargo-deny", deny::check);

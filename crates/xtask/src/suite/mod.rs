@@ -3,7 +3,7 @@
 //! - `arguments`, `shards`: what runs
 //! - `test_programs`: builds and runs the test programs
 //! - `admission`, `urgency`: their share of the processors
-//! - `local_checks`: lints and unit tests, with `deny`, `chart`, `checkov` and `workflows`
+//! - `local_checks`: lints and unit tests, with `deny`, `luacheck`, `chart`, `checkov` and `workflows`
 //! - `guides`: the first pages of the manual, each as a `page_script`
 //! - `schedule`, `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
 //! - `tally`, `times`, `failure_report`: the results
@@ -18,6 +18,7 @@ mod environment;
 mod failure_report;
 mod guides;
 mod local_checks;
+mod luacheck;
 mod page_script;
 mod rights;
 mod schedule;

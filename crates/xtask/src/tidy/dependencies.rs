@@ -49,6 +49,7 @@ const PURE: &[&str] = &[
     "thiserror",
     // Events go nowhere until a crate with IO subscribes to them.
     "tracing",
+    "xxhash-rust",
     // Compression over bytes at hand. The C library: encoders in Rust reach neither its rate nor
     // its ratio, and a C compiler is needed for `ring` anyway.
     "zstd",
@@ -160,7 +161,7 @@ const TABLE: &[Allowed] = &[
     Allowed {
         package: "xtask",
         ours: &["workshop"],
-        others: Some(&["anyhow", "clap", "rcgen"]),
+        others: Some(&["anyhow", "clap", "proc-macro2", "rcgen", "syn"]),
     },
 ];
 

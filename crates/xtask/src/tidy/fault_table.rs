@@ -51,19 +51,8 @@ fn tests_of(source: &Source) -> Vec<String> {
         None if source.path.starts_with("tests/e2e") => "dynomite-e2e".to_owned(),
         None => return Vec::new(),
     };
-    let mut found = Vec::new();
-    let mut marked = false;
-    for line in source.code.lines().map(str::trim) {
-        marked |= line.starts_with("#[test]") || line.starts_with("#[tokio::test");
-        let function = line.strip_prefix("async ").unwrap_or(line);
-        if let Some(rest) = function.strip_prefix("fn ")
-            && std::mem::take(&mut marked)
-        {
-            let name = rest.split(['(', '<']).next().unwrap_or_default();
-            found.push(format!("{package}::{name}"));
-        }
-    }
-    found
+    let tests = source.functions.iter().filter(|it| it.is_test);
+    tests.map(|it| format!("{package}::{}", it.name)).collect()
 }
 
 #[cfg(test)]

@@ -1,121 +1,117 @@
-//! The engine's layers: a module uses only the modules below it, and owns its fields.
+//! A module uses only the modules below it, and owns its fields.
+//!
+//! The layers of a crate or a folder stand in its documentation, in the table after the heading `# Layers`.
+//! So the table that people read is the table that is checked.
+
+use std::path::Path;
 
 use super::Findings;
-use super::rust_source::{Source, is_word, line, outside_tests, words};
+use super::rust_source::{Source, outside_tests};
 
-const ENGINE: &str = "crates/dynomite-engine/src";
+/// The crates whose layers are parts with private state.
+const WITH_PARTS: [&str; 3] = ["dynomite-engine", "dynomite-lifecycle", "dynomite-order"];
+/// This crate has layers too, but keeps no state between its passes.
+const PLANNER: &str = "dynomite-planner";
 
-/// The engine's top-level modules, from top to bottom.
-pub(crate) const LAYERS: &[&str] = &[
-    "engine",
-    "feature",
-    "route",
-    "rescale",
-    "replicate",
-    "job",
-    "users",
-    "session",
-    "link",
-    "ring",
-    "answer",
-    "store",
-    "command",
-    "buffer",
-    "budget",
-    "interface",
-    "error_text",
-    "limits",
-];
-
-/// The words that follow the visibility of an item. Any other word begins a field.
-const ITEMS: [&str; 10] = [
-    "async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type", "use",
-];
-
-pub(crate) fn check(layers: &[&str], sources: &[Source]) -> Findings {
+pub(crate) fn check(sources: &[Source]) -> Findings {
+    let sources: Vec<_> = outside_tests(sources).collect();
     let mut findings = Vec::new();
-    for source in outside_tests(sources) {
-        let module = source.module_path();
-        let Ok(module) = module.strip_prefix(ENGINE) else {
+    for parent in &sources {
+        let (folder, layers) = (parent.module_path(), layers_of(parent));
+        let root_of = parent.package().filter(|_| parent.path.ends_with("lib.rs"));
+        let has_parts = root_of.is_some_and(|it| WITH_PARTS.contains(&it));
+        if layers.is_empty() && !has_parts && root_of != Some(PLANNER) {
             continue;
-        };
-        let Some(own) = module.iter().next().and_then(|it| it.to_str()) else {
-            continue;
-        };
-        let code = source.shipped();
-        let mut report = |at, what: &str| {
-            findings.push(format!(
-                "{}:{}: {what}",
-                source.path.display(),
-                line(&code, at)
-            ));
-        };
-        let Some(rank) = layers.iter().position(|layer| *layer == own) else {
-            report(0, &format!("add `{own}` to LAYERS in tidy/layers.rs"));
-            continue;
-        };
-        let inner: Vec<_> = source.modules().collect();
-        let depth =
-            |at| module.iter().count() + inner.iter().filter(|it| it.range.contains(&at)).count();
-        let starts = words(&code, "crate::").chain(words(&code, "super::"));
-        for at in starts.filter(|at| !code[..*at].ends_with("super::")) {
-            for name in top_level_names(&code[at..], depth(at)) {
-                // A re-export of lib.rs is refused too, because it would hide its layer.
-                if !layers[rank..].contains(&name) {
-                    report(at, &format!("`{name}` is not a layer below `{own}`"));
+        }
+        for source in &sources {
+            let Some(own) = child(&folder, &source.module_path()) else {
+                continue;
+            };
+            let mut report = |line, what: &str| {
+                findings.push(format!("{}:{line}: {what}", source.path.display()));
+            };
+            let Some(rank) = layers.iter().position(|layer| *layer == own) else {
+                report(
+                    1,
+                    &format!("add `{own}` to the layers in {}", parent.path.display()),
+                );
+                continue;
+            };
+            let outward = source
+                .shipped_names()
+                .filter(|it| matches!(&*it.segments[0], "crate" | "super"));
+            for path in outward {
+                // A re-export of the parent is refused too, because it would hide its layer.
+                if let Some(name) = child(&folder, &source.resolve(path))
+                    && !layers[rank..].contains(&&*name)
+                {
+                    report(path.line, &format!("`{name}` is not a layer below `{own}`"));
                 }
             }
-        }
-        for at in words(&code, "pub(") {
-            let (scope, rest) = code[at..].split_once(')').unwrap_or_default();
-            let stays_in_layer = scope == "pub(super" && depth(at) > 1;
-            if !stays_in_layer && !ITEMS.contains(&first_word(rest.trim_start())) {
-                report(at, "other layers can change this field: make it private");
+            for scope in source.shipped_field_scopes().filter(|_| has_parts) {
+                if scope.segments != ["super"] || source.resolve(scope) == folder {
+                    report(
+                        scope.line,
+                        "other layers can change this field: make it private",
+                    );
+                }
             }
         }
     }
     findings
 }
 
-/// The names in the crate's root that a path reaches from a module `depth` levels below the root.
-fn top_level_names(path: &str, depth: usize) -> Vec<&str> {
-    let path = path.trim_start();
-    if let Some(rest) = path.strip_prefix("crate::") {
-        top_level_names(rest, 0)
-    } else if let Some(rest) = path.strip_prefix("super::") {
-        top_level_names(rest, depth.saturating_sub(1))
-    } else if path.starts_with('{') {
-        let (mut names, mut open) = (Vec::new(), 0);
-        for (at, sign) in path.match_indices(['{', ',', '}']) {
-            open += i32::from(sign == "{") - i32::from(sign == "}");
-            match open {
-                0 => break,
-                1 if sign != "}" => names.extend(top_level_names(&path[at + 1..], depth)),
-                _ => {}
-            }
-        }
-        names
-    } else if depth == 0 && !path.starts_with('}') {
-        vec![first_word(path)]
-    } else {
-        Vec::new()
-    }
+/// The names in the first column of the table, from top to bottom.
+fn layers_of(source: &Source) -> Vec<&str> {
+    let lines = source.text.lines().skip_while(|it| *it != "//! # Layers");
+    lines
+        .skip_while(|it| !it.starts_with("//! |"))
+        .map_while(|it| it.strip_prefix("//! |")?.split('|').next())
+        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+        .map(|name| name.trim_end_matches('/'))
+        .collect()
 }
 
-fn first_word(code: &str) -> &str {
-    code.split(|it| !is_word(it) && it != '*')
-        .next()
-        .unwrap_or_default()
+/// The entry of `folder` in which `path` lies.
+fn child(folder: &Path, path: &Path) -> Option<String> {
+    let name = path.strip_prefix(folder).ok()?.iter().next()?;
+    Some(name.to_str()?.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const ROOT: &str = "//! # Layers\n//!\n//! | module | |\n//! | `top` | `new` |\n//! | `mid`, [`low`] | |\n\
+        pub use crate::top::A;\n#[cfg(test)]\nmod tests;";
+
+    fn source(file: &str, text: &str) -> Source {
+        Source::new(format!("crates/dynomite-{file}").into(), text)
+    }
+
     fn found(file: &str, text: &str) -> Findings {
-        let source = |file, text| Source::new(format!("{ENGINE}/{file}").into(), text);
-        let root = source("lib.rs", "pub use crate::top::A;\n#[cfg(test)]\nmod tests;");
-        check(&["top", "mid", "low"], &[root, source(file, text)])
+        check(&[
+            source("engine/src/lib.rs", ROOT),
+            source(&format!("engine/src/{file}"), text),
+        ])
+    }
+
+    #[test]
+    fn a_folder_can_have_layers_of_its_own() {
+        let text = "use crate::a::{top, low};\nuse crate::b::top;\nuse super::top::B;";
+        let sources = [
+            source("planner/src/a/mod.rs", ROOT),
+            source("planner/src/a/mid.rs", text),
+        ];
+        assert_eq!(check(&sources).len(), 2);
+    }
+
+    #[test]
+    fn a_deciding_crate_cannot_drop_its_table() {
+        for name in ["engine", "lifecycle", "order", "planner"] {
+            let sources = ["lib", "a"].map(|it| source(&format!("{name}/src/{it}.rs"), ""));
+            assert_eq!(check(&sources).len(), 1, "{name}");
+        }
     }
 
     #[test]
@@ -142,7 +138,7 @@ mod tests {
 
     #[test]
     fn every_module_is_a_layer() {
-        assert!(found("new.rs", "")[0].contains("add `new` to LAYERS"));
+        assert!(found("new.rs", "")[0].contains("add `new` to the layers"));
     }
 
     #[test]

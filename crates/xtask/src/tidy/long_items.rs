@@ -1,6 +1,6 @@
 //! Lists what is long: places to look at, never a failure.
 
-use super::rust_source::{Source, line, words};
+use super::rust_source::Source;
 
 /// Lines a function may have before it is listed.
 const FUNCTION_LINES: usize = 70;
@@ -14,45 +14,16 @@ pub(crate) fn long(sources: &[Source]) -> Vec<String> {
         .iter()
         .flat_map(|source| {
             let path = source.path.display();
-            let lines = source.code.lines().count();
+            let lines = source.text.lines().count();
             let file = (lines > FILE_LINES).then(|| format!("{path}: {lines} lines"));
-            let functions = functions(&source.code)
-                .into_iter()
+            let functions = source
+                .functions
+                .iter()
+                .map(|it| (it.lines.start(), &it.name, it.lines.clone().count()))
                 .filter(|(_, _, lines)| *lines > FUNCTION_LINES)
                 .map(|(line, name, lines)| format!("{path}:{line}: fn {name}: {lines} lines"))
                 .collect::<Vec<_>>();
             file.into_iter().chain(functions)
-        })
-        .collect()
-}
-
-/// Line, name and length of every function with a body.
-fn functions(code: &str) -> Vec<(usize, &str, usize)> {
-    words(code, "fn ")
-        .filter_map(|start| {
-            let signature = &code[start + 3..];
-            let name = signature
-                .split(|c: char| !super::rust_source::is_word(c))
-                .next()?;
-            let open = signature.find(['{', ';'])?;
-            if name.is_empty() || signature[open..].starts_with(';') {
-                return None;
-            }
-            let mut depth = 0_usize;
-            let close = signature[open..].find(|character| {
-                match character {
-                    '{' => depth += 1,
-                    '}' => depth -= 1,
-                    _ => {}
-                }
-                depth == 0
-            })?;
-            let first = line(code, start);
-            Some((
-                first,
-                name,
-                line(code, start + 3 + open + close) - first + 1,
-            ))
         })
         .collect()
 }

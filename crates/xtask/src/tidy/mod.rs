@@ -1,19 +1,21 @@
 //! Checks what compiler and clippy cannot see.
 //!
-//! - `dependencies`, `banned`, `unsafe_code`: what a crate may use
+//! - `dependencies`, `purity`, `unsafe_code`: what a crate may use
 //! - `quotes`: where bytes, which may be users' data, become text
-//! - `layers`: what a part of the engine may use
+//! - `layers`: what a part of a crate may use
+//! - `leftovers`: marks of unfinished work
 //! - `page_links`, `fault_table`, `documented_annotations`: pages agree with the code
 //! - `long_items`: lists long functions and files
-//! - `rust_source`: sources prepared for these checks
+//! - `rust_source`: the outline of each source, for these checks
 
-mod banned;
 mod dependencies;
 mod documented_annotations;
 mod fault_table;
 mod layers;
+mod leftovers;
 mod long_items;
 mod page_links;
+mod purity;
 mod quotes;
 pub(crate) mod rust_source;
 mod unsafe_code;
@@ -42,11 +44,10 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let sources = rust_source::read_all(&root)?;
     let checks = [
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
-        stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),
+        stages.run("tidy: purity", |_| report(&purity::check(&sources))),
+        stages.run("tidy: leftovers", |_| report(&leftovers::check(&sources))),
         stages.run("tidy: quoted bytes", |_| report(&quotes::check(&sources))),
-        stages.run("tidy: layers", |_| {
-            report(&layers::check(layers::LAYERS, &sources))
-        }),
+        stages.run("tidy: layers", |_| report(&layers::check(&sources))),
         stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
             report(&page_links::check(&root, &find_files(&root, &["md"])?))

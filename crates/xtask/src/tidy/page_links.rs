@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use super::Findings;
-use super::rust_source::line;
 
 /// Every broken relative link of `pages`.
 pub(crate) fn check(root: &Path, pages: &[PathBuf]) -> Findings {
@@ -53,6 +52,11 @@ fn targets(text: &str) -> Vec<(usize, &str)> {
         start += row.len();
     }
     found
+}
+
+/// The number of the line that holds `offset`, from one.
+fn line(text: &str, offset: usize) -> usize {
+    text[..offset].matches('\n').count() + 1
 }
 
 #[cfg(test)]

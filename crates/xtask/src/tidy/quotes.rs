@@ -2,7 +2,7 @@
 //! quote them only after a conversion, and this check lists the files that may have one.
 
 use super::Findings;
-use super::rust_source::{Source, line, words};
+use super::rust_source::Source;
 
 const CONVERSIONS: [&str; 2] = ["from_utf8_lossy", "escape_ascii"];
 
@@ -37,11 +37,15 @@ const ALLOWED: [&str; 4] = [
 pub(crate) fn check(sources: &[Source]) -> Findings {
     let mut found = Vec::new();
     for source in sources.iter().filter(|it| is_checked(it)) {
-        let (path, code) = (source.path.display(), source.shipped());
-        for offset in CONVERSIONS.iter().flat_map(|word| words(&code, word)) {
+        let path = source.path.display();
+        let converts = |name: &String| CONVERSIONS.contains(&name.as_str());
+        for call in source
+            .shipped_names()
+            .filter(|it| it.segments.iter().any(converts))
+        {
             found.push(format!(
                 "{path}:{}: bytes become text here: for a message use `Gist`, or else list the file in tidy/quotes.rs",
-                line(&code, offset)
+                call.line
             ));
         }
     }

@@ -1,51 +1,69 @@
-//! Rust sources prepared for a word search: comments and literals blanked, tests cut out.
+//! The outline of each Rust source: its modules, functions, fields and paths.
 
-use std::ops::Range;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
+use proc_macro2::{TokenStream, TokenTree};
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+use syn::{Attribute, Block, Ident, Meta, Signature, UseTree, Visibility};
 
 use crate::filesystem;
 
-const ONLY_IN_TESTS: &str = "#[cfg(test)]";
-
+#[derive(Default)]
 pub(crate) struct Source {
     /// Path relative to the root of the repository.
     pub(crate) path: PathBuf,
-    /// The code with comments and literals replaced by spaces; lines and columns are kept.
-    pub(crate) code: String,
-    /// The comments alone, blanked the other way round.
-    pub(crate) comments: String,
+    pub(crate) text: String,
+    pub(crate) functions: Vec<Function>,
+    /// Imports, other paths, and the names of called methods.
+    names: Vec<Mention>,
+    /// The scope of each field that is visible in a part of its crate, such as `super`.
+    field_scopes: Vec<Mention>,
+    inline_modules: Vec<(String, RangeInclusive<usize>)>,
+    test_modules: Vec<String>,
+    test_lines: Vec<RangeInclusive<usize>>,
 }
 
-pub(crate) struct ModuleItem<'source> {
-    pub(crate) name: &'source str,
-    /// The bytes of the item; for a test module, from its `cfg` attribute on.
-    pub(crate) range: Range<usize>,
-    /// Whether the module's code is in the item, and not in another file.
-    pub(crate) is_inline: bool,
+pub(crate) struct Function {
+    pub(crate) name: String,
+    pub(crate) lines: RangeInclusive<usize>,
     pub(crate) is_test: bool,
 }
 
-/// The state of the lexer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Code,
-    LineComment,
-    /// Block comments nest in Rust.
-    BlockComment(u32),
-    /// A string; the number of `#` of a raw one, `None` for one with escapes.
-    Text(Option<usize>),
+pub(crate) struct Mention {
+    pub(crate) segments: Vec<String>,
+    pub(crate) line: usize,
+}
+
+impl Mention {
+    fn of<'a>(segments: impl IntoIterator<Item = &'a Ident>) -> Self {
+        let mut segments = segments.into_iter().peekable();
+        Self {
+            line: segments.peek().map_or(0, |it| it.span().start().line),
+            segments: segments.map(Ident::to_string).collect(),
+        }
+    }
 }
 
 impl Source {
-    pub(crate) fn new(path: PathBuf, text: &str) -> Self {
-        let (code, comments) = blank(text);
-        Self {
+    fn parse(path: PathBuf, text: String) -> Result<Self> {
+        let file = syn::parse_file(&text)
+            .map_err(|it| anyhow!("{}:{}: {it}", path.display(), it.span().start().line))?;
+        let mut source = Self {
             path,
-            code,
-            comments,
-        }
+            text,
+            ..Self::default()
+        };
+        source.visit_file(&file);
+        Ok(source)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn new(path: PathBuf, text: &str) -> Self {
+        Self::parse(path, text.to_owned()).unwrap()
     }
 
     /// The crate's folder name, for sources below `crates/`.
@@ -65,29 +83,17 @@ impl Source {
             .any(|part| part == "tests" || part == "tests.rs" || part == "benches")
     }
 
-    /// The code without modules and functions that only tests see.
-    pub(crate) fn shipped(&self) -> String {
-        let mut code = self.code.clone();
-        while let Some(start) = code.find(ONLY_IN_TESTS) {
-            let end = item_end(&code, start);
-            code.replace_range(start..end, &spaces(&code[start..end]));
-        }
-        code
+    /// Whether a line lies outside the items that only tests see.
+    pub(crate) fn ships(&self, line: usize) -> bool {
+        !self.test_lines.iter().any(|it| it.contains(&line))
     }
 
-    pub(crate) fn modules(&self) -> impl Iterator<Item = ModuleItem<'_>> {
-        let code = &self.code;
-        words(code, "mod").filter_map(|keyword| {
-            let attributes = code[..keyword].rfind([';', '{', '}']).unwrap_or(0);
-            let cfg = code[attributes..keyword].find(ONLY_IN_TESTS);
-            let range = cfg.map_or(keyword, |it| attributes + it)..item_end(code, keyword);
-            Some(ModuleItem {
-                name: code[keyword..].split(|it| !is_word(it)).nth(1)?,
-                is_inline: code[..range.end].ends_with('}'),
-                is_test: cfg.is_some(),
-                range,
-            })
-        })
+    pub(crate) fn shipped_names(&self) -> impl Iterator<Item = &Mention> {
+        self.names.iter().filter(|it| self.ships(it.line))
+    }
+
+    pub(crate) fn shipped_field_scopes(&self) -> impl Iterator<Item = &Mention> {
+        self.field_scopes.iter().filter(|it| self.ships(it.line))
     }
 
     /// The path of this file's module, which is also the folder of its child modules.
@@ -97,18 +103,173 @@ impl Source {
             _ => self.path.with_extension(""),
         }
     }
+
+    /// What a path names, in the form of [`Self::module_path`].
+    pub(crate) fn resolve(&self, mention: &Mention) -> PathBuf {
+        let mut path = self.module_path();
+        let around = self
+            .inline_modules
+            .iter()
+            .filter(|it| it.1.contains(&mention.line));
+        path.extend(around.map(|it| &it.0));
+        for segment in &mention.segments {
+            match segment.as_str() {
+                "crate" => while !path.ends_with("src") && path.pop() {},
+                "super" => drop(path.pop()),
+                "self" => {}
+                name => path.push(name),
+            }
+        }
+        path
+    }
+
+    fn add_function(&mut self, attributes: &[Attribute], signature: &Signature, body: &Block) {
+        let names_test = |it: &Attribute| it.path().segments.iter().any(|it| it.ident == "test");
+        self.functions.push(Function {
+            name: signature.ident.to_string(),
+            lines: signature.fn_token.span.start().line..=body.brace_token.span.close().end().line,
+            is_test: attributes.iter().any(names_test),
+        });
+    }
+
+    fn add_imports(&mut self, prefix: &[&Ident], tree: &UseTree) {
+        let with = |ident| [prefix, &[ident]].concat();
+        match tree {
+            UseTree::Path(it) => self.add_imports(&with(&it.ident), &it.tree),
+            UseTree::Group(it) => it.items.iter().for_each(|it| self.add_imports(prefix, it)),
+            UseTree::Name(it) => self.names.push(Mention::of(with(&it.ident))),
+            UseTree::Rename(it) => self.names.push(Mention::of(with(&it.ident))),
+            UseTree::Glob(_) => {
+                let mut all = Mention::of(prefix.iter().copied());
+                all.segments.push("*".to_owned());
+                self.names.push(all);
+            }
+        }
+    }
+
+    /// Returns whether only tests see the item.
+    fn note_test_item(&mut self, attributes: &[Attribute], item: &impl Spanned) -> bool {
+        let is_test = attributes.iter().any(|it| {
+            matches!(&it.meta, Meta::List(it) if it.path.is_ident("cfg") && it.tokens.to_string() == "test")
+        });
+        if is_test {
+            let span = item.span();
+            self.test_lines.push(span.start().line..=span.end().line);
+        }
+        is_test
+    }
+}
+
+impl Visit<'_> for Source {
+    fn visit_item_mod(&mut self, item: &syn::ItemMod) {
+        if self.note_test_item(&item.attrs, item) {
+            self.test_modules.push(item.ident.to_string());
+        }
+        if let Some((braces, _)) = &item.content {
+            let span = braces.span.span();
+            self.inline_modules
+                .push((item.ident.to_string(), span.start().line..=span.end().line));
+        }
+        visit::visit_item_mod(self, item);
+    }
+
+    fn visit_item_impl(&mut self, item: &syn::ItemImpl) {
+        self.note_test_item(&item.attrs, item);
+        visit::visit_item_impl(self, item);
+    }
+
+    fn visit_item_fn(&mut self, item: &syn::ItemFn) {
+        self.note_test_item(&item.attrs, item);
+        self.add_function(&item.attrs, &item.sig, &item.block);
+        visit::visit_item_fn(self, item);
+    }
+
+    fn visit_impl_item_fn(&mut self, item: &syn::ImplItemFn) {
+        self.note_test_item(&item.attrs, item);
+        self.add_function(&item.attrs, &item.sig, &item.block);
+        visit::visit_impl_item_fn(self, item);
+    }
+
+    fn visit_item_use(&mut self, item: &syn::ItemUse) {
+        self.note_test_item(&item.attrs, item);
+        self.add_imports(&[], &item.tree);
+    }
+
+    fn visit_field(&mut self, field: &syn::Field) {
+        if let Visibility::Restricted(scope) = &field.vis {
+            self.field_scopes
+                .push(Mention::of(scope.path.segments.iter().map(|it| &it.ident)));
+        }
+        visit::visit_field(self, field);
+    }
+
+    /// The path in `pub(in ...)` is no use of that module.
+    fn visit_visibility(&mut self, _: &Visibility) {}
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.names
+            .push(Mention::of(path.segments.iter().map(|it| &it.ident)));
+        visit::visit_path(self, path);
+    }
+
+    fn visit_expr_method_call(&mut self, call: &syn::ExprMethodCall) {
+        self.names.push(Mention::of([&call.method]));
+        visit::visit_expr_method_call(self, call);
+    }
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        // The tests in `proptest!` have a syntax of their own.
+        if call.path.segments.iter().any(|it| it.ident == "proptest") {
+            let tokens: Vec<_> = call.tokens.clone().into_iter().collect();
+            for pair in tokens.windows(2) {
+                if let [TokenTree::Ident(keyword), name] = pair
+                    && keyword == "fn"
+                {
+                    let (line, name) = (name.span().start().line, name.to_string());
+                    self.functions.push(Function {
+                        name,
+                        lines: line..=line,
+                        is_test: true,
+                    });
+                }
+            }
+        }
+        visit::visit_macro(self, call);
+    }
+
+    /// The arguments of a macro have no known syntax, so names that `::` joins count as a path.
+    fn visit_token_stream(&mut self, tokens: &TokenStream) {
+        let mut colons = 0;
+        for token in tokens.clone() {
+            match (&token, self.names.last_mut()) {
+                (TokenTree::Ident(it), Some(path)) if colons == 2 => {
+                    path.segments.push(it.to_string());
+                }
+                (TokenTree::Ident(it), _) => self.names.push(Mention::of([it])),
+                (TokenTree::Group(it), _) => self.visit_token_stream(&it.stream()),
+                _ => {}
+            }
+            let is_colon = matches!(token, TokenTree::Punct(it) if it.as_char() == ':');
+            colons = if is_colon { colons + 1 } else { 0 };
+        }
+    }
 }
 
 /// The sources below a `src` folder, without the files of modules that only tests see.
 pub(crate) fn outside_tests(sources: &[Source]) -> impl Iterator<Item = &Source> {
-    let mut test_modules = Vec::new();
+    let mut test_modules = BTreeSet::new();
     for source in sources {
-        let modules = source.modules().filter(|module| module.is_test);
-        test_modules.extend(modules.map(|module| source.module_path().join(module.name)));
+        test_modules.extend(
+            source
+                .test_modules
+                .iter()
+                .map(|it| source.module_path().join(it)),
+        );
     }
     sources.iter().filter(move |source| {
         let path = source.module_path();
-        path.iter().any(|part| part == "src") && !test_modules.iter().any(|it| path.starts_with(it))
+        path.iter().any(|part| part == "src")
+            && !path.ancestors().any(|it| test_modules.contains(it))
     })
 }
 
@@ -119,188 +280,35 @@ pub(crate) fn read_all(root: &Path) -> Result<Vec<Source>> {
         for path in super::find_files(&root.join(part), &["rs"])? {
             let text = filesystem::read_text(&path)?;
             let path = path.strip_prefix(root).unwrap_or(&path).to_owned();
-            sources.push(Source::new(path, &text));
+            sources.push(Source::parse(path, text)?);
+            // Otherwise the parser keeps the text of all files, and searches it for each line number.
+            proc_macro2::extra::invalidate_current_thread_spans();
         }
     }
     Ok(sources)
-}
-
-/// Where the item that begins at `start` ends: after its block or its semicolon.
-fn item_end(code: &str, start: usize) -> usize {
-    let mut depth = 0_u32;
-    for (offset, character) in code[start..].char_indices() {
-        match character {
-            '{' => depth += 1,
-            '}' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return start + offset + 1;
-                }
-            }
-            ';' if depth == 0 => return start + offset + 1,
-            _ => {}
-        }
-    }
-    code.len()
-}
-
-fn spaces(text: &str) -> String {
-    text.bytes()
-        .map(|byte| if byte == b'\n' { '\n' } else { ' ' })
-        .collect()
-}
-
-/// Splits `text` into code and comments, each with the other blanked.
-fn blank(text: &str) -> (String, String) {
-    let mut code = String::with_capacity(text.len());
-    let mut comments = String::with_capacity(text.len());
-    let mut state = State::Code;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (taken, next) = step(state, rest, code.ends_with(is_word));
-        let part = &rest[..taken];
-        rest = &rest[taken..];
-        let is_comment = |state| matches!(state, State::LineComment | State::BlockComment(_));
-        let commented = is_comment(state) || is_comment(next);
-        let in_code = state == State::Code && next == State::Code && !is_literal(part);
-        for (view, is_shown) in [(&mut code, in_code), (&mut comments, commented)] {
-            if is_shown {
-                view.push_str(part);
-            } else {
-                view.push_str(&spaces(part));
-            }
-        }
-        state = next;
-    }
-    (code, comments)
-}
-
-/// A character literal, taken in one step.
-fn is_literal(part: &str) -> bool {
-    part.len() > 1 && part.starts_with('\'')
-}
-
-/// The length of the next lexeme of `rest`, and the state after it.
-fn step(state: State, rest: &str, after_word: bool) -> (usize, State) {
-    let first = rest.chars().next().map_or(1, char::len_utf8);
-    match state {
-        State::Code if rest.starts_with("//") => (2, State::LineComment),
-        State::Code if rest.starts_with("/*") => (2, State::BlockComment(1)),
-        State::Code if rest.starts_with('"') => (1, State::Text(None)),
-        State::Code if !after_word && raw_start(rest).is_some() => {
-            let (taken, hashes) = raw_start(rest).unwrap_or((first, 0));
-            (taken, State::Text(Some(hashes)))
-        }
-        State::Code if rest.starts_with('\'') => (character(rest), State::Code),
-        State::LineComment if rest.starts_with('\n') => (1, State::Code),
-        State::BlockComment(depth) if rest.starts_with("/*") => (2, State::BlockComment(depth + 1)),
-        State::BlockComment(1) if rest.starts_with("*/") => (2, State::Code),
-        State::BlockComment(depth) if rest.starts_with("*/") => (2, State::BlockComment(depth - 1)),
-        State::Text(None) if rest.starts_with('\\') => (
-            1 + rest[1..].chars().next().map_or(0, char::len_utf8),
-            state,
-        ),
-        State::Text(None) if rest.starts_with('"') => (1, State::Code),
-        State::Text(Some(hashes))
-            if rest.starts_with('"') && rest[1..].starts_with(&"#".repeat(hashes)) =>
-        {
-            (1 + hashes, State::Code)
-        }
-        _ => (first, state),
-    }
-}
-
-/// Length of the opening of a raw string such as `r#"` or `br"`, and its number of hashes.
-fn raw_start(rest: &str) -> Option<(usize, usize)> {
-    let prefix = ["br", "cr", "r"]
-        .into_iter()
-        .find(|prefix| rest.starts_with(prefix))?;
-    let hashes = rest[prefix.len()..]
-        .bytes()
-        .take_while(|&byte| byte == b'#')
-        .count();
-    let length = prefix.len() + hashes + 1;
-    rest[prefix.len() + hashes..]
-        .starts_with('"')
-        .then_some((length, hashes))
-}
-
-/// Length of a character literal; of a lifetime only its quote.
-fn character(rest: &str) -> usize {
-    let mut characters = rest.char_indices().skip(1);
-    match characters.next() {
-        Some((_, '\\')) => rest[3..].find('\'').map_or(1, |end| 3 + end + 1),
-        Some(_) => match characters.next() {
-            Some((end, '\'')) => end + 1,
-            _ => 1,
-        },
-        None => 1,
-    }
-}
-
-pub(crate) fn is_word(character: char) -> bool {
-    character.is_alphanumeric() || character == '_'
-}
-
-/// Offsets at which `needle` stands in `code` as whole words.
-pub(crate) fn words<'code>(
-    code: &'code str,
-    needle: &'code str,
-) -> impl Iterator<Item = usize> + 'code {
-    code.match_indices(needle).filter_map(move |(start, _)| {
-        let before = code[..start].chars().next_back();
-        let after = code[start + needle.len()..].chars().next();
-        let open = needle.ends_with(is_word) && after.is_some_and(is_word);
-        (!before.is_some_and(is_word) && !open).then_some(start)
-    })
-}
-
-/// The number of the line that holds `offset`, from one.
-pub(crate) fn line(text: &str, offset: usize) -> usize {
-    text[..offset].matches('\n').count() + 1
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn code(text: &str) -> String {
-        Source::new(PathBuf::from("crates/x/src/lib.rs"), text).code
+    #[test]
+    fn paths_are_found_in_shipped_code_and_its_macros() {
+        let text = "use a::{b, c::*};\nfn f() { m!(x: d::e, \"no::text\"); } // no::comment\n\
+                    #[cfg(test)]\nmod tests { use no::test; }";
+        let source = Source::new(PathBuf::new(), text);
+        let names: Vec<_> = source
+            .shipped_names()
+            .map(|it| it.segments.join("::"))
+            .collect();
+        assert_eq!(names, ["a::b", "a::c::*", "m", "x", "d::e"]);
     }
 
     #[test]
-    fn comments_and_literals_are_blanked_and_lines_kept() {
-        let text = "a /* sleep /* deep */ */ b // sleep\n\"sleep \\\" sleep\" c r#\"sleep \" sleep\"# d '\"' e '\\'' f";
-        let left: Vec<_> = code(text).split_whitespace().map(str::to_owned).collect();
-        assert_eq!(left, ["a", "b", "c", "d", "e", "f"]);
-        assert_eq!(code(text).len(), text.len());
-    }
-
-    #[test]
-    fn lifetimes_do_not_open_a_literal() {
-        assert_eq!(code("fn f<'a>(x: &'a str) {}"), "fn f<'a>(x: &'a str) {}");
-    }
-
-    #[test]
-    fn comments_are_kept_apart() {
-        let source = Source::new(PathBuf::new(), "let a = \"// no\"; // yes\n");
-        assert_eq!(source.comments.trim(), "// yes");
-    }
-
-    #[test]
-    fn test_modules_are_not_shipped() {
-        let source = Source::new(
-            PathBuf::new(),
-            "fn a() {}\n#[cfg(test)]\nmod tests { fn b() { c(); } }\nfn d() {}\n#[cfg(test)]\nmod e;\nfn f() {}",
-        );
-        let shipped = source.shipped();
-        let names: Vec<_> = shipped.split_whitespace().collect();
-        assert_eq!(names.join(" "), "fn a() {} fn d() {} fn f() {}");
-    }
-
-    #[test]
-    fn words_are_whole() {
-        assert_eq!(words("asleep sleeping sleep()", "sleep").count(), 1);
-        assert_eq!(line("a\nb\nc", 4), 3);
+    fn a_mistake_of_syntax_is_reported_with_its_line() {
+        let error = Source::parse("a.rs".into(), "\nfn () {}".into())
+            .err()
+            .unwrap();
+        assert!(error.to_string().starts_with("a.rs:2: "), "{error}");
     }
 }

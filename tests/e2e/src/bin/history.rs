@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use dynomite_e2e::chaos::{self, History, Judged, RackData, Rate};
-use dynomite_e2e::client::{Binding, connect_by};
+use dynomite_e2e::client::{Binding, connect_by, once_routed};
 use dynomite_e2e::stop_flag::until_input_ends;
 use dynomite_e2e::{bulk, storage};
 
@@ -123,7 +123,8 @@ fn main() -> Result<()> {
             check,
         } => {
             let work = if check { bulk::check } else { bulk::write };
-            work(&mut *connect_by(&target, binding)?, mebibytes)?;
+            let mut connection = once_routed(&target, |it| connect_by(it, binding))?;
+            work(&mut *connection, mebibytes)?;
         }
         Command::Write {
             targets,

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
-use dynomite_e2e::client::{PATIENCE, connect};
+use dynomite_e2e::Tally;
+use dynomite_e2e::client::{PATIENCE, connect, once_routed};
 use dynomite_e2e::stop_flag::until_input_ends;
-use dynomite_e2e::{Tally, wait_for};
 use redis::{Connection, RedisResult};
 
 /// How many keys one pipeline carries.
@@ -149,7 +149,7 @@ fn batches(keys: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
 }
 
 fn fill(target: &str, keys: u64, bytes: usize) -> Result<Tally> {
-    let mut connection = connect(target)?;
+    let mut connection = once_routed(target, connect)?;
     let mut tally = Tally::default();
     for batch in batches(keys) {
         let mut pipe = redis::pipe();
@@ -165,11 +165,7 @@ fn fill(target: &str, keys: u64, bytes: usize) -> Result<Tally> {
 }
 
 fn verify(target: &str, keys: u64) -> Result<Tally> {
-    // The test judges the data, so retry the connection, as the manual advises.
-    let connected = connect(target)
-        .or_else(|_| connect(target))
-        .or_else(|_| connect(target));
-    let mut connection = connected.with_context(|| format!("connecting to {target}"))?;
+    let mut connection = once_routed(target, connect)?;
     let mut tally = Tally::default();
     for batch in batches(keys) {
         let mut pipe = redis::pipe();
@@ -320,8 +316,7 @@ fn write_on(
 }
 
 fn read_back(target: &str, keys: &[(String, u64)], tally: &mut Tally) -> Result<()> {
-    // The rules of a Service follow its endpoints a moment later.
-    let mut connection = wait_for(target, PATIENCE, || connect(target).map(Ok))?;
+    let mut connection = once_routed(target, connect)?;
     for (key, written) in keys {
         let begin = Instant::now();
         let found: Option<u64> = loop {

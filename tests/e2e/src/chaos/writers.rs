@@ -11,7 +11,7 @@ use redis::{Connection, FromRedisValue as _, RedisResult};
 
 use super::history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value};
 use super::random::ChaosRandom;
-use crate::client::connect;
+use crate::client::{connect, once_routed};
 
 /// Keys that all writers share, of each kind.
 const SHARED_KEYS: u64 = 16;
@@ -235,7 +235,7 @@ fn execute(connection: &mut Connection, key: &str, what: OperationEffect) -> Red
 /// Reads the keys of a history as one rack has them. The rack must serve, and
 /// reads must be answered by the rack they come to.
 pub fn read_state(target: &str, history: &History) -> Result<RackData> {
-    let mut connection = connect(target)?;
+    let mut connection = once_routed(target, connect)?;
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for operation in &history.operations {
         let command = match operation.what {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, prepare, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, data, holds, prepare, wait_for};
 use serde_json::json;
 
 const WITHIN: Duration = Duration::from_mins(2);
@@ -122,6 +122,8 @@ fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
         let drawn =
             namespace.kubectl(&[&["exec", PODS[0], "-c", "store", "--"], &incr[..]].concat())?;
         ensure!(drawn.split_whitespace().eq(["1", "2", "3"]), "{drawn}");
+        // At DC_ONE, the answers do not wait for the other rack.
+        data::level(ring)?;
         ensure!(ring.redis_cli(PODS[1], &["GET", "n"])? == "3");
 
         let s3 = json!({"bucket": "backups", "endpoint": "http://127.0.0.1:9"});

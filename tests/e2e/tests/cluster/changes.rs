@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::harm::{self, STORE};
+use dynomite_e2e::harm;
 use dynomite_e2e::ring::open_example;
 use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, holds, long, wait_for};
 use serde_json::{Value, json};
@@ -364,9 +364,11 @@ fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
     // operator can check.
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"max_mgs": "300000"}}}}))?;
     ring.wait_unready("SettingRefused", "max_mgs", REPAIRED_WITHIN)?;
-    harm::kill_and_see_others(&before[victim], STORE, REPAIRED_WITHIN)?;
-    ring.wait_endpoint(victim, true, Duration::from_mins(1))?;
-    assert_eq!(ring.endpoints(&ring.name)?.len(), 6);
+    ring.crash_store(victim)?;
+    wait_for("all six endpoints", REPAIRED_WITHIN, || {
+        let names = ring.endpoints(&ring.name)?;
+        Ok(holds(names.len() == 6, names.join(" ")))
+    })?;
     assert_eq!(ring.pod_uids()?, before, "nobody was rolled into it");
     ring.patch(&json!({"spec": {
         "store": {"settings": {"maxmemory-polcy": null, "hz": known["hz"].clone()}},
@@ -516,9 +518,15 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
             ))
         },
     )?;
-    let begin = Instant::now();
-    let from = fs::metadata(&audit)?.len();
+    let (mut leaders, mut begin, mut from) = (None, Instant::now(), 0);
     wait_for("the window to pass", WINDOW * 2, || {
+        // Half a minute after a start, the preferred rack takes the lead, and the status must say so.
+        let tokens = ring.get()?["status"]["tokens"].take();
+        let tokens = tokens.as_array().into_iter().flatten();
+        let present = Some(tokens.map(|it| it["leader"].clone()).collect::<Vec<_>>());
+        if leaders != present {
+            (leaders, begin, from) = (present, Instant::now(), fs::metadata(&audit)?.len());
+        }
         Ok(holds(begin.elapsed() >= WINDOW, "not yet"))
     })?;
     let text = fs::read(&audit)?;
@@ -628,6 +636,8 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
     let fixture = fixture()?;
     let ring = fixture.ring()?;
     let tokens = ring.tokens()?;
+    let ca = || fixture.kubectl(&["get", "secret/ring-ca", r"-o=jsonpath={.data.ca\.crt}"]);
+    let ca_before = ca()?;
     fixture.kubectl(&["delete", "dyn", &ring.name, "--timeout=60s"])?;
     wait_for("the pods to be gone", Duration::from_mins(2), || {
         let left = ring.pods()?.len();
@@ -650,6 +660,7 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
     let ring = TestRing::example(&fixture.cluster, &fixture.namespace, "three-zones.yaml")?;
     ring.wait_ready()?;
     assert_eq!(ring.tokens()?, tokens, "each node keeps its token");
+    assert_eq!(ca()?, ca_before, "the CA lives as long as the volumes");
     for target in ring.rack_targets()? {
         Load::verify(&target, KEYS)?;
     }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE};
-use dynomite_e2e::{Load, TestCluster, TestRing, prepare};
+use dynomite_e2e::{Load, TestCluster, TestRing, data, prepare};
 
 /// A pod that stays, with Redis' own programs in it.
 fn client_pod(image: &str) -> String {
@@ -57,7 +57,10 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
     };
     redis_cli(&service, &client)?;
     redis_cli_pipe(&cluster, &namespace.name, &service)?;
-    redis_benchmark(&service, &client)?;
+    redis_benchmark(&service, &client).with_context(|| {
+        let pods = ring.pod_uids().unwrap_or_default().into_keys();
+        pods.map(|pod| ring.logs(&pod)).collect::<String>()
+    })?;
     redis_rs(&ring)?;
     let python = python_with_redis_py()?;
     redis_py(&ring, &python)?;
@@ -178,6 +181,8 @@ fn redis_benchmark(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) ->
 fn redis_rs(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let wrote = Load::run(&["fill", "--target", &targets[0], "--keys", "500"])?;
+    // At DC_ONE, the answers do not wait for the other racks.
+    data::level_of(ring, "key:*")?;
     let read = Load::run(&["verify", "--target", &targets[2], "--keys", "500"])?;
     assert_eq!((wrote.acknowledged, read.right, read.wrong), (500, 500, 0));
     Ok(())

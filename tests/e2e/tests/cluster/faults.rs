@@ -223,16 +223,7 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     })?;
     let before = ready(&ring)?["lastTransitionTime"].clone();
     harm::replace_sidecar(&uid, signal)?;
-    let target = format!("{}:8080", ring.address(victim)?);
-    Load::run(&[
-        "probe",
-        "--target",
-        &target,
-        "--path",
-        "/readyz",
-        "--seconds",
-        "10",
-    ])?;
+    Load::wait_node_ready(&ring.address(victim)?, Duration::from_secs(10))?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?[victim], uid);
     // A crash fails the probe in flight; a hang fails no probe.
@@ -441,6 +432,19 @@ fn evict(fixture: &SharedRing, pod: &str) -> Result<CommandOutput> {
 fn eviction_takes_one_replica_at_a_time() -> Result<()> {
     let fixture = fixture()?;
     let (victim, replica) = ("ring-dc1-c-1", "ring-dc1-a-1");
+    fixture.ring()?;
+    // After the test before, the budget may count the returned pods later than the ring's status does.
+    wait_for("the budget to allow an eviction", NOTICED_WITHIN, || {
+        let budget = fixture
+            .cluster
+            .json(&["get", "pdb", "ring-token-1", "-n", NAMESPACE])?;
+        let status = &budget["status"];
+        let is_current = status["observedGeneration"] == budget["metadata"]["generation"];
+        Ok(holds(
+            is_current && status["disruptionsAllowed"] == 1,
+            status,
+        ))
+    })?;
     harmed(victim, "evict", |_| {
         let evicted = evict(fixture, victim)?;
         ensure!(evicted.success, "{}", evicted.stderr);
@@ -508,16 +512,7 @@ fn ring_lives_without_operator_and_api_server_in_long_runs() -> Result<()> {
     {
         let _stopped = NoApiServer::begin()?;
         harm::kill(&uids[victim], STORE)?;
-        let target = format!("{address}:8080");
-        Load::run(&[
-            "probe",
-            "--target",
-            &target,
-            "--path",
-            "/readyz",
-            "--seconds",
-            "60",
-        ])?;
+        Load::wait_node_ready(&address, BACK_WITHIN)?;
         println!(
             "the node was back after {:.1} s",
             begin.elapsed().as_secs_f64()

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::harm;
 use dynomite_e2e::operator::{NAMESPACE, RELEASE};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
@@ -120,15 +119,13 @@ fn serve_the_smallest_example(cluster: &TestCluster, namespace: &Namespace) -> R
     assert_eq!(filled.acknowledged, 500);
     // The node has only its volume, and no replica to copy from.
     let pod = "single-dc1-a-1";
-    let uid = single.pod_uids()?[pod].clone();
     let keys = single.redis_cli(pod, &["dbsize"])?;
     let synced = single.redis_cli(pod, &["waitaof", "1", "0", "5000"])?;
     ensure!(
         synced.starts_with('1') || synced.contains("ERR"),
         "{synced}"
     );
-    harm::kill_and_see_others(&uid, harm::STORE, Duration::from_secs(30))?;
-    single.wait_endpoint(pod, true, Duration::from_mins(1))?;
+    single.crash_store(pod)?;
     assert_eq!(single.redis_cli(pod, &["dbsize"])?, keys);
     cluster.kubectl(&[
         "delete",

@@ -19,7 +19,7 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 const KEYS: usize = 200;
 
 /// A ring with one node in each rack. Reads are local, so that they show each rack's data.
-fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
+pub(crate) fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
     let racks: Vec<Value> = racks.iter().map(|name| json!({ "name": name })).collect();
     json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
@@ -35,7 +35,7 @@ fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
     })
 }
 
-fn wait_whole(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
+pub(crate) fn wait_whole(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
     wait_ordered(cluster, ring, SETTLED_WITHIN)?;
     ring.wait_settled(pods, SETTLED_WITHIN)
 }
@@ -55,7 +55,11 @@ fn since(ring: &TestRing, pod: &str) -> Result<Value> {
 }
 
 /// Writes new keys through all racks during `change`. No write may fail three times, or be lost.
-fn under_load(ring: &TestRing, prefix: &str, change: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(crate) fn under_load(
+    ring: &TestRing,
+    prefix: &str,
+    change: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let (targets, keys) = (ring.rack_targets()?.join(","), u64::MAX.to_string());
     let args = ["hammer", "--targets", &targets, "--prefix", prefix];
     let more = ["--writers", "3", "--retries", "2", "--keys", &keys];

@@ -105,10 +105,7 @@ fn kustomize_renames_the_secrets_and_rings_that_a_resource_names() -> Result<()>
 fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-platforms")?;
     namespace.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"])?;
-    wait_for("the quota to count", WITHIN, || {
-        let used = namespace.kubectl(&["get", "quota", "limits", "-o=jsonpath={.status.used}"])?;
-        Ok(if used.is_empty() { Err(used) } else { Ok(()) })
-    })?;
+    namespace.wait_quota("limits")?;
     let ring = TestRing::small(&cluster, &namespace, "ring", &["a", "b", "c"], "Volume")?;
     ring.wait_status(
         &[

@@ -46,6 +46,7 @@ fn write(cluster: &TestCluster, ring: &TestRing, service: &str, retries: &str) -
     let get = ["get", "service", service, "-n", ring.namespace()];
     let address = cluster.kubectl(&[&get[..], &address].concat())?;
     let target = format!("{address}:8102");
+    Load::wait_routed(&target)?;
     let args = ["hammer", "--targets", &target, "--prefix", service];
     Load::start(&[&args[..], &["--retries", retries, "--seconds", "600"]].concat())
 }

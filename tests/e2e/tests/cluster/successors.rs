@@ -53,8 +53,12 @@ impl World {
 
     fn apply(&self, object: &Value) -> Result<()> {
         self.cluster
-            .apply(&self.namespace.name, &object.to_string())
-            .map(drop)
+            .apply(&self.namespace.name, &object.to_string())?;
+        if object["kind"] == "ResourceQuota" {
+            let name = object["metadata"]["name"].as_str().context("a name")?;
+            self.namespace.wait_quota(name)?;
+        }
+        Ok(())
     }
 
     /// Waits until an Event with this reason has these words.

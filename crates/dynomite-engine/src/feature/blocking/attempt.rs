@@ -12,16 +12,13 @@ use dynomite_protocol::resp::{Request, reply, write};
 use crate::answer::is_wrong_type;
 use crate::command;
 use crate::command::{Command, stream_option};
+use crate::lua::include_lua;
 
 /// Pops from the first key that is not empty. Stores before Redis 7 have no command for that.
-const POP: &str = "for _,k in ipairs(KEYS) do local v=redis.pcall(ARGV[1],k) \
-    if type(v)=='string' then return {k,v} elseif v and v.err then return v \
-    elseif v and v[1] then return {k,v[1],v[2]} end end return false";
+const POP: &str = include_lua!("pop.lua");
 
 /// The id of the last entry of each stream: later attempts must not read from a later `$`.
-const LAST_IDS: &str = "local ids={} for i,k in ipairs(KEYS) do \
-    local e=redis.pcall('XREVRANGE',k,'+','-','COUNT',1) if e.err then return e end \
-    ids[i]=e[1] and e[1][1] or '0-0' end return ids";
+const LAST_IDS: &str = include_lua!("last_ids.lua");
 
 /// The first byte of the kind of a line says what its clients wait for.
 pub(super) const LIST: &[u8] = b"l";

@@ -46,7 +46,8 @@ use crate::{command, error_text};
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
 
-const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
+pub(super) const UNBLOCKED: Bytes =
+    Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 
 /// A keeper, and the connection to it: a new connection has no lines.
 type Keeper = (LinkId, Attempt);
@@ -79,9 +80,7 @@ struct Blocked {
 
 impl Blocked {
     fn is_in(&self, range: &Range) -> bool {
-        self.key_places()
-            .iter()
-            .any(|at| range.contains(self.request.1.arg(*at)))
+        command::key_args(self.request.0, &self.request.1).any(|key| range.contains(key))
     }
 
     fn key_places(&self) -> SmallVec<[usize; 4]> {
@@ -126,12 +125,8 @@ impl Blocking {
         cx: &Context<'_>,
         id: SessionId,
     ) -> Option<&(&'static Command, Request)> {
-        Some(
-            &self
-                .by_ticket
-                .get(&cx.sessions.blocked_ticket(id)?)?
-                .request,
-        )
+        let ticket = cx.sessions.blocked_ticket(id)?;
+        Some(&self.by_ticket.get(&ticket)?.request)
     }
 
     /// Parks the client, and plans the first attempt.
@@ -146,16 +141,15 @@ impl Blocking {
         let unique = format!("{}:{ticket}", cx.settings.incarnation);
         let wanted = BlockingCommand::new(command, request, &unique)?;
         let keys = command::all_keys_of(command, request).unwrap_or_default();
-        let segment = cx.router().common_segment(request, &keys)?;
-        let segment = segment.ok_or_else(|| cx.router().cross_slot("this command"))?;
-        cx.router().check_decider(command.name, segment)?;
+        let router = cx.router();
+        let segment = router.common_segment(request, &keys)?;
+        let segment = segment.ok_or_else(|| router.cross_slot("this command"))?;
+        router.check_decider(command.name, segment)?;
         let bytes = 4 * request.raw().len() + (keys.len() + 4) * BOOKKEEPING_BYTES;
         let charge = cx.sessions.kept().try_charge(bytes);
         let charge = charge.ok_or_else(|| error_text::reply(error_text::OVERLOADED))?;
         let merge = Merge::Attempt(ticket);
-        let plan = cx
-            .router()
-            .plan_decided(id, command, wanted.payload(), segment, merge);
+        let plan = router.plan_decided(id, command, wanted.payload(), segment, merge);
         let timeout = wanted.timeout.unwrap_or(Duration::MAX);
         let blocked = Blocked {
             session: id,
@@ -269,20 +263,15 @@ impl Blocking {
         let (command, payload) = (blocked.wanted.command, blocked.wanted.payload());
         let segment = cx.ring.topology().segment_of(blocked.token);
         // A move may have separated the keys.
-        if cx
-            .router()
-            .common_segment(&blocked.request.1, &blocked.key_places())
-            == Ok(None)
-        {
-            let answer = cx.router().cross_slot("this command");
+        let router = cx.router();
+        if router.common_segment(&blocked.request.1, &blocked.key_places()) == Ok(None) {
+            let answer = router.cross_slot("this command");
             return self.unblock(cx, ticket, answer);
         }
-        if let Err(answer) = cx.router().check_decider(command.name, segment) {
+        if let Err(answer) = router.check_decider(command.name, segment) {
             return self.unblock(cx, ticket, answer);
         }
-        let plan = cx
-            .router()
-            .plan_decided(id, command, payload, segment, Merge::Attempt(ticket));
+        let plan = router.plan_decided(id, command, payload, segment, Merge::Attempt(ticket));
         cx.start(id, sequence, plan);
     }
 
@@ -318,7 +307,7 @@ impl Blocking {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
         // Without tracking and without the order, nothing reports changes.
-        if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.ordered().holds_store() {
+        if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.order().holds_store() {
             self.lines.review_all();
         }
         self.lines.flush(cx.links);

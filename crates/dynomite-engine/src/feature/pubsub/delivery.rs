@@ -36,7 +36,7 @@ impl Topics {
             Racks::All => true,
             Racks::Only(racks) => racks
                 .iter()
-                .any(|rack| cx.replication.ordered().is_of_rack(*peer, rack)),
+                .any(|rack| cx.replication.order().is_of_rack(*peer, rack)),
         });
         for peer in peers.collect::<Vec<_>>() {
             let unread = cx.sessions.get(peer).map_or(0, Session::unread);
@@ -91,7 +91,7 @@ impl Topics {
         };
         // Each replica of a token has the same messages. The leader passes them on. Where a datacenter
         // may have no leader, each replica serves its own rack, so a switchover changes nothing.
-        let order = cx.replication.ordered();
+        let order = cx.replication.order();
         let (leads, has_home) = (order.store_leads(), order.has_home());
         let served = cx
             .replication

@@ -23,7 +23,7 @@ static PUBLISH: Command = row("publish", 3, Access::Write, Class::Store);
 
 /// Writes a message into the log. No client waits for that, so local messages work without the home.
 pub(super) fn send(cx: &mut Context<'_>, topic: &Topic, payload: &[u8]) {
-    if !cx.replication.ordered().has_home() {
+    if !cx.replication.order().has_home() {
         return;
     }
     let kind = topic.kind.word("message");

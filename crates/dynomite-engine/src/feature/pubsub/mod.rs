@@ -166,7 +166,7 @@ impl Topics {
     }
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        if cx.replication.ordered().has_home() {
+        if cx.replication.order().has_home() {
             for (kind, name) in [
                 (TopicKind::Channel, envelope::CHANNEL),
                 (TopicKind::Pattern, envelope::EVENTS),

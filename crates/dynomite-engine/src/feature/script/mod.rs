@@ -3,23 +3,18 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod`, `cache` | scripts, also by their digest |
-//! | `functions`, `dump` | libraries of functions |
-//! | `key_guard`, `replication_guard` | what scripts and functions may do |
+//! | `functions` | libraries of functions |
 
 mod cache;
-mod dump;
 mod functions;
-mod key_guard;
-mod replication_guard;
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
 
-use self::key_guard::{KeyScope, guarded};
-use self::replication_guard::may_reach_set_repl;
 use super::context::Context;
 use crate::command::{Command, Keys};
 use crate::error_text::wrong_arity;
+use crate::guard::{KeyScope, guarded, may_reach_set_repl};
 use crate::interface::SessionId;
 use crate::job::JobOrAnswer;
 use crate::route::Reach;
@@ -27,9 +22,7 @@ use crate::session::Mode;
 use crate::{command, error_text};
 
 pub(crate) use self::cache::Scripts;
-pub(crate) use self::functions::{
-    guard_libraries, libraries_to_send, plan_function, without_guards,
-};
+pub(crate) use self::functions::{libraries_to_send, plan_function};
 
 impl Scripts {
     pub(crate) fn plan(

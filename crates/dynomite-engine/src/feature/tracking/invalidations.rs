@@ -18,10 +18,9 @@ use crate::session::{Mode, Parked};
 /// The keys that a client may cache after this request. Any script may read its keys.
 pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     let reads = command.access == Access::Read || command.class == Class::Script;
-    let keys = command::all_keys_of(command, request).filter(|_| reads);
+    let keys = command::key_args(command, request).filter(|_| reads);
     // Copies, because a slice would keep the whole receive buffer alive.
-    let copy = |at| Bytes::copy_from_slice(request.arg(at));
-    keys.into_iter().flatten().map(copy).collect()
+    keys.map(Bytes::copy_from_slice).collect()
 }
 
 /// An invalidation of these keys; without keys, of all.

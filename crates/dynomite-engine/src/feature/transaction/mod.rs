@@ -19,8 +19,7 @@ mod watch;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::limits::Limits;
-use dynomite_protocol::resp::{Request, RequestParser, write};
+use dynomite_protocol::resp::{Request, write};
 use dynomite_protocol::token::Token;
 
 use self::commands::prepare;
@@ -207,9 +206,8 @@ impl Transactions {
             AnswerSource::Engine(_, request) => Some(request.clone()),
             _ => None,
         });
-        let (mut parser, mut rest) = (RequestParser::default(), queued.requests.clone());
-        let for_store = std::iter::from_fn(|| parser.parse(&mut rest, &Limits::ANY_SIZE).ok()?);
-        own.chain(for_store).collect()
+        own.chain(crate::store::commands(&queued.requests))
+            .collect()
     }
 
     fn queue(
@@ -269,14 +267,8 @@ impl Transactions {
             return Err(write::error_reply(WATCH_REFUSED));
         }
         // The ring may have changed since the commands were queued.
-        let segment = segment_of_all(
-            cx,
-            queued
-                .tokens
-                .iter()
-                .copied()
-                .chain(self.watches.token_of(id)),
-        )?;
+        let watched = self.watches.token_of(id);
+        let segment = segment_of_all(cx, queued.tokens.iter().copied().chain(watched))?;
         cx.router().check_decider("exec", segment)?;
         let (watch, count) = self.watches.use_up(cx, id);
         tracker.track_keys(cx, id, queued.read_keys);
@@ -286,13 +278,8 @@ impl Transactions {
             count,
             requests: queued.requests.freeze(),
         };
-        let command = if queued.writes {
-            cx.counters.client_write_requests += 1;
-            &WRITES
-        } else {
-            cx.counters.client_read_requests += 1;
-            &READS
-        };
+        let command = if queued.writes { &WRITES } else { &READS };
+        cx.count_request(command.access);
         if queued.layout.has_own_commands() {
             cx.sessions.park(id, Parked::Answers);
         }

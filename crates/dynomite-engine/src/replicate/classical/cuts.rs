@@ -16,14 +16,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use dynomite_order::StoreCut;
-use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
 
 use super::Classical;
-use crate::command::Access;
 use crate::interface::{Cut, CutId, CutRefused, LinkId, Now, Output, Protection};
 use crate::limits::MAX_CUTS;
 use crate::link::{InFlight, Message, Purpose};
@@ -31,7 +29,7 @@ use crate::replicate::context::Context;
 
 /// Replication id, offset and keys match only within one answer, and stores before Redis 7 accept
 /// one section or all.
-const WHERE: &[u8] = b"*1\r\n$4\r\nINFO\r\n";
+static WHERE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nINFO\r\n");
 
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
@@ -84,21 +82,12 @@ impl Classical {
         if self.cuts.pending.len() >= MAX_CUTS {
             return Err(CutRefused::Busy);
         }
-        let question = Message {
-            purpose: Purpose::Cut(id),
-            access: Access::Read,
-            kind: Kind::Request,
-            payload: &Bytes::from_static(WHERE),
-            tag: None,
-        };
-        if !cx.links.store_has_room()
-            || cx
-                .links
-                .send(cx.now, LinkId::STORE, question, cx.counters)
-                .is_err()
-        {
+        let question = Message::unnumbered(Purpose::Cut(id), &WHERE);
+        if !cx.links.store_has_room() {
             return Err(CutRefused::Store);
         }
+        let sent = cx.links.send(cx.now, LinkId::STORE, question, cx.counters);
+        sent.map_err(|_| CutRefused::Store)?;
         self.cuts.pending.push((id, self.received(cx.now)));
         Ok(())
     }
@@ -126,10 +115,10 @@ impl Classical {
     /// follow it in the queue, so it is not in them either.
     pub(super) fn note_lost(&mut self, link: LinkId, message: &InFlight) {
         if let Some(tag) = message.tag.filter(|_| link == LinkId::STORE) {
-            if self.protects_by(Protection::LostWrites) {
+            if self.protections.has(Protection::LostWrites) {
                 self.numbers.lost(tag);
             }
-            if !self.protects_by(Protection::LossesInCuts) {
+            if !self.protections.has(Protection::LossesInCuts) {
                 return;
             }
             let name = self.numbers.name(tag.source);

@@ -4,18 +4,15 @@
 //! while it warms up or lacks writes. So all coordinators change their decider at the same moment,
 //! unless the network divides them. If all replicas decline, a second round insists.
 
-use bytes::Bytes;
-use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::resp::reply;
 
 use super::Classical;
-use crate::command::Access;
 use crate::error_text;
 use crate::interface::{LinkId, RunState};
 use crate::job::{JobPart, Vote};
-use crate::link::{JobId, Leg, Link, Links, Message, Purpose};
+use crate::link::{Leg, Link, Links, Message, PartId, Purpose};
 use crate::replicate::context::Context;
-use crate::replicate::ordered::Ordered;
+use crate::replicate::ordered::Replica;
 use crate::store::memcached::WriteStamp;
 
 impl Classical {
@@ -30,10 +27,10 @@ impl Classical {
     }
 
     /// Asks the next replica that may decide, from this attempt on.
-    pub(super) fn ask_decider(&self, cx: &mut Context<'_>, job: JobId, index: usize, first: usize) {
+    pub(super) fn ask_decider(&self, cx: &mut Context<'_>, id: PartId, first: usize) {
         let Some((part, deciding)) = cx
             .jobs
-            .part(job, index)
+            .part(id)
             .and_then(|part| Some((part, part.deciding()?)))
         else {
             return;
@@ -50,7 +47,8 @@ impl Classical {
                 }
                 let stamp = WriteStamp::at(cx.now, rank).after(self.newest_stamp);
                 let payload = deciding.decision.question(stamp, insists);
-                let message = unnumbered(Leg::to_decider(job, index, attempt), &payload);
+                let leg = Leg::to_decider(id, attempt);
+                let message = Message::unnumbered(Purpose::Leg(leg), &payload);
                 cx.links.send(cx.now, target, message, cx.counters).is_ok()
             });
         let error = match (deciding.is_in_doubt, has_quorum) {
@@ -58,9 +56,9 @@ impl Classical {
             (false, true) => error_text::NO_REPLICA,
             (false, false) => error_text::NO_QUORUM,
         };
-        match asked.zip(cx.jobs.deciding_mut(job, index)) {
+        match asked.zip(cx.jobs.deciding_mut(id)) {
             Some((attempt, deciding)) => deciding.attempt = attempt,
-            None => cx.finish_part(job, index, error_text::reply(error)),
+            None => cx.fail_part(id, error),
         }
     }
 
@@ -81,12 +79,12 @@ impl Classical {
     pub(super) fn take_decision(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         leg: Leg,
         vote: Vote,
     ) {
-        let (job, index) = (leg.job, leg.part as usize);
-        let Some(part) = cx.jobs.part(job, index) else {
+        let id = leg.part();
+        let Some(part) = cx.jobs.part(id) else {
             return;
         };
         let Some(deciding) = part
@@ -99,47 +97,43 @@ impl Classical {
         let has_successor = || {
             part.targets[rank + 1..]
                 .iter()
-                .any(|it| self.is_trusted(cx.links, order, *it))
+                .any(|it| self.is_trusted(cx.links, replica, *it))
         };
         match vote {
             Vote::Good(answer) => {
                 let Some(decided) = deciding.decision.conclude(cx.now, answer) else {
-                    return cx.finish_part(
-                        job,
-                        index,
-                        error_text::reply(error_text::UNKNOWN_OUTCOME),
-                    );
+                    return cx.fail_part(id, error_text::UNKNOWN_OUTCOME);
                 };
                 self.newest_stamp = self.newest_stamp.max(decided.stamp);
                 let Some(write) = decided.write else {
-                    return cx.finish_part(job, index, decided.answer);
+                    return cx.finish_part(id, decided.answer);
                 };
-                cx.jobs.note_decided(job, index, write, decided.answer);
-                self.distribute(cx, order, job, index);
+                cx.jobs.note_decided(id, write, decided.answer);
+                self.distribute(cx, replica, id);
             }
             Vote::Gone(error) if error == error_text::STATE => {
-                self.ask_decider(cx, job, index, next);
+                self.ask_decider(cx, id, next);
             }
             // A decider that is only overloaded goes on deciding for other coordinators.
             Vote::Gone(error) if error == error_text::OVERLOADED => {
-                cx.finish_part(job, index, error);
+                cx.finish_part(id, error);
             }
             Vote::Bad(error) if error == error_text::OUT_OF_STEP => {
-                let has_item = cx.jobs.deciding_mut(job, index).is_some_and(|deciding| {
+                let has_item = cx.jobs.deciding_mut(id).is_some_and(|deciding| {
                     deciding.is_in_doubt = true;
                     deciding.decision.note_out_of_step()
                 });
                 if has_item {
-                    self.ask_decider(cx, job, index, next);
+                    self.ask_decider(cx, id, next);
                 } else {
-                    cx.finish_part(job, index, error);
+                    cx.finish_part(id, error);
                 }
             }
-            Vote::Bad(error) => cx.finish_part(job, index, error),
+            Vote::Bad(error) => cx.finish_part(id, error),
             Vote::Doubtful if !has_successor() => {}
             Vote::Doubtful | Vote::Gone(_) => {
                 abandon_decider(cx, leg, part.targets[rank], &vote);
-                self.ask_decider(cx, job, index, next);
+                self.ask_decider(cx, id, next);
             }
             Vote::Unsent | Vote::Pending => {}
         }
@@ -158,7 +152,7 @@ fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote)
     // A node stands by before it stops, so a roll fails no request.
     let was_declining = *vote != Vote::gone(error_text::STORE_REFUSED)
         && cx.links.get(decider).is_some_and(|link| !link.is_serving());
-    let Some(deciding) = cx.jobs.deciding_mut(leg.job, leg.part as usize) else {
+    let Some(deciding) = cx.jobs.deciding_mut(leg.part()) else {
         return;
     };
     if !was_declining {
@@ -167,9 +161,8 @@ fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote)
     }
     if let Some(undo) = deciding.decision.undo() {
         // A node that cannot be reached also misses the numbered write that follows, and notices that.
-        let _ = cx
-            .links
-            .send(cx.now, decider, unnumbered(leg, &undo), cx.counters);
+        let message = Message::unnumbered(Purpose::Leg(leg), &undo);
+        let _ = cx.links.send(cx.now, decider, message, cx.counters);
     }
 }
 
@@ -178,15 +171,4 @@ fn can_reach_quorum(links: &Links, part: &JobPart) -> bool {
     let voters = part.targets.iter().take(part.question.voters);
     let connected = voters.filter(|it| links.get(**it).is_some_and(Link::takes_requests));
     !part.needs_quorum() || connected.count() >= part.question.needed
-}
-
-/// It travels as a read: a node that refuses it has missed nothing.
-fn unnumbered(leg: Leg, payload: &Bytes) -> Message<'_> {
-    Message {
-        purpose: Purpose::Leg(leg),
-        access: Access::Read,
-        kind: Kind::Request,
-        payload,
-        tag: None,
-    }
 }

@@ -15,7 +15,7 @@ use crate::interface::{Committed, LinkId, NotCaptured, Protection, RunState};
 use crate::job::Vote;
 use crate::link::{Message, WriteNumber};
 use crate::replicate::context::Context;
-use crate::replicate::ordered::Ordered;
+use crate::replicate::ordered::Replica;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Admission {
@@ -45,7 +45,7 @@ impl Classical {
     pub(super) fn admit_to_store(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         message: Message<'_>,
         reads_keys: bool,
     ) -> Vote {
@@ -56,13 +56,15 @@ impl Classical {
         let vote = match admission(self.state, message.access) {
             Admission::Refuse => refuse(cx, message.access),
             Admission::Hold => self.hold(cx, message),
-            Admission::Send if is_write && self.must_hold(cx, order) => self.hold(cx, message),
+            Admission::Send if is_write && self.must_hold(cx, replica) => self.hold(cx, message),
             Admission::Send
-                if !is_write && reads_keys && (order.lags() || order.doubts(message.payload)) =>
+                if !is_write
+                    && reads_keys
+                    && (replica.lags() || replica.doubts(message.payload)) =>
             {
                 refuse(cx, message.access)
             }
-            Admission::Send => self.send_to_store(cx, order, message),
+            Admission::Send => self.send_to_store(cx, replica, message),
         };
         match (message.tag, &vote) {
             // For a local write, `ask_numbered` records the loss once the number is used.
@@ -75,20 +77,20 @@ impl Classical {
 
     /// Held writes go first. A write that is distributed waits for the end of the order. And a warm-up
     /// enters `RESUMING` a moment before the link to the store is back.
-    fn must_hold(&self, cx: &Context<'_>, order: &Ordered) -> bool {
+    fn must_hold(&self, cx: &Context<'_>, replica: &Replica) -> bool {
         self.held.len() > 0
-            || order.holds_store()
+            || replica.holds_store()
             || self.state == RunState::Resuming && !cx.links.store_has_room()
     }
 
     fn send_to_store(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         message: Message<'_>,
     ) -> Vote {
         self.has_distributed |= message.access == Access::Write;
-        self.transmit(cx, order, LinkId::STORE, message)
+        self.transmit(cx, replica, LinkId::STORE, message)
     }
 
     fn hold(&mut self, cx: &mut Context<'_>, message: Message<'_>) -> Vote {
@@ -106,8 +108,8 @@ impl Classical {
     }
 
     /// Lets the held writes go when the state and the store allow it.
-    pub(crate) fn release_held(&mut self, cx: &mut Context<'_>, order: &Ordered) {
-        if admission(self.state, Access::Write) != Admission::Send || order.holds_store() {
+    pub(crate) fn release_held(&mut self, cx: &mut Context<'_>, replica: &Replica) {
+        if admission(self.state, Access::Write) != Admission::Send || replica.holds_store() {
             return;
         }
         while cx.links.store_has_room()
@@ -120,12 +122,12 @@ impl Classical {
                 payload: &write.payload,
                 tag: write.tag,
             };
-            self.send_to_store(cx, order, message);
+            self.send_to_store(cx, replica, message);
         }
     }
 
     /// Refuses the writes that have been held since `limit` or longer.
-    pub(crate) fn expire_held(&mut self, cx: &mut Context<'_>, order: &Ordered, limit: Duration) {
+    pub(crate) fn expire_held(&mut self, cx: &mut Context<'_>, replica: &Replica, limit: Duration) {
         while let Some(write) = self.held.pop_older_than(limit) {
             self.numbers.void_capture();
             cx.counters.held_writes_expired += 1;
@@ -134,21 +136,21 @@ impl Classical {
             }
             let vote = refuse(cx, Access::Write);
             if let Some(leg) = write.purpose.leg() {
-                self.vote(cx, order, leg, vote);
+                self.vote(cx, replica, leg, vote);
             }
         }
     }
 
-    pub(crate) fn set_state(&mut self, cx: &mut Context<'_>, order: &Ordered, state: RunState) {
+    pub(crate) fn set_state(&mut self, cx: &mut Context<'_>, replica: &Replica, state: RunState) {
         if self.state != state {
             tracing::info!(from = %self.state, to = %state, "run state changed");
         }
         self.note_capture(self.state, state);
         self.state = state;
         if state == RunState::Standby {
-            self.expire_held(cx, order, Duration::MAX);
+            self.expire_held(cx, replica, Duration::MAX);
         }
-        self.release_held(cx, order);
+        self.release_held(cx, replica);
     }
 
     fn note_capture(&mut self, from: RunState, to: RunState) {
@@ -170,7 +172,7 @@ impl Classical {
 
     /// Fails if some write is neither in the donor's copy nor held.
     pub(crate) fn check_coverage(&self, donor: &Received) -> Result<(), NotCaptured> {
-        if !self.protects_by(Protection::Coverage) {
+        if !self.protections.has(Protection::Coverage) {
             return Ok(());
         }
         donor
@@ -182,11 +184,11 @@ impl Classical {
     pub(crate) fn adopt(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         donor: &Received,
     ) -> Committed {
         let seen = self.numbers.adopt(cx.now.since_start, donor);
-        let filters = self.protects_by(Protection::CopiedNumbers);
+        let filters = self.protections.has(Protection::CopiedNumbers);
         let past =
             |tag: WriteNumber| filters && donor.is_past(self.numbers.name(tag.source), tag.number);
         let dropped = self.held.take_unless(|write| !write.tag.is_some_and(past));
@@ -201,7 +203,7 @@ impl Classical {
             dropped: dropped.len(),
         };
         for leg in dropped.iter().filter_map(|write| write.purpose.leg()) {
-            self.vote(cx, order, leg, Vote::gone(error_text::PAST));
+            self.vote(cx, replica, leg, Vote::gone(error_text::PAST));
         }
         self.numbers.end_capture();
         // A copy with a position is exactly what the log says.

@@ -139,11 +139,11 @@ impl Classical {
         command: Option<&Command>,
         request: &Request,
     ) -> bool {
-        if self.numbers.is_late(tag) && self.protects_by(Protection::LateNumbers) {
+        if self.numbers.is_late(tag) && self.protections.has(Protection::LateNumbers) {
             return true;
         }
         let arrival = command.map(|command| self.arrival(cx, sent, command, request));
-        match arrival.filter(|_| self.protects_by(Protection::Overtaken)) {
+        match arrival.filter(|_| self.protections.has(Protection::Overtaken)) {
             None | Some(WriteArrival::InOrder) => return false,
             Some(WriteArrival::Replaced) => self.numbers.arrived(tag),
             Some(WriteArrival::Overtaken) => self.numbers.passed(tag),
@@ -184,14 +184,11 @@ impl Classical {
 }
 
 fn keys_here(cx: &Context<'_>, command: &Command, request: &Request) -> SmallVec<[KeyDigest; 4]> {
-    let places = command::all_keys_of(command, request).unwrap_or_default();
-    let keys = places.iter().map(|&at| request.arg(at));
+    let keys = command::key_args(command, request);
+    let topology = cx.ring.topology();
     let here = keys.filter(|key| {
-        let segment = cx
-            .ring
-            .topology()
-            .segment_of(cx.settings.placement.token(key));
-        cx.ring.topology().segment(segment).home == cx.settings.token
+        let segment = topology.segment_of(cx.settings.placement.token(key));
+        topology.segment(segment).home == cx.settings.token
     });
     here.map(KeyDigest::of).collect()
 }

@@ -32,14 +32,14 @@ use self::late_writes::RecentWrites;
 use self::numbers::Numbers;
 use self::staleness::Staleness;
 use super::context::Context;
-use super::ordered::{Ordered, StoreUse};
+use super::ordered::{Replica, StoreUse};
 use crate::answer::is_lost_write;
 use crate::command::{Access, StoreAbility, is_heavy, without_pxat};
 use crate::error_text;
-use crate::interface::{LinkId, Now, Protection, RunState, SessionId, Settings};
+use crate::interface::{LinkId, Now, Protection, Protections, RunState, SessionId, Settings};
 use crate::job::{JobPart, JobPlan, Numbering, Rule, Verdict, Vote};
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
-use crate::link::{InFlight, JobId, Leg, Link, Links, Message, Purpose, SourceId, WriteNumber};
+use crate::link::{InFlight, Leg, Link, Links, Message, PartId, Purpose, SourceId, WriteNumber};
 use crate::session::{PeerSpeaks, Sessions};
 use crate::store::memcached::WriteStamp;
 
@@ -57,8 +57,7 @@ pub(crate) struct Classical {
     newest_stamp: WriteStamp,
     /// See [`StoreUse::has_distributed`].
     has_distributed: bool,
-    /// The protection that a test has taken out.
-    without: Option<Protection>,
+    protections: Protections,
 }
 
 impl Classical {
@@ -72,68 +71,55 @@ impl Classical {
             cuts: Cuts::default(),
             newest_stamp: WriteStamp::default(),
             has_distributed: false,
-            without: None,
+            protections: Protections::default(),
         }
     }
 
     /// Sends a part to the racks, without a leader.
-    pub(super) fn distribute(
-        &mut self,
-        cx: &mut Context<'_>,
-        order: &Ordered,
-        job: JobId,
-        index: usize,
-    ) {
-        let Some(part) = cx.jobs.launch(job, index, false) else {
+    pub(super) fn distribute(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId) {
+        let Some(part) = cx.jobs.launch(id, false) else {
             return;
         };
         if part.deciding().is_some() {
-            return self.ask_decider(cx, job, index, 0);
+            return self.ask_decider(cx, id, 0);
         }
         if !may_distribute(cx.links, part) {
-            return cx.finish_part(job, index, error_text::reply(error_text::NO_DECIDER));
+            return cx.fail_part(id, error_text::NO_DECIDER);
         }
         let one_by_one = part.question.access == Access::Read
             && part.question.rule == Rule::Level(Consistency::DcOne);
-        let legs = (0..part.racks_asked()).map(|vote| Leg::new(job, index, vote));
+        let legs = (0..part.racks_asked()).map(|vote| Leg::new(id, vote));
         match part.numbering {
             _ if one_by_one => {}
             Numbering::None => {
                 for leg in legs {
-                    self.ask(cx, order, leg, None);
+                    self.ask(cx, replica, leg, None);
                 }
             }
             Numbering::Given(tag) => {
                 for leg in legs {
-                    self.ask(cx, order, leg, Some(tag));
+                    self.ask(cx, replica, leg, Some(tag));
                 }
             }
-            Numbering::Home(token) => self.ask_numbered(cx, order, job, index, token),
+            Numbering::Home(token) => self.ask_numbered(cx, replica, id, token),
         }
-        self.settle_part(cx, order, job, index);
+        self.settle_part(cx, replica, id);
     }
 
     /// Sends a write with the next number of the token `home` to every node with that token. A node
     /// that covers for a missing node gets no number. If no node accepts the write, the number is
     /// reused.
-    fn ask_numbered(
-        &mut self,
-        cx: &mut Context<'_>,
-        order: &Ordered,
-        job: JobId,
-        index: usize,
-        home: Token,
-    ) {
-        let Some(part) = cx.jobs.part(job, index) else {
+    fn ask_numbered(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId, home: Token) {
+        let Some(part) = cx.jobs.part(id) else {
             return;
         };
         let (tag, mut taken) = (self.numbers.next(home), false);
         for (vote, target) in part.targets.clone().into_iter().enumerate() {
-            let leg = Leg::new(job, index, vote);
+            let leg = Leg::new(id, vote);
             if cx.links.token_of(target) == Some(home) {
-                taken |= self.ask(cx, order, leg, Some(tag));
+                taken |= self.ask(cx, replica, leg, Some(tag));
             } else {
-                self.ask(cx, order, leg, None);
+                self.ask(cx, replica, leg, None);
             }
         }
         if taken {
@@ -151,11 +137,11 @@ impl Classical {
     fn ask(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         leg: Leg,
         tag: Option<WriteNumber>,
     ) -> bool {
-        let Some(part) = cx.jobs.part(leg.job, leg.part as usize) else {
+        let Some(part) = cx.jobs.part(leg.part()) else {
             return false;
         };
         let (target, payload) = (part.targets[leg.vote as usize], part.payload.clone());
@@ -167,14 +153,14 @@ impl Classical {
             tag,
         };
         let vote = if target != LinkId::STORE {
-            self.transmit(cx, order, target, message)
+            self.transmit(cx, replica, target, message)
         } else if part.is_urgent {
             cx.links
                 .ask_urgently(leg, &payload)
                 .map_or_else(Vote::gone, |()| Vote::Pending)
         } else {
             let reads_keys = part.reads_keys;
-            self.admit_to_store(cx, order, message, reads_keys)
+            self.admit_to_store(cx, replica, message, reads_keys)
         };
         let taken = !matches!(vote, Vote::Gone(_));
         cx.jobs.set_vote(leg, vote);
@@ -185,7 +171,7 @@ impl Classical {
     fn transmit(
         &self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         target: LinkId,
         message: Message<'_>,
     ) -> Vote {
@@ -198,7 +184,7 @@ impl Classical {
             .send(cx.now, target, Message { payload, ..message }, cx.counters)
         {
             Err(text) => Vote::gone(text),
-            Ok(()) if self.is_trusted(cx.links, order, target) => Vote::Pending,
+            Ok(()) if self.is_trusted(cx.links, replica, target) => Vote::Pending,
             Ok(()) => Vote::Doubtful,
         }
     }
@@ -206,7 +192,7 @@ impl Classical {
     pub(super) fn take_answer(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         link: LinkId,
         message: &InFlight,
         answer: Bytes,
@@ -215,7 +201,7 @@ impl Classical {
             self.note_lost(link, message);
         }
         match message.purpose {
-            Purpose::Leg(leg) => self.vote(cx, order, leg, Vote::from_reply(answer)),
+            Purpose::Leg(leg) => self.vote(cx, replica, leg, Vote::from_reply(answer)),
             Purpose::Cut(cut) => self.cuts.finish(cut, &answer),
             Purpose::Probe => self.take_probe(&answer),
             Purpose::Copy { .. } => {}
@@ -226,7 +212,7 @@ impl Classical {
     pub(super) fn take_loss(
         &mut self,
         cx: &mut Context<'_>,
-        order: &Ordered,
+        replica: &Replica,
         link: LinkId,
         message: &InFlight,
     ) {
@@ -235,7 +221,7 @@ impl Classical {
         }
         match message.purpose {
             Purpose::Leg(leg) => {
-                let part = cx.jobs.part(leg.job, leg.part as usize);
+                let part = cx.jobs.part(leg.part());
                 let vote = if link != LinkId::STORE {
                     Vote::gone(error_text::PEER_REFUSED)
                 } else if !message.write
@@ -246,7 +232,7 @@ impl Classical {
                 } else {
                     Vote::gone(error_text::STORE_REFUSED)
                 };
-                self.vote(cx, order, leg, vote);
+                self.vote(cx, replica, leg, vote);
             }
             Purpose::Cut(cut) => self.cuts.abandon(cut),
             Purpose::Copy { .. } | Purpose::Probe => {}
@@ -254,43 +240,37 @@ impl Classical {
     }
 
     /// Records a node's reply to a part, or that no reply will come.
-    pub(super) fn vote(&mut self, cx: &mut Context<'_>, order: &Ordered, leg: Leg, vote: Vote) {
+    pub(super) fn vote(&mut self, cx: &mut Context<'_>, replica: &Replica, leg: Leg, vote: Vote) {
         if leg.attempt().is_some() {
-            return self.take_decision(cx, order, leg, vote);
+            return self.take_decision(cx, replica, leg, vote);
         }
         cx.jobs.set_vote(leg, vote);
-        self.settle_part(cx, order, leg.job, leg.part as usize);
+        self.settle_part(cx, replica, leg.part());
     }
 
     /// Evaluates the votes of a part until it has an answer or must wait.
-    pub(super) fn settle_part(
-        &mut self,
-        cx: &mut Context<'_>,
-        order: &Ordered,
-        job: JobId,
-        index: usize,
-    ) {
-        while let Some(part) = cx.jobs.part(job, index).filter(|part| part.is_open()) {
+    pub(super) fn settle_part(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId) {
+        while let Some(part) = cx.jobs.part(id).filter(|part| part.is_open()) {
             match part.verdict() {
                 Verdict::Wait => return,
-                Verdict::Done(answer) => return cx.finish_part(job, index, answer),
+                Verdict::Done(answer) => return cx.finish_part(id, answer),
                 Verdict::AskAnother => {
-                    let Some(vote) = self.best_unasked(cx.links, order, part) else {
+                    let Some(vote) = self.best_unasked(cx.links, replica, part) else {
                         return;
                     };
                     cx.counters.read_failover_requests += u64::from(vote != part.question.own);
-                    self.ask(cx, order, Leg::new(job, index, vote), None);
+                    self.ask(cx, replica, Leg::new(id, vote), None);
                 }
             }
         }
     }
 
-    pub(super) fn tick(&mut self, cx: &mut Context<'_>, order: &Ordered) {
-        if self.protects_by(Protection::Given) {
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>, replica: &Replica) {
+        if self.protections.has(Protection::Given) {
             cx.links.tell_given(|token| self.numbers.given(token));
         }
         self.numbers.prune(cx.now.since_start);
-        self.note_stale_stores(cx, order);
+        self.note_stale_stores(cx, replica);
     }
 
     /// Tells a peer, over a new connection, the number of the last write before it.
@@ -349,7 +329,7 @@ impl Classical {
             identify(&[position.base, position.term.counter, position.term.leader])
         );
         let source = Source {
-            last: position.last,
+            last: position.last.0,
             ..Source::default()
         };
         self.numbers.restart_account(now.since_start, &name, source);
@@ -394,12 +374,7 @@ impl Classical {
 
     #[cfg(any(test, feature = "mutations"))]
     pub(super) fn take_out(&mut self, protection: Protection) {
-        self.without = Some(protection);
-    }
-
-    /// Whether a protection is on: always, except in tests.
-    pub(crate) fn protects_by(&self, protection: Protection) -> bool {
-        !cfg!(any(test, feature = "mutations")) || self.without != Some(protection)
+        self.protections.without = Some(protection);
     }
 }
 

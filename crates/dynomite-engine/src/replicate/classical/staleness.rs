@@ -12,7 +12,7 @@ use crate::job::{JobPart, Vote};
 use crate::limits::BEHIND_MAX;
 use crate::link::{Link, Links};
 use crate::replicate::context::Context;
-use crate::replicate::ordered::Ordered;
+use crate::replicate::ordered::Replica;
 
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
@@ -27,8 +27,8 @@ pub(super) struct Staleness {
 
 impl Classical {
     /// How many writes the local store lacks. With one order, its leader sends them.
-    pub(crate) fn missing_writes(&self, order: &Ordered) -> u64 {
-        if order.holds_store() {
+    pub(crate) fn missing_writes(&self, replica: &Replica) -> u64 {
+        if replica.holds_store() {
             0
         } else {
             self.numbers.missing()
@@ -51,8 +51,8 @@ impl Classical {
             || self.numbers.missing() > self.staleness.missing
     }
 
-    pub(super) fn note_stale_stores(&mut self, cx: &Context<'_>, order: &Ordered) {
-        let missing = self.missing_writes(order);
+    pub(super) fn note_stale_stores(&mut self, cx: &Context<'_>, replica: &Replica) {
+        let missing = self.missing_writes(replica);
         let own = &mut self.staleness;
         if missing > std::mem::replace(&mut own.missing, missing) {
             own.rose_at = cx.now.since_start;
@@ -69,7 +69,7 @@ impl Classical {
         };
         let mut fewest = BTreeMap::new();
         for (_, token, missing) in
-            reports().filter(|(id, ..)| self.is_trusted(cx.links, order, *id))
+            reports().filter(|(id, ..)| self.is_trusted(cx.links, replica, *id))
         {
             let least = fewest.entry(token).or_insert(missing);
             *least = missing.min(*least);
@@ -84,7 +84,7 @@ impl Classical {
     pub(super) fn best_unasked(
         &self,
         links: &Links,
-        order: &Ordered,
+        replica: &Replica,
         part: &JobPart,
     ) -> Option<usize> {
         let (votes, own) = (part.votes(), part.question.own);
@@ -98,7 +98,7 @@ impl Classical {
                 .get(part.targets[*vote])
                 .is_some_and(Link::takes_requests)
         };
-        let serves = |vote: &usize| self.is_trusted(links, order, part.targets[*vote]);
+        let serves = |vote: &usize| self.is_trusted(links, replica, part.targets[*vote]);
         let is_fresh = |vote: &usize| serves(vote) && !self.is_stale(part.targets[*vote]);
         unasked()
             .find(is_fresh)
@@ -107,9 +107,9 @@ impl Classical {
             .or_else(|| unasked().next())
     }
 
-    pub(crate) fn is_trusted(&self, links: &Links, order: &Ordered, target: LinkId) -> bool {
+    pub(crate) fn is_trusted(&self, links: &Links, replica: &Replica, target: LinkId) -> bool {
         let own_serves =
-            || self.state == RunState::Normal && !self.staleness.is_behind && !order.lags();
+            || self.state == RunState::Normal && !self.staleness.is_behind && !replica.lags();
         (target != LinkId::STORE || own_serves()) && links.get(target).is_some_and(Link::is_trusted)
     }
 }

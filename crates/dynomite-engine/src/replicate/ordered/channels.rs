@@ -5,16 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use bytes::{Buf as _, BufMut as _, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use dynomite_order::Message;
+use dynomite_order::wire::{Field as _, Sink as _};
 use dynomite_protocol::home::CHANNEL_MARK;
 
 use super::Replica;
-use crate::buffer::Outgoing;
+use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Conn, Output, SessionId};
+use crate::link::Notice;
 
 /// The mark, the longest name of a datacenter, and a line feed.
 const LINE_BYTES: usize = 65;
+
+/// The letter of a [`Notice`]. Earlier releases skip such a message.
+const NOTICE: u8 = b'n';
+
+const CUT_SHORT: &str = "a message is cut short";
 
 #[derive(Debug, Default)]
 struct Channel {
@@ -35,6 +42,10 @@ impl Channels {
         self.by_session.contains_key(&id)
     }
 
+    pub(super) fn ids(&self) -> Vec<SessionId> {
+        self.by_session.keys().copied().collect()
+    }
+
     /// Whether the session over which these bytes have arrived is a channel.
     pub(super) fn recognises(&mut self, id: SessionId, bytes: &[u8]) -> bool {
         let is_channel = self.contains(id)
@@ -45,13 +56,13 @@ impl Channels {
         is_channel
     }
 
-    /// Gives the replica all whole messages. After an error, the session must end.
+    /// Gives the replica its whole messages, and returns the notices. After an error, the session must end.
     pub(super) fn read(
         &mut self,
         id: SessionId,
         bytes: &[u8],
         replica: &mut Replica,
-    ) -> Result<(), &'static str> {
+    ) -> Result<Vec<Notice>, &'static str> {
         let Channel {
             is_named, inbox, ..
         } = self.by_session.entry(id).or_default();
@@ -59,7 +70,7 @@ impl Channels {
         if !*is_named {
             let Some(end) = inbox.iter().take(LINE_BYTES).position(|it| *it == b'\n') else {
                 return (inbox.len() < LINE_BYTES)
-                    .then_some(())
+                    .then(Vec::new)
                     .ok_or("it names no datacenter");
             };
             replica.open_channel(id.into(), &String::from_utf8_lossy(&inbox[1..end]));
@@ -67,6 +78,7 @@ impl Channels {
             *is_named = true;
         }
         replica.note_bytes(id.into());
+        let mut notices = Vec::new();
         while let Some((head, rest)) = inbox.split_first_chunk()
             && let Ok(length) = usize::try_from(u64::from_le_bytes(*head))
             && length <= rest.len()
@@ -74,25 +86,33 @@ impl Channels {
             inbox.advance(size_of::<u64>());
             let mut body = inbox.split_to(length).freeze();
             let letter = body.try_get_u8().map_err(|_| "a message is empty")?;
-            if let Some(message) =
-                Message::read(letter, &mut body).map_err(|_| "a message is cut short")?
+            if letter == NOTICE {
+                let (number, strings) = <(u64, Vec<Bytes>)>::take(&mut body).ok_or(CUT_SHORT)?;
+                notices.extend(Notice::read(number, &strings));
+            } else if let Some(message) =
+                dynomite_order::read_message(letter, &mut body).map_err(|_| CUT_SHORT)?
             {
                 replica.receive(id.into(), message);
             }
         }
-        if inbox.is_empty() {
-            // It would keep the buffer of a large message.
-            *inbox = BytesMut::new();
-        }
-        Ok(())
+        // It would keep the buffer of a large message.
+        inbox::release_if_empty(inbox);
+        Ok(notices)
     }
 
     pub(super) fn send(&mut self, id: SessionId, message: &Message) {
+        self.send_body(id, message.write(&mut Outgoing::default()));
+    }
+
+    pub(super) fn notify(&mut self, id: SessionId, notice: Notice) {
+        let fields = notice.into_fields();
+        self.send_body(id, Outgoing::default().letter(NOTICE).field(&fields));
+    }
+
+    fn send_body(&mut self, id: SessionId, body: &mut Outgoing) {
         let Some(Channel { out, .. }) = self.by_session.get_mut(&id) else {
             return;
         };
-        let mut body = Outgoing::default();
-        message.write(&mut body);
         out.write(|out| out.put_u64_le(body.unsent() as u64));
         while let Some(piece) = body.pop() {
             out.push(&piece);
@@ -148,6 +168,7 @@ mod tests {
             read(b"@dc2\n\x02\0\0\0\0\0\0\0Px"),
             Err("a message is cut short")
         );
+        assert_eq!(read(b"@dc2\n\x02\0\0\0\0\0\0\0nx"), Err(CUT_SHORT));
         assert_eq!(read(b"@dc2\n\0\0\0\0\0\0\0\0"), Err("a message is empty"));
         assert_eq!(
             read(&[CHANNEL_MARK; LINE_BYTES]),

@@ -13,24 +13,26 @@
 //! | `mod` | between the engine's connections and this node's replica |
 //! | `routes` | the coordinator: each token's requests reach one of its replicas |
 //! | `commit_reports` | when a write that was answered at `DC_ONE` is committed |
+//! | `holders/` | how many replicas have a connection's writes |
 //! | `switch` | how the engines of a datacenter begin and end the order |
 //! | `membership` | which replicas count |
 //! | `channels` | the connections to replicas in other datacenters |
-//! | `moves` | what the move of a range needs of the order |
+//! | `view`, `replica_io`, `moves` | the three interfaces for the parts above the replication |
 
 mod channels;
 mod commit_reports;
+mod holders;
 mod membership;
 mod moves;
+mod replica_io;
 mod routes;
 mod switch;
+mod view;
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use dynomite_order::{
-    Message, Operation, Output as Action, Reply, Store as _, StoreCut, StorePhase, VolumeEvent,
-    Waiter, identify_bytes,
+    Holding, Message, Operation, Output as Action, Reply, StoreCut, Waiter, identify_bytes,
 };
 use dynomite_protocol::dnode::{OrderState, Tag};
 use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, OrderWish};
@@ -38,27 +40,29 @@ use dynomite_protocol::token::Token;
 
 use self::channels::Channels;
 use self::commit_reports::CommitReports;
+use self::holders::Holders;
 use self::membership::membership;
 use self::routes::{Routes, replicas_of};
 use self::switch::{Switch, own_obstacle};
 use super::context::{Context, View};
-use crate::command::Access;
 #[cfg(any(test, feature = "mutations"))]
 use crate::interface::Protection;
-use crate::interface::{
-    Attempt, Conn, CutId, CutRefused, LinkId, Now, Output, SessionId, Settings,
-};
+use crate::interface::{CutId, CutRefused, LinkId, Now, Output, SessionId, Settings};
 use crate::limits::MAX_CUTS;
-use crate::link::{CommitProgress, Hello, JobId, Link, Links, OrderMessage};
+use crate::link::{CommitProgress, Hello, Link, Links, OrderMessage, PartId};
 use crate::ring::Ring;
 use crate::session::{Peer, Sessions};
-use crate::store::{ChangedKeys, Fence, OwnStore, SideEvent};
+use crate::store::{ChangedKeys, Fence, OwnStore, Stamp};
 
+pub(crate) use self::holders::{Reached, Uncounted};
+pub(super) use self::moves::MoveSupport;
+pub(super) use self::replica_io::ReplicaIo;
 pub(super) use self::routes::Handling;
 pub(crate) use self::switch::StoreUse;
+pub(super) use self::view::OrderView;
 
 /// This node's replica, on the local store.
-type Replica = dynomite_order::Replica<OwnStore>;
+pub(super) type Replica = dynomite_order::Replica<OwnStore, dynomite_order::LocalWrites>;
 
 /// An output of the replica that concerns more than the order.
 pub(super) enum OrderEvent {
@@ -70,10 +74,11 @@ pub(super) enum OrderEvent {
 }
 
 #[derive(Debug)]
-pub(crate) struct Ordered {
+pub(super) struct Ordered {
     replica: Replica,
     routes: Routes,
     commit_reports: CommitReports,
+    holders: Holders,
     switch: Switch,
     channels: Channels,
     /// Whether the replica has events to look at.
@@ -101,6 +106,7 @@ impl Ordered {
             replica: Replica::new(id, store, settings.timeout),
             routes: Routes::default(),
             commit_reports: CommitReports::default(),
+            holders: Holders::default(),
             switch: Switch::default(),
             channels: Channels::default(),
             is_due: false,
@@ -116,13 +122,12 @@ impl Ordered {
         &mut self,
         cx: &mut Context<'_>,
         token: Token,
-        job: JobId,
-        index: usize,
+        part: PartId,
         handling: Handling,
     ) {
         self.touch(cx.now);
         self.routes
-            .push(cx, self.replica.id(), token, job, index, handling);
+            .push(cx, self.replica.id(), token, part, handling);
     }
 
     /// The id of the operation that the next [`submit`](Self::submit) makes.
@@ -154,6 +159,17 @@ impl Ordered {
         self.replica.advance();
     }
 
+    /// Tells the store which stamped writes it may execute.
+    fn renew_stamp(&mut self) {
+        if let Some(epoch) = self.switch.map_status().map(|it| it.map.epoch) {
+            let term = self.replica.elected_term();
+            self.replica
+                .store_mut()
+                .moves_mut()
+                .set_stamp(Stamp { epoch, term });
+        }
+    }
+
     /// Carries out the replica's outputs, up to the next one that concerns the caller.
     pub(super) fn next_event(&mut self, cx: &mut Context<'_>) -> Option<OrderEvent> {
         while let Some(action) = self.replica.poll_output() {
@@ -169,9 +185,10 @@ impl Ordered {
                     cx.links
                         .defer_order(cx.now, peer.into(), &OrderMessage::Replica(message));
                 }
-                Action::Reply(Waiter::Caller(id), reply) => cx
-                    .sessions
-                    .send_order(id.into(), &OrderMessage::Reply(reply)),
+                Action::Reply(Waiter::Caller(id), reply) => cx.sessions.send_order(
+                    id.into(),
+                    &OrderMessage::Reply(reply, self.replica.holding(1)),
+                ),
                 Action::Reply(Waiter::Own, reply) => return Some(OrderEvent::Reply(reply)),
                 Action::Relay(id, message) => self.channels.send(id.into(), &message),
                 Action::HangUp(id) => self.hang_up(id.into()),
@@ -181,6 +198,7 @@ impl Ordered {
             }
         }
         self.commit_reports.update(cx, &self.replica);
+        self.holders.send_reports(cx, &self.replica);
         self.is_due |= self.replica.is_due();
         self.outputs.extend(self.replica.store_mut().take_outputs());
         self.channels.flush(&mut self.outputs);
@@ -198,11 +216,32 @@ impl Ordered {
         cx: &mut Context<'_>,
         from: LinkId,
         reply: Reply,
-    ) -> Option<Vec<(JobId, usize)>> {
-        let returned = self.routes.take_reply(cx, from, reply, self.is_agreed())?;
+        holding: Option<&Holding>,
+    ) -> Option<Vec<PartId>> {
+        let recorder = self.holders.recorder(cx.links.token_of(from)?, holding);
+        let returned =
+            self.routes
+                .take_reply(cx, from, reply, self.switch.is_agreed(), recorder)?;
         // The other engines have not begun: agree again only when all are heard.
         self.switch.withdraw();
         Some(returned)
+    }
+
+    pub(super) fn holders(&mut self) -> &mut Holders {
+        &mut self.holders
+    }
+
+    pub(super) fn count_holders(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: SessionId,
+        listens: bool,
+    ) -> Result<Reached, Uncounted> {
+        let reached = self.holders.count(cx, client, listens);
+        if self.holders.has_new_question() {
+            self.touch(cx.now);
+        }
+        reached
     }
 
     /// Takes the requests of another coordinator.
@@ -232,16 +271,11 @@ impl Ordered {
         self.replica.receive(id.into(), message);
     }
 
-    /// Any bytes show that a replica lives: its status may wait behind a large entry.
-    pub(crate) fn note_peer_bytes(&mut self, id: SessionId) {
-        self.replica.note_bytes(id.into());
-    }
-
     pub(super) fn take_hello(&mut self, cx: &Context<'_>, id: SessionId, hello: Hello) {
         self.touch(cx.now);
         self.switch.take_hello(id, hello);
         self.find_sessions_of_replicas(cx.settings);
-        self.note_peer_bytes(id);
+        self.replica.note_bytes(id.into());
     }
 
     /// Nothing more comes over this session.
@@ -264,10 +298,11 @@ impl Ordered {
     /// A link to a peer has become usable, or has ended.
     pub(super) fn note_link(&mut self, cx: &mut Context<'_>, id: LinkId) {
         self.touch(cx.now);
-        if self.replica.config().wish.is_some() && self.replica.has_peer(id.into()) {
+        if self.replica.config().desired.is_some() && self.replica.has_peer(id.into()) {
             cx.links.retry_soon(cx.now, id);
         }
         self.routes.note_broken(id);
+        self.holders.forget_replica(id);
         self.switch.say_hello(cx, id);
         let is_connected = cx.links.get(id).is_some_and(Link::takes_order_messages);
         self.replica.set_connected(id.into(), is_connected);
@@ -280,7 +315,7 @@ impl Ordered {
 
     /// Tells the coordinators whether this replica takes their requests.
     fn announce_state(&mut self, cx: &mut Context<'_>) {
-        let state = self.state();
+        let state = self.replica.state();
         if std::mem::replace(&mut self.said_state, state) != state {
             self.routes.review();
             for id in self.switch.coordinators() {
@@ -307,13 +342,11 @@ impl Ordered {
         self.routes.watch(cx);
     }
 
-    pub(crate) fn set_wish(&mut self, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
+    pub(super) fn set_wish(&mut self, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
         if let Some(feed) = feed {
             self.replica.store_mut().set_feed_address(feed);
         }
-        self.replica
-            .store_mut()
-            .set_has_home(wish.is_some_and(|it| it.home.is_some()));
+        self.replica.store_mut().set_wish(wish.unwrap_or_default());
         self.switch.set_wish(wish);
     }
 
@@ -324,14 +357,14 @@ impl Ordered {
     }
 
     /// Gives the replica the other replicas of its token, after a change of the ring.
-    pub(crate) fn note_new_ring(&mut self, settings: &Settings, ring: &Ring) {
+    pub(super) fn note_new_ring(&mut self, settings: &Settings, ring: &Ring) {
         self.replica.set_membership(membership(settings, ring));
         self.routes.review();
         self.find_sessions_of_replicas(settings);
     }
 
     /// Other racks count than the `former` ones.
-    pub(crate) fn note_new_racks(&mut self, settings: &Settings, ring: &Ring, former: Vec<String>) {
+    pub(super) fn note_new_racks(&mut self, settings: &Settings, ring: &Ring, former: Vec<String>) {
         if self.replica.has_settled_racks() {
             self.former_racks = former;
         }
@@ -339,17 +372,8 @@ impl Ordered {
         self.replica.note_new_racks();
     }
 
-    /// The racks that count, as far as the replicas have settled them.
-    pub(crate) fn settled_racks<'a>(&'a self, ring: &'a Ring) -> &'a [String] {
-        if self.replica.has_settled_racks() {
-            ring.quorum_racks()
-        } else {
-            &self.former_racks
-        }
-    }
-
     pub(super) fn cut(&mut self, now: Now, id: CutId) -> Result<(), CutRefused> {
-        if self.position().is_none() {
+        if self.replica.position().is_none() {
             return Err(CutRefused::Store);
         }
         if self.replica.waiting_cuts() >= MAX_CUTS {
@@ -368,54 +392,7 @@ impl Ordered {
         } else {
             self.replica.forget_log();
             self.switch
-                .note_classical_copy(self.replica.config().wish.is_some());
-        }
-    }
-
-    /// Returns false while the replica serves, or is not asked for the order.
-    pub(crate) fn resume(&mut self, now: Now) -> bool {
-        let config = self.replica.config();
-        let may_resume = config.wish.is_some() && !config.serves;
-        if may_resume {
-            self.touch(now);
-            self.replica.resume();
-        }
-        may_resume
-    }
-
-    pub(crate) fn open_volume(&mut self, ballot: Bytes) {
-        self.replica.open_volume(ballot);
-    }
-
-    pub(crate) fn take_volume_event(&mut self, now: Now, event: VolumeEvent) {
-        self.touch(now);
-        self.replica.take_volume_event(event);
-    }
-
-    pub(crate) fn store_traffic(&self) -> crate::interface::StoreTraffic {
-        self.replica.store().traffic()
-    }
-
-    /// An event on one of the order's links to the store. Returns whether it is still wanted.
-    pub(crate) fn handle_store_link(
-        &mut self,
-        now: Now,
-        id: LinkId,
-        attempt: Attempt,
-        event: SideEvent,
-    ) -> bool {
-        self.touch(now);
-        self.replica.store_mut().handle(now, id, attempt, event)
-    }
-
-    /// Bytes at the address of the feed, from the store or over a channel.
-    pub(crate) fn feed_bytes(&mut self, now: Now, id: SessionId, bytes: &[u8]) {
-        self.touch(now);
-        if !self.channels.recognises(id, bytes) {
-            self.replica.store_mut().feed_bytes(id, bytes);
-        } else if let Err(why) = self.channels.read(id, bytes, &mut self.replica) {
-            tracing::warn!(why, "closing a channel to another datacenter");
-            self.hang_up(id);
+                .note_classical_copy(self.replica.config().desired.is_some());
         }
     }
 
@@ -424,14 +401,7 @@ impl Ordered {
         self.outputs.push_back(Output::Abort(id));
     }
 
-    /// A store that takes large requests is not stuck.
-    pub(crate) fn note_store_progress(&mut self, to: Conn, bytes: usize) {
-        if bytes >= 64 << 10 && !matches!(to, Conn::Session(id) if self.channels.contains(id)) {
-            self.replica.store_mut().note_work();
-        }
-    }
-
-    pub(crate) fn note_store_works(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn note_store_works(&mut self, cx: &mut Context<'_>) {
         self.replica.store_mut().note_work();
         if cx.links.has_slow_request(cx.now) {
             self.announce_slow_request(cx);
@@ -440,24 +410,32 @@ impl Ordered {
 
     #[cfg(any(test, feature = "mutations"))]
     pub(super) fn take_out(&mut self, protection: Protection) {
-        use dynomite_order::Protection as OfOrder;
-        self.replica.take_out(match protection {
-            Protection::Promise => OfOrder::Promise,
-            Protection::Majority => OfOrder::Majority,
-            Protection::Replay => OfOrder::Replay,
-            Protection::Repair => OfOrder::Repair,
-            Protection::Admission => OfOrder::Admission,
-            Protection::Duplicates => OfOrder::Duplicates,
-            Protection::Local(rule) => rule,
-            Protection::MoveFence => return self.replica.store_mut().moves_mut().ignore_stamps(),
-
-            _ => return,
-        });
+        match protection {
+            Protection::Order(rule) => self.replica.take_out(rule),
+            Protection::MoveFence => self.replica.store_mut().moves_mut().ignore_stamps(),
+            _ => {}
+        }
     }
-}
 
-/// What other parts may ask.
-impl Ordered {
+    pub(super) fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    pub(super) fn view(&self) -> OrderView<'_> {
+        OrderView(self)
+    }
+
+    pub(super) fn replica_io(&mut self) -> ReplicaIo<'_> {
+        ReplicaIo(self)
+    }
+
+    pub(super) fn moves(&mut self) -> MoveSupport<'_> {
+        MoveSupport {
+            replica: &mut self.replica,
+            switch: &mut self.switch,
+        }
+    }
+
     pub(super) fn facts(&self, view: View<'_>, has_distributed: bool) -> OrderFacts {
         let mut facts = self.replica.facts(&view.settings.rack);
         facts.wanted = self.switch.is_wanted();
@@ -491,113 +469,12 @@ impl Ordered {
         self.routes.target_of(token)
     }
 
-    /// Whether clients that wait for the leaders must go on waiting.
-    pub(crate) fn stays_busy(&self, now: Now) -> bool {
-        self.routes.is_busy(now.since_start, 2)
-    }
-
-    pub(super) fn state(&self) -> OrderState {
-        self.replica.state()
-    }
-
-    pub(super) fn position(&self) -> Option<OrderPosition> {
-        self.replica.position()
-    }
-
-    /// Whether the store belongs to the order, so that distributed writes must not reach it.
-    pub(crate) fn holds_store(&self) -> bool {
-        self.replica.holds_store()
-    }
-
-    /// Whether the store is too far behind its leader to answer reads.
-    pub(super) fn lags(&self) -> bool {
-        self.replica.lags()
-    }
-
-    /// Whether a read names a key that waits for its repair.
-    pub(super) fn doubts(&self, payload: &Bytes) -> bool {
-        self.replica.doubts(payload)
-    }
-
-    pub(super) fn leaves(&self) -> bool {
-        self.replica.config().leaves
-    }
-
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.replica.is_at_rest()
-    }
-
-    pub(crate) fn expects_heartbeat(&self) -> bool {
-        self.replica.expects_heartbeat()
-    }
-
-    pub(crate) fn awaits_store(&self) -> bool {
-        self.replica.store().is_awaited()
-    }
-
-    /// How many of its connections to the store were out of step.
-    pub(crate) fn store_faults(&self) -> u64 {
-        self.replica.store().faults()
-    }
-
-    pub(crate) fn has_written(&self, key: &[u8]) -> Option<bool> {
-        self.replica.store().has_written(key)
-    }
-
-    pub(crate) fn take_changed_keys(&mut self) -> ChangedKeys {
+    pub(super) fn take_changed_keys(&mut self) -> ChangedKeys {
         self.replica.store_mut().take_changed_keys()
-    }
-
-    /// Whether the order is in force, and other datacenters may share its log.
-    pub(crate) fn has_home(&self) -> bool {
-        self.is_agreed()
-            && self
-                .replica
-                .config()
-                .wish
-                .is_some_and(|it| it.home.is_some())
-    }
-
-    /// Whether this datacenter answers such plain requests without its home. The own replica stands for all tokens.
-    pub(crate) fn is_local(&self, access: Access) -> bool {
-        match access {
-            Access::Read => self.replica.reads_locally(),
-            Access::Write => self.replica.writes_locally(),
-        }
-    }
-
-    /// Whether the own replica reaches a leader with a majority.
-    pub(super) fn has_quorum(&self) -> bool {
-        self.replica.has_quorum()
-    }
-
-    /// Whether the own store executes requests as the leader's.
-    pub(crate) fn store_leads(&self) -> bool {
-        matches!(
-            self.replica.store().phase(),
-            StorePhase::Leading | StorePhase::Demoting
-        )
-    }
-
-    /// Whether the store can be given entries after a copy.
-    pub(super) fn can_follow(&self) -> bool {
-        self.replica.store().can_follow()
-    }
-
-    /// Whether the engine of this session has said that it is in this rack.
-    pub(crate) fn is_of_rack(&self, id: SessionId, rack: &str) -> bool {
-        self.switch
-            .hello_of(id)
-            .is_some_and(|hello| hello.rack == rack)
-    }
-
-    /// Whether another replica of the own token sends over this session.
-    pub(crate) fn is_replica(&self, id: SessionId) -> bool {
-        self.replica.peer_of(id.into()).is_some()
     }
 
     /// Whether a session must outlast the clients of a draining engine.
     pub(super) fn needs_session(&self, sessions: &Sessions, id: SessionId) -> bool {
-        self.holds_store() && (sessions.is_store(id) || self.switch.hello_of(id).is_some())
+        self.replica.holds_store() && (sessions.is_store(id) || self.switch.hello_of(id).is_some())
     }
 }

@@ -1,43 +1,30 @@
 //! What the move of a range needs of the order: terms, effects, and a place in the hellos.
 
 use bytes::Bytes;
-use dynomite_order::{Store as _, StorePhase};
 use dynomite_protocol::order::Term;
 
-use super::Ordered;
+use super::Replica;
+use super::switch::Switch;
 use crate::interface::SessionId;
-use crate::link::{Links, Stance};
+use crate::link::{Links, MapStatus};
 use crate::replicate::context::Context;
-use crate::store::Stamp;
 
-impl Ordered {
-    /// The elected term in which the own store leads.
-    pub(crate) fn leading_term(&self) -> Option<Term> {
-        self.replica
-            .elected_term()
-            .filter(|_| self.replica.store().phase() == StorePhase::Leading)
-    }
+pub(crate) struct MoveSupport<'a> {
+    pub(super) replica: &'a mut Replica,
+    pub(super) switch: &'a mut Switch,
+}
 
+impl MoveSupport<'_> {
     /// Whether the replica leads this term, or has joined its leader and keeps up.
     pub(crate) fn is_level_in(&self, term: Term) -> bool {
-        self.position()
+        self.replica
+            .position()
             .is_some_and(|it| it.level && it.term == term)
     }
 
-    /// Tells the store which stamped writes it may execute.
-    pub(super) fn renew_stamp(&mut self) {
-        if let Some(epoch) = self.stance().map(|it| it.map.epoch) {
-            let term = self.replica.elected_term();
-            self.replica
-                .store_mut()
-                .moves_mut()
-                .set_stamp(Stamp { epoch, term });
-        }
-    }
-
-    /// A leader with a task does not hand back to the preferred rack, because an election ends the task.
-    pub(crate) fn set_task(&mut self, exists: bool) {
-        self.replica.store_mut().moves_mut().set_task(exists);
+    /// Keeps the leader from handing back to the preferred rack, because an election ends a move.
+    pub(crate) fn pin_leader(&mut self, is_pinned: bool) {
+        self.replica.pin_leader(is_pinned);
     }
 
     pub(crate) fn tap_effects(&mut self, is_on: bool) {
@@ -49,35 +36,35 @@ impl Ordered {
         self.replica.store_mut().moves_mut().take_tapped()
     }
 
-    /// The stance that the peers were last told.
-    pub(crate) fn stance(&self) -> Option<&Stance> {
-        self.switch.stance()
+    /// The status that the peers were last told.
+    pub(crate) fn status(&self) -> Option<&MapStatus> {
+        self.switch.map_status()
     }
 
-    /// On every connection, the stance precedes all later requests.
-    pub(crate) fn set_stance(&mut self, cx: &mut Context<'_>, stance: Stance) {
-        self.switch.set_stance(cx, stance);
+    /// On every connection, the status precedes all later requests.
+    pub(crate) fn set_status(&mut self, cx: &mut Context<'_>, status: MapStatus) {
+        self.switch.set_map_status(cx, status);
     }
 
-    /// The stance of each connected engine.
-    pub(crate) fn heard_stances(&self) -> impl Iterator<Item = (SessionId, Option<&Stance>)> {
+    /// The status of each connected engine.
+    pub(crate) fn heard_statuses(&self) -> impl Iterator<Item = (SessionId, Option<&MapStatus>)> {
         self.switch
             .coordinators()
-            .map(|id| (id, self.stance_of(id)))
+            .map(|id| (id, self.status_of(id)))
     }
 
-    /// The stance of each other engine in the seeds of this datacenter.
-    pub(crate) fn listed_stances<'a>(
+    /// The status of each other engine in the seeds of this datacenter.
+    pub(crate) fn listed_statuses<'a>(
         &'a self,
         links: &'a Links,
-    ) -> impl Iterator<Item = Option<&'a Stance>> {
+    ) -> impl Iterator<Item = Option<&'a MapStatus>> {
         links.local_peers().map(|link| {
             let seed = link.peer()?;
-            self.stance_of(self.switch.session_of(&seed.rack, seed.token)?)
+            self.status_of(self.switch.session_of(&seed.rack, seed.token)?)
         })
     }
 
-    pub(crate) fn stance_of(&self, id: SessionId) -> Option<&Stance> {
-        self.switch.hello_of(id)?.stance.as_ref()
+    pub(crate) fn status_of(&self, id: SessionId) -> Option<&MapStatus> {
+        self.switch.hello_of(id)?.map_status.as_ref()
     }
 }

@@ -17,7 +17,7 @@ use crate::error_text;
 use crate::interface::LinkId;
 use crate::job::Job;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
-use crate::link::{JobId, Links, OrderMessage};
+use crate::link::{Links, OrderMessage, PartId};
 use crate::replicate::context::Context;
 use crate::ring::Ring;
 use crate::store::{ask_for_effects, is_block};
@@ -43,8 +43,7 @@ struct Submitted {
     /// It is a local write that a replica may have executed.
     is_bound: bool,
     operation: Operation,
-    job: JobId,
-    part: usize,
+    part: PartId,
 }
 
 #[derive(Debug, Default)]
@@ -120,11 +119,10 @@ impl Routes {
         cx: &mut Context<'_>,
         origin: u64,
         token: Token,
-        job: JobId,
-        part: usize,
+        part: PartId,
         handling: Handling,
     ) {
-        let Some(found) = cx.jobs.launch(job, part, true) else {
+        let Some(found) = cx.jobs.launch(part, true) else {
             return;
         };
         self.last_id += 1;
@@ -150,7 +148,6 @@ impl Routes {
         route.requests.push_back(Submitted {
             is_bound: false,
             operation,
-            job,
             part,
         });
         self.is_due = true;
@@ -183,7 +180,7 @@ impl Routes {
             }
             let Some(target) = best else {
                 while let Some(request) = route.pop_if(|_| true) {
-                    cx.finish_part(request.job, request.part, error_text::reply(no_replica));
+                    cx.fail_part(request.part, no_replica);
                 }
                 continue;
             };
@@ -214,7 +211,8 @@ impl Routes {
         from: LinkId,
         reply: Reply,
         is_agreed: bool,
-    ) -> Option<Vec<(JobId, usize)>> {
+        mut note_answered: impl FnMut(&Context<'_>, PartId, &Operation),
+    ) -> Option<Vec<PartId>> {
         let route = self.by_token.get_mut(&cx.links.token_of(from)?)?;
         let now = cx.now.since_start;
         match reply {
@@ -226,7 +224,8 @@ impl Routes {
                         route.take_back(id, from, now);
                         self.is_due = true;
                     } else if let Some(request) = route.remove(id) {
-                        cx.finish_part(request.job, request.part, answer);
+                        note_answered(cx, request.part, &request.operation);
+                        cx.finish_part(request.part, answer);
                     }
                 }
             }
@@ -251,7 +250,7 @@ impl Routes {
                     .iter()
                     .map(|it| it.operation.payload.len())
                     .sum::<usize>();
-                return Some(returned.iter().map(|it| (it.job, it.part)).collect());
+                return Some(returned.iter().map(|it| it.part).collect());
             }
         }
         None
@@ -260,7 +259,8 @@ impl Routes {
     /// Drops requests that have timed out, and turns away from silent replicas.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) {
         for route in self.by_token.values_mut() {
-            while route.pop_if(|it| cx.jobs.get(it.job).is_none()).is_some() {}
+            let has_ended = |it: &mut Submitted| cx.jobs.get(it.part.job).is_none();
+            while route.pop_if(has_ended).is_some() {}
             self.is_due |= !route.requests.is_empty();
             let target = route
                 .target
@@ -329,11 +329,7 @@ impl Route {
         self.requests.retain(|it| {
             if it.is_bound {
                 self.bytes -= it.operation.payload.len();
-                cx.finish_part(
-                    it.job,
-                    it.part,
-                    error_text::reply(error_text::UNKNOWN_OUTCOME),
-                );
+                cx.fail_part(it.part, error_text::UNKNOWN_OUTCOME);
             }
             !it.is_bound
         });
@@ -344,12 +340,8 @@ impl Route {
     fn turn_to(&mut self, cx: &mut Context<'_>, target: Option<LinkId>) {
         let (now, timeout) = (cx.now.since_start, cx.timeout);
         let is_old = |job: &Job| now > job.started() + timeout;
-        while let Some(old) = self.pop_if(|it| cx.jobs.get(it.job).is_none_or(is_old)) {
-            cx.finish_part(
-                old.job,
-                old.part,
-                error_text::reply(error_text::UNKNOWN_OUTCOME),
-            );
+        while let Some(old) = self.pop_if(|it| cx.jobs.get(it.part.job).is_none_or(is_old)) {
+            cx.fail_part(old.part, error_text::UNKNOWN_OUTCOME);
         }
         self.give_up_local_writes(cx);
         (self.target, self.sent, self.since) = (target, 0, now);

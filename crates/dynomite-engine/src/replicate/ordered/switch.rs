@@ -21,7 +21,7 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
-use crate::link::{Hello, Link, OrderMessage, Stance};
+use crate::link::{Hello, Link, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
 use crate::session::{PeerSpeaks, Sessions};
 
@@ -49,7 +49,7 @@ pub(super) struct Switch {
     heard: u64,
     /// This engine's last hello: whether it wants the order, and whether it has agreed.
     said: (bool, bool),
-    stance: Option<Stance>,
+    map_status: Option<MapStatus>,
 }
 
 impl Switch {
@@ -101,12 +101,12 @@ impl Switch {
         its.max_by_key(|(_, (_, heard))| *heard).map(|(id, _)| *id)
     }
 
-    pub(super) fn stance(&self) -> Option<&Stance> {
-        self.stance.as_ref()
+    pub(super) fn map_status(&self) -> Option<&MapStatus> {
+        self.map_status.as_ref()
     }
 
-    pub(super) fn set_stance(&mut self, cx: &mut Context<'_>, stance: Stance) {
-        self.stance = Some(stance);
+    pub(super) fn set_map_status(&mut self, cx: &mut Context<'_>, map_status: MapStatus) {
+        self.map_status = Some(map_status);
         self.say_hello_to_all(cx);
     }
 
@@ -123,7 +123,7 @@ impl Switch {
             token: u64::from(cx.settings.token.0),
             wants,
             agreed,
-            stance: self.stance.clone(),
+            map_status: self.map_status.clone(),
         };
         cx.links
             .send_order(cx.now, link, &OrderMessage::Hello(hello));
@@ -141,7 +141,7 @@ impl Switch {
             .filter(|_| own_obstacle(cx.view(), replica).is_none());
         let serves = store.takes_writes && !cx.is_leaving();
         replica.configure(Config {
-            wish,
+            desired: wish,
             is_opposed: self.hellos.values().any(|(it, _)| !it.wants),
             timeout: cx.timeout,
             serves,
@@ -187,17 +187,14 @@ impl Switch {
 
     /// Why the other engines may still distribute writes.
     pub(super) fn peer_obstacle(&self, view: View<'_>, has_distributed: bool) -> Option<String> {
+        let peers = || view.links.local_peers();
         let name = |link: &Link| {
             let seed = link.peer();
             seed.map_or_else(String::new, |it| {
                 format!("the engine at {} in rack {}", it.host, it.rack)
             })
         };
-        if let Some(link) = view
-            .links
-            .local_peers()
-            .find(|link| link.is_earlier_engine())
-        {
+        if let Some(link) = peers().find(|link| link.is_earlier_engine()) {
             return Some(format!("{} knows no order", name(link)));
         }
         if !self.have_all_said(view.sessions, |hello| hello.wants) {
@@ -211,15 +208,10 @@ impl Switch {
             link.peer()
                 .is_some_and(|seed| self.session_of(&seed.rack, seed.token).is_some())
         };
-        let has_begun = view
-            .links
-            .local_peers()
-            .any(|link| link.order_state().is_some_and(|it| it != OrderState::Off));
+        let has_begun =
+            peers().any(|link| link.order_state().is_some_and(|it| it != OrderState::Off));
         let needs_all = has_distributed && !has_begun;
-        let missing = view
-            .links
-            .local_peers()
-            .find(|link| needs_all && !has_spoken(link));
+        let missing = peers().find(|link| needs_all && !has_spoken(link));
         missing.map(|link| format!("{} is not connected", name(link)))
     }
 }

@@ -13,15 +13,14 @@ use crate::error_text;
 use crate::interface::Settings;
 use crate::job::JobPart;
 use crate::link::{Ability, Link};
+use crate::lua::include_lua;
 use crate::replicate::context::Context;
 use crate::ring::Ring;
 use crate::store::{commands, take_effects};
 
 /// Executes the commands in `ARGV`, each after the number of its words. A script is the only way to
 /// send several commands as one atomic write that every engine accepts, whatever those commands are.
-const REPLAY: &str = "local at,result=1,0 while at<=#ARGV do local last=at+ARGV[at] \
-    local reply=redis.pcall(unpack(ARGV,at+1,last)) \
-    if type(reply)=='table' and reply.err then result=reply end at=last+1 end return result";
+const REPLAY: &str = include_lua!("replay.lua");
 
 /// A client's write, with absolute expiry times.
 #[derive(Debug)]

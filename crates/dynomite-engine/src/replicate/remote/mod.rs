@@ -26,14 +26,14 @@ use crate::budget::{Budget, Charge};
 use crate::interface::LinkId;
 use crate::job::JobPart;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_UNCOMMITTED_COPY_BYTES};
-use crate::link::{CommitProgress, JobId};
+use crate::link::{CommitProgress, PartId};
 
 pub(super) use self::delivery::note_outcome;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The job and the part that wait for the write's answer.
-    Submitted(JobId, usize),
+    /// The part that waits for the write's answer.
+    Submitted(PartId),
     /// This replica has answered at `DC_ONE`. The write is in this entry or an earlier entry.
     Tentative(LinkId, u64),
     Committed,
@@ -73,37 +73,27 @@ impl Default for Remote {
 
 impl Remote {
     /// Holds the copy of a write for the token's leader, before the write becomes the operation `id`.
-    pub(super) fn hold(
-        &mut self,
-        cx: &mut Context<'_>,
-        token: Token,
-        id: u64,
-        job: JobId,
-        index: usize,
-    ) {
-        let original = self.original_of(cx, job, index);
+    pub(super) fn hold(&mut self, cx: &mut Context<'_>, token: Token, id: u64, part: PartId) {
+        let original = self.original_of(cx, part);
         if original.as_ref().is_some_and(Original::needs_effects) {
-            cx.jobs.ask_for_effects(job, index);
+            cx.jobs.ask_for_effects(part);
         }
-        self.push(cx, token, id, Stage::Submitted(job, index), original);
+        self.push(cx, token, id, Stage::Submitted(part), original);
     }
 
     /// Sends the copy of a write that has no leader, and so no commit to wait for.
-    pub(super) fn send(&mut self, cx: &mut Context<'_>, job: JobId, index: usize, segment: usize) {
+    pub(super) fn send(&mut self, cx: &mut Context<'_>, part: PartId, segment: usize) {
         let token = cx.ring.topology().segment(segment).home;
         if let Some(last) = self.by_token.get(&token).and_then(VecDeque::back) {
-            let original = self.original_of(cx, job, index);
+            let original = self.original_of(cx, part);
             self.push(cx, token, last.id, Stage::Distributed, original);
-        } else if let Some(payload) = cx.jobs.part(job, index).map(|part| part.payload.clone()) {
+        } else if let Some(payload) = cx.jobs.part(part).map(|part| part.payload.clone()) {
             send_everywhere(cx, segment, &payload, false);
         }
     }
 
-    fn original_of(&self, cx: &Context<'_>, job: JobId, index: usize) -> Option<Original> {
-        let part = cx
-            .jobs
-            .part(job, index)
-            .filter(|_| !self.bytes.is_exceeded())?;
+    fn original_of(&self, cx: &Context<'_>, part: PartId) -> Option<Original> {
+        let part = cx.jobs.part(part).filter(|_| !self.bytes.is_exceeded())?;
         Original::of(cx, part)
     }
 
@@ -148,14 +138,14 @@ impl Remote {
             let Some(write) = queue.get_mut(at).filter(|it| it.id == *id) else {
                 continue;
             };
-            let Stage::Submitted(job, index) = write.stage else {
+            let Stage::Submitted(part) = write.stage else {
                 continue;
             };
             let Some(copies) = write.original.copies(cx.settings, answer) else {
                 write.stage = Stage::Unknown;
                 continue;
             };
-            let is_final = cx.jobs.part(job, index).is_some_and(JobPart::needs_quorum);
+            let is_final = cx.jobs.part(part).is_some_and(JobPart::needs_quorum);
             write.stage = match self.progress.get(&from).filter(|_| !is_final) {
                 Some(progress) => Stage::Tentative(from, progress.executed),
                 None => Stage::Committed,
@@ -199,11 +189,10 @@ impl Remote {
     }
 
     /// A replica has given these parts back, because it has no order any more.
-    pub(super) fn note_returned(&mut self, parts: &[(JobId, usize)]) {
+    pub(super) fn note_returned(&mut self, parts: &[PartId]) {
         let parts: BTreeSet<_> = parts.iter().collect();
         for write in self.by_token.values_mut().flatten() {
-            if matches!(write.stage, Stage::Submitted(job, index) if parts.contains(&(job, index)))
-            {
+            if matches!(write.stage, Stage::Submitted(part) if parts.contains(&part)) {
                 write.stage = Stage::Distributed;
             }
         }
@@ -215,9 +204,7 @@ impl Remote {
             while let Some(write) = queue.front() {
                 let segment = write.original.segment(cx.ring);
                 match write.stage {
-                    Stage::Submitted(job, index)
-                        if cx.jobs.part(job, index).is_some_and(JobPart::is_open) =>
-                    {
+                    Stage::Submitted(part) if cx.jobs.part(part).is_some_and(JobPart::is_open) => {
                         break;
                     }
                     Stage::Submitted(..) | Stage::Unknown => count_missed_everywhere(cx),

@@ -66,14 +66,12 @@ pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<[&[u8];
     let known = command::lookup(effect.arg(0));
     let name = known.map_or("", |it| it.name);
     let found = known.and_then(|it| command::all_keys_of(it, effect));
-    let places = match (name, found) {
-        ("function" | "publish" | "script" | "select" | "spublish", _) => SmallVec::new(),
-        ("bitop" | "copy", _) => SmallVec::from_slice(&[2]),
-        ("georadius" | "georadiusbymember" | "sort", Some(all)) => SmallVec::from_slice(&all[1..]),
-        (_, Some(all)) if !name.ends_with("store") => all,
+    let places: SmallVec<[usize; 4]> = match found {
+        _ if command::KEYLESS_EFFECTS.contains(&name) => SmallVec::new(),
+        Some(all) => command::without_sources(name, &all).into(),
         // Any word of a module's command may be a key. Sending a key needlessly does no harm.
-        (_, None) if change == Change::Replacement => (1..effect.len()).collect(),
-        _ => SmallVec::from_slice(&[1]),
+        None if change == Change::Replacement => (1..effect.len()).collect(),
+        None => SmallVec::from_slice(&[1]),
     };
     let mut keys: SmallVec<_> = places.into_iter().map(|at| effect.arg(at)).collect();
     keys.dedup();

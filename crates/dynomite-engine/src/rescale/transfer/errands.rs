@@ -30,7 +30,7 @@ struct OpenRead {
     cost: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Errands {
     unsent: VecDeque<Errand>,
     reads: VecDeque<OpenRead>,
@@ -45,19 +45,6 @@ pub(super) struct Errands {
 }
 
 impl Errands {
-    pub(super) fn new() -> Self {
-        Self {
-            unsent: VecDeque::new(),
-            reads: VecDeque::new(),
-            own_writes: VecDeque::new(),
-            target_writes: VecDeque::new(),
-            cost: 0,
-            window: Window::default(),
-            throttle: Throttle::new(None),
-            sent_bytes: 0,
-        }
-    }
-
     pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.throttle.set_rate(bytes_per_second);
     }

@@ -89,7 +89,7 @@ pub(super) struct Transfer {
 impl Transfer {
     pub(super) fn new(now: Now, range: Range, with_libraries: bool) -> Self {
         // This is the first read, so its replies come before any key's size, and before any expiry.
-        let mut errands = Errands::new();
+        let mut errands = Errands::default();
         errands.read(Purpose::Probe, ExpiryReader::probe(), 0);
         Self {
             range,

@@ -18,7 +18,7 @@ pub(super) enum Activity {
     OnlyChanges,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pace {
     started: Duration,
     changes: u64,
@@ -34,12 +34,9 @@ impl Pace {
     pub(super) fn new(now: Now) -> Self {
         Self {
             started: now.since_start,
-            changes: 0,
-            keys: 0,
             lowest_backlog: usize::MAX,
             last_progress: now.since_start,
-            late_keys: 0,
-            last_late_key: None,
+            ..Self::default()
         }
     }
 

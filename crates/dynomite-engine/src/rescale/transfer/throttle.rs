@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::interface::Now;
 use crate::limits::TICK;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::rescale) struct Throttle {
     per_second: Option<u64>,
     /// When the rate has made up for all that was spent.

@@ -1,13 +1,22 @@
-//! How many bytes a copy may have on their way. A client's request may wait behind them.
+//! Sliding-window flow control for a copy, with the bandwidth-delay product as the window.
+//!
+//! A client's request may wait behind the unanswered bytes, so a scan sends only as many as its speed
+//! needs: 96 kB at a round trip of 1 ms. The shortest round trip counts, as in BBR, because longer
+//! samples include the queue that the copy itself has built.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::limits::PIECE_BYTES;
 use crate::interface::Now;
 
+/// The product at a round trip of 0.5 ms. Each of the three batches in the window then has 16 KiB;
+/// smaller batches would need more commits for the same data.
 const NARROWEST: usize = 48 << 10;
-const WIDEST: usize = 256 << 10;
-/// The window lets a scan reach this speed over a long round trip.
+/// Two pieces of a large key, so the source reads a piece while the target writes the other piece.
+/// A client waits about 2 ms behind them on a link of 1 Gbit/s.
+const WIDEST: usize = 2 * PIECE_BYTES;
+/// The speed that a scan aims at. It is a chosen value: 96 MB/s are three quarters of 1 Gbit/s.
 const BYTES_PER_MICROSECOND: u128 = 96;
 
 #[derive(Debug, Default)]

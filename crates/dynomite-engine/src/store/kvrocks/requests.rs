@@ -7,7 +7,8 @@ use dynomite_protocol::resp::Request;
 use memchr::memchr2_iter;
 
 use super::scripts::{ENCLOSURE, SCAN};
-use crate::command::{all_keys_of, lookup, parse_if_named, sort_pattern};
+use crate::command::{all_keys_of, is_named, lookup, parse_if_named, sort_pattern};
+use crate::lua::include_lua;
 use crate::store::pipe::Adapter;
 
 pub(super) const ADAPTER: Adapter = Adapter {
@@ -25,8 +26,7 @@ const REWRITTEN: &[&str] = &[
 const NEVER_FENCED: &[&str] = &["set", "setex", "mset", "hset", "lpush", "rpush"];
 
 /// `SCRIPT LOAD` without its write. A first line with `#!` is no Lua.
-const COMPILE: &str = "local f,why=loadstring(' '..ARGV[1]:gsub('^#![^\\n]*',''),'@user_script') \
-    return f and redis.sha1hex(ARGV[1]) or {err='ERR Error while compiling new script: '..why}";
+const COMPILE: &str = include_lua!("compile.lua");
 
 const CALL: &str = "return redis.pcall(unpack(ARGV))";
 
@@ -87,7 +87,7 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
     }
 }
 
-/// The store counts a repeated integer twice. A size below 0 then makes the answer to `SICARD` unreadable.
+/// The store counts a repeated integer twice, and `SICARD` is wrong from then on.
 fn without_repeated_integers(request: &Request) -> Request {
     let mut seen = BTreeSet::new();
     let integers = request.args_from(2).filter(|word| {
@@ -126,19 +126,14 @@ fn enclosed(eval: &Request) -> Request {
 
 /// Kvrocks repeats arguments in errors with their line ends, such as the name of an unknown group.
 fn needs_fence(payload: &[u8]) -> bool {
-    let mut lines = payload
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::trim_ascii_end);
-    let count = lines
-        .next()
-        .and_then(|it| str::from_utf8(it.get(1..)?).ok()?.parse::<usize>().ok());
-    let name = lines.nth(1).unwrap_or_default();
+    if is_named(payload, NEVER_FENCED) {
+        return false;
+    }
+    let head = payload.split(|byte| *byte == b'\r').next();
+    let count = head.and_then(|it| str::from_utf8(it.get(1..)?).ok()?.parse::<usize>().ok());
     // The count takes one line, and each argument takes two.
     let regular = 2 * (1 + 2 * count.unwrap_or_default());
-    !NEVER_FENCED
-        .iter()
-        .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
-        && memchr2_iter(b'\r', b'\n', payload).nth(regular).is_some()
+    memchr2_iter(b'\r', b'\n', payload).nth(regular).is_some()
 }
 
 #[cfg(test)]

@@ -8,28 +8,20 @@ use sha1::{Digest as _, Sha1};
 use super::vocabulary::VOCABULARY;
 use crate::command::{Access, Class, Command, Keys, Scanned, Split};
 use crate::error_text::OLD_CURSOR;
+use crate::lua::include_lua;
 
 pub(super) static SCAN: LazyLock<String> = LazyLock::new(|| {
     let error = String::from_utf8_lossy(OLD_CURSOR[1..].trim_ascii_end());
-    one_line(include_str!("scan.lua")).replace("OLD_CURSOR", &error)
+    include_lua!("scan.lua").replace("OLD_CURSOR", &error)
 });
 
 pub(super) static ENCLOSURE: LazyLock<String> = LazyLock::new(|| {
-    let text = one_line(include_str!("enclosure.lua")).replace("COMMANDS", &callable_commands());
+    let text = include_lua!("enclosure.lua").replace("COMMANDS", &callable_commands());
     // A store may outlive an engine of another release.
     let digest = Sha1::digest(&text);
     let release = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
     text.replace("RELEASE", &release.to_string())
 });
-
-/// The store hashes the whole text at each call, so comments and indentation stay here.
-fn one_line(source: &str) -> String {
-    let lines = source.lines().map(str::trim);
-    let code: Vec<&str> = lines
-        .filter(|it| !it.is_empty() && !it.starts_with("--"))
-        .collect();
-    code.join(" ")
-}
 
 /// A Lua table from the names of alike commands to their description.
 fn callable_commands() -> String {

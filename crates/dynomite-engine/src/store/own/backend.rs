@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase};
+use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase, Syncing};
 use dynomite_protocol::order::OrderPosition;
 
 use super::{ChangedKeys, StoreLinks, WrittenKeys};
@@ -29,6 +29,8 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn rank(&self) -> u32;
     /// Whether other stores or a backup replicate it.
     fn is_copied(&self) -> bool;
+    /// Known only while [`StoreLinks::must_sync`].
+    fn syncing(&self) -> Syncing;
     /// After how many ticks of silence the store counts as stuck.
     fn stuck_after_ticks(&self) -> u32;
 
@@ -69,6 +71,10 @@ pub(in crate::store) trait Backend: Debug + Send {
         now: Now,
         bytes: BytesMut,
     ) -> Result<(), String>;
+    /// Whether the stream brings these bytes even while the store's requests stand still.
+    fn is_keep_alive(&self, _bytes: &[u8]) -> bool {
+        false
+    }
     /// The effects before the oldest marker.
     fn take_marked(&mut self) -> Option<Bytes>;
     /// Effects that no batch has caused.

@@ -5,8 +5,9 @@
 //! pieces become one entry of the log. So the client sees one command.
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::limits::Limits;
-use dynomite_protocol::resp::{Request, RequestParser, reply, write};
+use dynomite_protocol::resp::{Request, reply, write};
+
+use super::dialect::commands;
 
 /// Entries of one stream in a piece.
 const PIECE: usize = 4096;
@@ -32,8 +33,7 @@ impl BacklogRead {
         if !name.eq_ignore_ascii_case(b"xreadgroup\r") {
             return None;
         }
-        let parsed = RequestParser::default().parse(&mut payload.into(), &Limits::ANY_SIZE);
-        let request = parsed.ok()??;
+        let request = commands(payload).next()?;
         let (count, streams_at) = if request.arg_is(HEAD, "count") {
             (usize::try_from(request.number(HEAD + 1)?).ok()?, HEAD + 2)
         } else {

@@ -30,6 +30,8 @@ pub(in crate::store) struct StoreLinks {
     endpoint: Endpoint,
     /// Where the store connects to this engine.
     feed_at: Option<(String, u16)>,
+    /// Whether the order must know if the store syncs.
+    must_sync: bool,
     commands: SideLink,
     /// All requests on `commands` go through it.
     pipe: StorePipe,
@@ -76,6 +78,14 @@ impl StoreLinks {
 
     pub(in crate::store) fn feed_address(&self) -> Option<&(String, u16)> {
         self.feed_at.as_ref()
+    }
+
+    pub(super) fn set_must_sync(&mut self, must_sync: bool) {
+        self.must_sync = must_sync;
+    }
+
+    pub(in crate::store) fn must_sync(&self) -> bool {
+        self.must_sync
     }
 
     pub(in crate::store) fn set_adapter(&mut self, adapter: Option<Adapter>) {
@@ -238,10 +248,8 @@ impl StoreLinks {
                 )));
             }
         }
-        if self.inbox.is_empty() {
-            // An empty inbox would keep the buffer of a large answer.
-            self.inbox = BytesMut::new();
-        }
+        // An empty inbox would keep the buffer of a large answer.
+        inbox::release_if_empty(&mut self.inbox);
         Ok(None)
     }
 

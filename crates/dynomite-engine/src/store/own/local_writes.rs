@@ -25,7 +25,7 @@ impl OwnStore {
     pub(super) fn begin_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
         let needs_drafts = matches!(
             transaction,
-            Transaction::ResetDrafts { .. } | Transaction::Drafts(_)
+            Transaction::ResetOverlays { .. } | Transaction::Overlays(_)
         );
         match &mut self.databases {
             Databases::Asked(waiting) => waiting.push((ticket, transaction)),
@@ -71,8 +71,8 @@ impl OwnStore {
 
     fn send_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
         let is_batch = matches!(transaction, Transaction::Batch(_));
-        let ends_drafts = transaction == Transaction::ResetDrafts { allows: false };
-        if let Transaction::ResetDrafts { .. } = transaction {
+        let ends_drafts = transaction == Transaction::ResetOverlays { allows: false };
+        if let Transaction::ResetOverlays { .. } = transaction {
             self.links
                 .tell(&["CONFIG", "SET", "replica-read-only", "no"]);
         }

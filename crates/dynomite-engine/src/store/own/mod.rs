@@ -24,6 +24,7 @@ mod written_keys;
 use bytes::Bytes;
 use dynomite_order::{Requester, Store, StoreEvent, StorePhase};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::order::OrderWish;
 use dynomite_protocol::store::StoreKind;
 
 use self::backlog_read::BacklogRead;
@@ -44,7 +45,7 @@ pub(super) use self::backend::Backend;
 pub(crate) use self::changed_keys::ChangedKeys;
 pub(crate) use self::dialect::{commands, is_any};
 pub(super) use self::links::StoreLinks;
-pub(super) use self::replies::refusal;
+pub(super) use self::replies::{has_settings, refusal};
 pub(super) use self::written_keys::WrittenKeys;
 
 #[derive(Debug)]
@@ -60,6 +61,8 @@ pub(crate) struct OwnStore {
     rewinds: u64,
     ticks: u32,
     pace: StorePace,
+    /// How often bytes of the store have arrived.
+    arrivals: u64,
     /// It refuses writes because it cannot save.
     cannot_save: bool,
     /// Whether another replica could take the writes that this store refuses.
@@ -85,6 +88,7 @@ impl OwnStore {
             rewinds: 0,
             ticks: 0,
             pace: StorePace::default(),
+            arrivals: 0,
             cannot_save: false,
             has_substitute: false,
             declines: false,
@@ -106,12 +110,18 @@ impl OwnStore {
             || self.backend.open_bytes() >= LARGE_BYTES
     }
 
+    fn note_arrival(&mut self) {
+        self.arrivals += 1;
+        self.pace.note_answer();
+    }
+
     pub(crate) fn disable_corrections(&mut self) {
         self.backend.disable_corrections();
     }
 
-    pub(crate) fn set_has_home(&mut self, has_home: bool) {
-        self.traces_deletions = has_home;
+    pub(crate) fn set_wish(&mut self, wish: OrderWish) {
+        self.traces_deletions = wish.home.is_some();
+        self.links.set_must_sync(wish.is_durable);
     }
 
     pub(crate) fn set_feed_address(&mut self, address: (String, u16)) {
@@ -194,14 +204,18 @@ impl OwnStore {
         attempt: Attempt,
         event: SideEvent,
     ) -> bool {
-        let read = match self.links.handle(link, attempt, event) {
+        let arrival = self.links.handle(link, attempt, event);
+        let is_answer = !matches!(&arrival, Arrival::Effects(it) if self.backend.is_keep_alive(it));
+        let read = match arrival {
             Arrival::Stale => return false,
             Arrival::Nothing => return true,
             Arrival::Replies => self.read_replies(now),
             Arrival::Effects(bytes) => self.backend.read_effects(&mut self.links, now, bytes),
             Arrival::Closed => Err("the store has closed its connection".to_owned()),
         };
-        self.pace.note_answer();
+        if is_answer {
+            self.note_arrival();
+        }
         match read {
             Ok(()) => self.report_batches(),
             Err(why) => self.lose(why),
@@ -227,7 +241,7 @@ impl OwnStore {
     }
 
     pub(crate) fn feed_bytes(&mut self, caller: SessionId, bytes: &[u8]) {
-        self.pace.note_answer();
+        self.note_arrival();
         self.backend.feed_bytes(&mut self.links, caller, bytes);
     }
 

@@ -10,7 +10,6 @@ pub(crate) struct Moves {
     /// Only a test sets this.
     ignores_stamps: bool,
     tapped: Option<Vec<Bytes>>,
-    has_task: bool,
 }
 
 impl Moves {
@@ -25,14 +24,6 @@ impl Moves {
 
     pub(super) fn accepts(&self, stamp: Stamp) -> bool {
         self.ignores_stamps || self.stamp.is_some_and(|own| stamp.is_valid_at(own))
-    }
-
-    pub(crate) fn set_task(&mut self, exists: bool) {
-        self.has_task = exists;
-    }
-
-    pub(super) fn has_task(&self) -> bool {
-        self.has_task
     }
 
     pub(crate) fn tap(&mut self, is_on: bool) {

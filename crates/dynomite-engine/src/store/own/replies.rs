@@ -55,6 +55,16 @@ pub(in crate::store) fn refusal(answer: &[u8]) -> String {
     format!("the store refuses: {}", Gist::of_answer(answer))
 }
 
+/// Whether an answer to `CONFIG GET` has all these values; `None` after an error.
+pub(in crate::store) fn has_settings(answer: &Bytes, wanted: &[(&str, &str)]) -> Option<bool> {
+    let words: Vec<_> = reply::elements(answer)?
+        .iter()
+        .filter_map(reply::string)
+        .collect();
+    let has = |&(name, value): &(&str, &str)| words.chunks(2).any(|pair| pair == [name, value]);
+    Some(wanted.iter().all(has))
+}
+
 impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now) -> Result<(), String> {
         while let Some((expected, answer)) = self.links.next_reply()? {

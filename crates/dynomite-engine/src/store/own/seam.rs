@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use dynomite_order::{
-    CutId, EffectFormat, LocalFormat, Marking, Now, Operation, Requester, Store, StoreEvent,
-    StoreHealth, StorePhase, Ticket, Transaction,
+    CutId, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, Requester, Store,
+    StoreEvent, StoreHealth, StorePhase, Ticket, Transaction,
 };
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use super::OwnStore;
 use super::backlog_read::BacklogRead;
@@ -23,14 +23,6 @@ impl Store for OwnStore {
         self.backend.effect_format()
     }
 
-    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
-        self.backend.local_format()
-    }
-
-    fn transact(&mut self, ticket: Ticket, transaction: Transaction) {
-        self.begin_transaction(ticket, transaction);
-    }
-
     fn health(&self) -> StoreHealth {
         StoreHealth {
             rank: self.backend.rank().into(),
@@ -40,7 +32,8 @@ impl Store for OwnStore {
             is_endless: self.pace.is_endless(),
             cannot_save: self.cannot_save,
             declines: self.declines,
-            is_copied: self.backend.is_copied() || self.moves.has_task(),
+            is_copied: self.backend.is_copied(),
+            syncing: self.backend.syncing(),
         }
     }
 
@@ -65,6 +58,10 @@ impl Store for OwnStore {
         self.batches.is_empty() && self.backend.is_idle()
     }
 
+    fn awaited_answer(&self) -> Option<u64> {
+        (self.links.awaits_reply() || !self.is_idle()).then_some(self.arrivals)
+    }
+
     fn tick(&mut self, is_level: bool) {
         self.window.tick();
         self.links.tick();
@@ -74,12 +71,12 @@ impl Store for OwnStore {
         }
         let changes_role = matches!(self.phase(), StorePhase::Attaching | StorePhase::Promoting);
         self.pace
-            .tick(changes_role || self.links.awaits_reply() || !self.is_idle());
+            .tick(changes_role || self.awaited_answer().is_some());
         self.ticks = self.ticks.wrapping_add(1);
         self.backend.tick(&mut self.links, self.ticks, is_level);
     }
 
-    fn attach(&mut self, applied: u64) {
+    fn attach(&mut self, LogIndex(applied): LogIndex) {
         self.reset();
         self.links.connect();
         self.backend.attach(&mut self.links, applied);
@@ -98,7 +95,7 @@ impl Store for OwnStore {
         }
     }
 
-    fn finish_demotion(&mut self, now: Now, last: u64) {
+    fn finish_demotion(&mut self, now: Now, LogIndex(last): LogIndex) {
         if self.phase() == StorePhase::Demoting && self.batches.is_empty() && !self.has_events() {
             self.backend.finish_demotion(&mut self.links, now, last);
         }
@@ -125,21 +122,21 @@ impl Store for OwnStore {
         self.rewinds += 1;
     }
 
-    fn feed(&mut self, effects: Vec<Bytes>, number: u64, marking: Marking) {
+    fn feed(&mut self, effects: Vec<Bytes>, LogIndex(number): LogIndex, marking: Marking) {
         self.backend.feed(&mut self.links, effects, number, marking);
     }
 
-    fn applied(&self) -> Option<u64> {
-        (self.phase() == StorePhase::Following).then(|| self.backend.applied())
+    fn applied(&self) -> Option<LogIndex> {
+        (self.phase() == StorePhase::Following).then(|| LogIndex(self.backend.applied()))
     }
 
-    fn read_bookmark(&mut self) {
+    fn read_applied_position(&mut self) {
         self.reset();
         self.links.connect();
         self.backend.read_bookmark(&mut self.links);
     }
 
-    fn rewind_to(&mut self, number: u64) {
+    fn rewind_to(&mut self, LogIndex(number): LogIndex) {
         self.rewinds += 1;
         self.backend.rewind_to(number);
     }
@@ -235,5 +232,15 @@ impl Store for OwnStore {
 
     fn set_substitute(&mut self, exists: bool) {
         self.has_substitute = exists;
+    }
+}
+
+impl LocalStore for OwnStore {
+    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
+        self.backend.local_format()
+    }
+
+    fn transact(&mut self, ticket: Ticket, transaction: Transaction) {
+        self.begin_transaction(ticket, transaction);
     }
 }

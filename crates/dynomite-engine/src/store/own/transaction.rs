@@ -44,11 +44,11 @@ impl Commands {
             ..Self::default()
         };
         let (steps, database) = match transaction {
-            Transaction::ResetDrafts { .. } => {
+            Transaction::ResetOverlays { .. } => {
                 commands.add(DRAFT_DATABASE, &[b"FLUSHDB", b"ASYNC"], Reading::Success);
                 (Vec::new(), 0)
             }
-            Transaction::Drafts(steps) => (steps, DRAFT_DATABASE),
+            Transaction::Overlays(steps) => (steps, DRAFT_DATABASE),
             Transaction::Read(steps) | Transaction::Batch(steps) => (steps, 0),
         };
         for step in steps {
@@ -85,6 +85,10 @@ impl Commands {
         self.readings.push(reading);
     }
 
+    fn add_for_record(&mut self, words: &[&[u8]], reading: Reading) {
+        self.add(BOOKMARK_DATABASE, words, reading);
+    }
+
     fn run(&mut self, database: u32, command: &[u8], reading: Reading) {
         self.select(database);
         self.bytes.extend_from_slice(command);
@@ -114,6 +118,11 @@ impl Commands {
                 &[b"PEXPIREAT", &key, time.0.to_string().as_bytes()],
                 Reading::Answer,
             ),
+            Step::SetMissingExpiry(key, time) => self.add(
+                database,
+                &[b"PEXPIREAT", &key, time.0.to_string().as_bytes(), b"NX"],
+                Reading::Answer,
+            ),
             Step::ReadExpiry(key) => self.add(database, &[b"PEXPIRETIME", &key], Reading::Expiry),
 
             Step::ReadSize(key) => {
@@ -134,35 +143,19 @@ impl Commands {
                 Reading::Answer,
             ),
             Step::ReadRecord(key) => {
-                self.add(BOOKMARK_DATABASE, &[b"GET", key.as_bytes()], Reading::Text);
+                self.add_for_record(&[b"GET", key.as_bytes()], Reading::Text);
             }
             Step::ReadRecordLength(key) => {
-                self.add(
-                    BOOKMARK_DATABASE,
-                    &[b"STRLEN", key.as_bytes()],
-                    Reading::Number,
-                );
+                self.add_for_record(&[b"STRLEN", key.as_bytes()], Reading::Number);
             }
             Step::ExtendRecord(key, text) => {
-                self.add(
-                    BOOKMARK_DATABASE,
-                    &[b"APPEND", key.as_bytes(), &text],
-                    Reading::Answer,
-                );
+                self.add_for_record(&[b"APPEND", key.as_bytes(), &text], Reading::Answer);
             }
             Step::WriteRecord(key, text) if text.is_empty() => {
-                self.add(
-                    BOOKMARK_DATABASE,
-                    &[b"DEL", key.as_bytes()],
-                    Reading::Answer,
-                );
+                self.add_for_record(&[b"DEL", key.as_bytes()], Reading::Answer);
             }
             Step::WriteRecord(key, text) => {
-                self.add(
-                    BOOKMARK_DATABASE,
-                    &[b"SET", key.as_bytes(), &text],
-                    Reading::Answer,
-                );
+                self.add_for_record(&[b"SET", key.as_bytes(), &text], Reading::Answer);
             }
         }
     }

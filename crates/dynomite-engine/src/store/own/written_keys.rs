@@ -1,7 +1,7 @@
 //! The keys that a store has written since it began to lead. For those keys its value is the original,
 //! and a comparison of replicas prefers that value to the followers' value.
 
-use std::hash::{DefaultHasher, Hasher as _};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The table takes 2 MiB, and few buckets are full below 200,000 keys.
 const BUCKETS: usize = 1 << u16::BITS;
@@ -42,9 +42,7 @@ impl WrittenKeys {
 }
 
 fn locate(key: &[u8]) -> (usize, u32) {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(key);
-    let [low, high, _, _, fingerprint @ ..] = hasher.finish().to_le_bytes();
+    let [low, high, _, _, fingerprint @ ..] = xxh3_64(key).to_le_bytes();
     (
         u16::from_le_bytes([low, high]).into(),
         u32::from_le_bytes(fingerprint).max(FREE + 1),

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::contract::{EngineFacts, EngineState, StoreFacts, StoreRole};
+use dynomite_api::contract::{Bookmark, EngineFacts, EngineState, StoreFacts, StoreRole};
 use dynomite_lifecycle::{
-    Command, CommandId, DonorSight, EngineObservation, EngineSight, Event, PingAnswer, Provided,
-    ReplicaLink, SettingFault, StoreObservation, StoreSight, WhichData,
+    Command, CommandId, DonorObservation, EngineInfo, EngineObservation, Event, PingAnswer,
+    Provided, ReplicaLink, SettingFault, StoreInfo, StoreObservation, WhichData,
 };
 
 use super::{COORDINATOR, TYPO, World, is_bad};
@@ -76,7 +76,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 if asked.is_some_and(|asked| self.ring.unproven.contains(asked)) {
                     return failed("this node does not serve");
                 }
-                let sight = DonorSight {
+                let observation = DonorObservation {
                     run_id: format!("donor-{}", self.ring.run),
                     replication_id: self.donor_history(),
                     offset: self.donor_offset(),
@@ -85,8 +85,9 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                     data_bytes: 1000,
                     refuses: self.ring.refuses.clone(),
                     accepted: self.ring.accepted,
+order: None,
                 };
-                return Event::Donor(id, sight);
+                return Event::Donor(id, observation);
             }
             Command::EngineState(_) | Command::CommitCapture(_) if self.engine_deaf => {
                 return failed("no answer");
@@ -180,7 +181,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
             return StoreObservation::Unreachable { why };
         };
         let up = store.copied_at.is_some_and(|at| at <= self.step);
-        StoreObservation::Facts(Box::new(StoreSight {
+        StoreObservation::Facts(Box::new(StoreInfo {
             is_fed: self.is_fed,
             facts: StoreFacts {
                 run_id: store.run_id.clone(),
@@ -208,6 +209,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 offset: store.offset,
             }),
             left: None,
+            bookmark: Bookmark::Absent,
         }))
     }
 
@@ -239,7 +241,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 why: "answers PING with an error".to_owned(),
             }
         };
-        EngineObservation::Facts(Box::new(EngineSight {
+        EngineObservation::Facts(Box::new(EngineInfo {
             facts: EngineFacts {
                 state: engine.state,
                 incarnation: if self.foreign {

@@ -13,6 +13,7 @@ mod processes;
 mod replication;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
@@ -121,6 +122,8 @@ pub struct World {
     pub occupied: Option<StoreObservation>,
     pub script_has_written: bool,
     pub engine_slow: bool,
+    /// The processor time that a busy engine uses in each step.
+    pub engine_uses: Option<Duration>,
     /// The store goes on saving when it is told to end.
     pub store_saves: bool,
     pub ping_fails: bool,
@@ -347,6 +350,7 @@ impl World {
             occupied: None,
             script_has_written: false,
             engine_slow: false,
+            engine_uses: None,
             store_saves: false,
             ping_fails: false,
             order_facts: None,
@@ -593,7 +597,10 @@ impl World {
         let observation = self.look_at_store();
         self.send(Event::Store(observation));
         let observation = self.look_at_engine();
-        self.send(Event::Engine(observation));
+        self.send(match self.engine_uses {
+            Some(used) => Event::BusyEngine(observation, used),
+            None => Event::Engine(observation),
+        });
         // The node cannot react to a change that it could not observe yet.
         self.meddled &= self.store_slow || self.engine_slow;
         if self.probing && self.step.is_multiple_of(10) && !self.life.is_ready() {

@@ -90,7 +90,7 @@ impl World {
         if self.store_saves && name == ProcessName::Store {
             return Vec::new();
         }
-        let how = "stopped".to_owned();
+        let how = "exit status 0".to_owned();
         self.drop_process(name);
         vec![Event::Process(name, ProcessEvent::Exited { how })]
     }
@@ -112,13 +112,16 @@ impl World {
 
     /// The process dies, and its launcher says so.
     pub fn kill(&mut self, name: ProcessName) {
+        self.exit(name, format!("{} 9", dynomite_lifecycle::KILLED_BY));
+    }
+
+    pub fn exit(&mut self, name: ProcessName, how: String) {
         let runs = match name {
             ProcessName::Store => self.store.is_some(),
             ProcessName::Engine => self.engine.is_some(),
         };
         if runs {
             self.drop_process(name);
-            let how = format!("{} 9", dynomite_lifecycle::KILLED_BY);
             self.send(Event::Process(name, ProcessEvent::Exited { how }));
         }
     }

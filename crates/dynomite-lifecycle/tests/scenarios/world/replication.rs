@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{CutPoint, EngineState, Received, StoreRole};
-use dynomite_lifecycle::{CommandId, CutSight, Event, FillProgress};
+use dynomite_lifecycle::{CommandId, CutObservation, Event, FillProgress};
 
 use super::{
     CONNECT_STEPS, COORDINATOR, COPY_STEPS, DONOR_DELAY, HOLD_STEPS, POSITION_DELAY, REPLICA_LAG,
@@ -79,7 +79,7 @@ impl World {
             length -= 1;
         }
         if let Some((history, has)) = self.given.clone() {
-            self.take_given(history, has);
+            self.load_given(history, has);
             return;
         }
         let (step, offset, history) = (self.step, self.offset_of(length), self.donor_history());
@@ -109,7 +109,7 @@ impl World {
     }
 
     /// The store copies the tunnel's data and rewrites its log.
-    pub(super) fn take_given(&mut self, history: String, has: BTreeSet<u64>) {
+    pub(super) fn load_given(&mut self, history: String, has: BTreeSet<u64>) {
         let (step, cut) = (self.step, self.given_cut);
         let Some(store) = &mut self.store else { return };
         if store.role != StoreRole::Replica || cut {
@@ -201,10 +201,10 @@ impl World {
     }
 
     /// The donor's cut: the data of its store, and the writes that its engine had passed on.
-    pub(super) fn donor_cut(&self) -> CutSight {
+    pub(super) fn donor_cut(&self) -> CutObservation {
         if !self.donor_numbers {
             let why = "its engine does not number its writes".to_owned();
-            return CutSight::Unnumbered { why };
+            return CutObservation::Unnumbered { why };
         }
         let mut received = Received::default();
         let last = self.ring.applied.last().copied().unwrap_or_default();
@@ -212,7 +212,7 @@ impl World {
             received.source_mut(COORDINATOR).arrived(number);
         }
         received.position = self.ring.position;
-        CutSight::Cut(Box::new(CutPoint {
+        CutObservation::Cut(Box::new(CutPoint {
             replication_id: self.donor_history(),
             offset: self.donor_offset(),
             keys: self.ring.applied.len() as u64,

@@ -1,11 +1,13 @@
 //! An exhaustive model of the order. `docs/internals/consensus.md` says what it leaves out.
 
+mod durability;
 mod restart;
 mod state;
 mod step;
 
 use std::collections::{HashSet, VecDeque};
 
+use self::durability::Found;
 use self::restart::Restart;
 use self::state::Request::{Read, Write, WriteAtOne};
 use self::state::{Bounds, Memory, Request, Rule, State, Violation};
@@ -14,7 +16,7 @@ use self::step::Step;
 /// Visits every state within the bounds, and prints the way to a violation. A run with all rules goes
 /// deep first, which needs little memory. The others go wide first, which finds a shortest way.
 fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
-    let start = State::<N>::new();
+    let start = State::<N>::new(bounds);
     let mut seen = HashSet::from([start.fingerprint()]);
     let mut open = VecDeque::from([(start, Vec::new())]);
     let mut steps = Vec::new();
@@ -44,6 +46,20 @@ fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
     }
     println!("{N} replicas, {bounds:?}: all {} states", seen.len());
     None
+}
+
+/// Follows one way, and returns the violation at its end, or its first step that is not possible.
+fn walk<const N: usize>(bounds: &Bounds, way: &[(usize, Step)]) -> Result<Option<Violation>, Step> {
+    let mut state = State::<N>::new(bounds);
+    for &(replica, step) in way {
+        let mut is_possible = false;
+        state.steps(bounds, replica, |it| is_possible |= it == step);
+        if !is_possible {
+            return Err(step);
+        }
+        state = state.after(bounds, replica, step);
+    }
+    Ok(state.violation(bounds))
 }
 
 fn expect_safe<const N: usize>(requests: &'static [Request], terms: u8, restarts: u8) {
@@ -140,7 +156,7 @@ fn one_write(memory: Memory, terms: u8, restarts: u8, without: Option<Rule>) -> 
 
 #[test]
 fn no_restart_with_a_volume_or_a_farewell_is_unsafe() {
-    for memory in [Memory::Volume, Memory::Farewell] {
+    for memory in [Memory::Volume, Memory::CleanShutdown] {
         assert_eq!(search::<2>(&one_write(memory, 3, 1, None)), None);
         assert_eq!(search::<3>(&one_write(memory, 2, 1, None)), None);
         if super::is_long_run() {
@@ -159,9 +175,9 @@ fn each_rule_for_restarts_is_needed() {
         (Rule::Debt, Memory::Volume, 1, Lost),
         (Rule::VoteRaisesDebt, Memory::Volume, 1, Lost),
         (Rule::Serial, Memory::Volume, 1, Lost),
-        (Rule::Bookmark, Memory::Volume, 1, ExecutedTwice),
-        (Rule::FarewellTerm, Memory::Farewell, 1, Lost),
-        (Rule::OneHeir, Memory::Farewell, 2, Lost),
+        (Rule::AppliedPosition, Memory::Volume, 1, ExecutedTwice),
+        (Rule::ShutdownTerm, Memory::CleanShutdown, 1, Lost),
+        (Rule::OneHeir, Memory::CleanShutdown, 2, Lost),
     ] {
         assert_eq!(
             search::<3>(&one_write(memory, 2, restarts, Some(rule))),
@@ -171,35 +187,99 @@ fn each_rule_for_restarts_is_needed() {
     }
 }
 
-/// The harm takes five replicas and too many steps for a search. Replica 0 is cut off with the farewell.
+/// The harm takes five replicas and too many steps for a search. Replica 0 is cut off with the clean shutdown.
 #[test]
 fn an_heir_needs_a_majority() {
     use Step::{Admitted, Copy, Execute, Propose, Stand, Vote, Win};
     let take = |term, length| Step::Take { term, length };
     #[rustfmt::skip]
 let way = [
-        (1, Step::Restart(Restart::Farewell)), (2, Stand(2)), (3, Vote(2)), (4, Vote(2)), (2, Win),
+        (1, Step::Restart(Restart::CleanShutdown)), (2, Stand(2)), (3, Vote(2)), (4, Vote(2)), (2, Win),
         (1, Copy(2)), (2, Propose(1)), (3, take(2, 3)), (4, take(2, 3)), (1, take(2, 3)), (1, Admitted),
         (2, Execute(0)), (3, take(2, 4)), (1, take(2, 4)),
         (1, Step::Restart(Restart::Empty)), (1, Copy(0)), (0, Propose(1)), (1, take(1, 2)), (1, Admitted),
         (4, Stand(3)), (0, Vote(3)), (1, Vote(3)), (4, Win),
     ];
-    let walk = |without| {
-        let bounds = one_write(Memory::Farewell, 3, 2, without);
-        let end = way
-            .iter()
-            .try_fold(State::<5>::new(), |state, &(replica, step)| {
-                let mut is_possible = false;
-                state.steps(&bounds, replica, |it| is_possible |= it == step);
-                is_possible
-                    .then(|| state.after(&bounds, replica, step))
-                    .ok_or(step)
-            });
-        end.map(|state| state.violation(&bounds))
-    };
+    let walk = |without| walk::<5>(&one_write(Memory::CleanShutdown, 3, 2, without), &way);
     assert_eq!(walk(None), Err(Admitted));
     assert_eq!(
         walk(Some(Rule::HeirMajority)),
         Ok(Some(Violation::LeaderLacksAcknowledgedWrite))
     );
+}
+
+fn durable(requests: &'static [Request], terms: u8, lost_volumes: u8) -> Bounds {
+    Bounds {
+        requests,
+        terms,
+        restarts: lost_volumes,
+        memory: Memory::Disk,
+        without: None,
+    }
+}
+
+#[test]
+fn no_power_cut_of_a_durable_ring_is_unsafe() {
+    assert_eq!(search::<2>(&durable(WRITE_AND_READ, 2, 0)), None);
+    assert_eq!(search::<3>(&durable(TWO_WRITES, 1, 1)), None);
+    assert_eq!(search::<3>(&durable(&[Write(0)], 2, 0)), None);
+    if super::is_long_run() {
+        assert_eq!(search::<3>(&durable(&[Write(0)], 2, 1)), None);
+        assert_eq!(search::<3>(&durable(TWO_WRITES, 2, 0)), None);
+    }
+}
+
+#[test]
+fn each_rule_for_durable_rings_is_needed() {
+    use Violation::{LeaderLacksAcknowledgedWrite as Lost, OnTooFewDisks, StoreDiffersFromLog};
+    for (rule, mut bounds, harm) in [
+        (Rule::LeaderRank, durable(&[Write(0)], 1, 0), OnTooFewDisks),
+        (Rule::ExposedRank, durable(&[Write(0)], 1, 1), OnTooFewDisks),
+        (
+            Rule::MarkBeforeWrites,
+            durable(&[Write(0)], 2, 0),
+            StoreDiffersFromLog,
+        ),
+        (Rule::Floor, durable(TWO_WRITES, 1, 0), OnTooFewDisks),
+        (Rule::WrittenCopy, durable(&[Write(0)], 1, 0), OnTooFewDisks),
+        (Rule::PaidVote, durable(&[Write(0)], 2, 0), OnTooFewDisks),
+        (Rule::Lineage, durable(&[Write(0)], 2, 1), Lost),
+        (
+            Rule::DonorPosition,
+            durable(&[Write(0)], 1, 0),
+            OnTooFewDisks,
+        ),
+    ] {
+        bounds.without = Some(rule);
+        assert_eq!(search::<3>(&bounds), Some(harm), "without {rule:?}");
+    }
+}
+
+/// The harm takes four terms, which are too many for a search. Term 3 commits a write of term 1. A replica
+/// whose files forget term 3 then elects the leader of term 2, which lacks that write.
+#[test]
+fn durable_files_must_keep_the_first_entry_of_a_term() {
+    use Step::{Execute, Mark, Stand, Vote, Win};
+    let (take, cut) = (
+        Step::Take { term: 3, length: 3 },
+        Step::PowerCut(Found::Exact(2)),
+    );
+    #[rustfmt::skip]
+    let start = [
+        (0, Execute(0)), (2, Stand(2)), (1, Vote(2)), (2, Win), (2, Mark),
+        (0, Stand(3)), (1, Vote(3)), (0, Win),
+    ];
+    for (rule, commit, voter, prevented) in [
+        (Rule::MarkedStart, &[(0, Mark), (1, take)][..], 1, cut),
+        (Rule::MarkBeforeFollowers, &[(1, take)], 0, take),
+    ] {
+        let end = [(voter, cut), (2, Stand(4)), (voter, Vote(4)), (2, Win)];
+        let way = [&start, commit, &end].concat();
+        let walk = |without| walk::<3>(&one_write(Memory::Disk, 4, 0, without), &way);
+        assert_eq!(walk(None), Err(prevented));
+        assert_eq!(
+            walk(Some(rule)),
+            Ok(Some(Violation::LeaderLacksAcknowledgedWrite))
+        );
+    }
 }

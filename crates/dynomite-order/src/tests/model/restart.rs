@@ -1,18 +1,20 @@
 //! The ways in which a replica of the model restarts, and what it then owes.
 
-use super::state::{Admission, Bounds, Memory, Replica, Role, Rule, State, Store};
+use super::state::{Admission, Bookmark, Bounds, Memory, Replica, Role, Rule, State, Store};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Restart {
     /// Without a volume, or with a damaged one.
     Empty,
-    Farewell,
-    /// The ballot has the end of the log, and the store's files have so many entries.
+    CleanShutdown,
+    /// The hard state has the end of the log, and the store's files have so many entries.
     Stop(u8),
     /// The same without the end of the log.
     Crash(u8),
     /// The volume is that of the first state.
     OldVolume,
+    /// The power fails during a copy of this replica, in a durable ring.
+    HalfCopied(usize),
 }
 
 impl<const N: usize> State<N> {
@@ -20,6 +22,11 @@ impl<const N: usize> State<N> {
     pub(super) fn restarts(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Restart)) {
         if self.restarts == bounds.restarts {
             return;
+        }
+        if bounds.is_durable() {
+            offer(Restart::Empty);
+            offer(Restart::OldVolume);
+            return (0..N).map(Restart::HalfCopied).for_each(offer);
         }
         let has_volume = bounds.memory == Memory::Volume;
         if has_volume {
@@ -39,8 +46,8 @@ impl<const N: usize> State<N> {
         }
         let has_leader =
             self.terms[usize::from(own.promised)].leaders > 0 && own.role == Role::Follower;
-        if bounds.memory == Memory::Farewell && own.is_admitted() && has_leader {
-            offer(Restart::Farewell);
+        if bounds.memory == Memory::CleanShutdown && own.is_admitted() && has_leader {
+            offer(Restart::CleanShutdown);
         }
     }
 
@@ -49,23 +56,29 @@ impl<const N: usize> State<N> {
             admission: Admission::Awaited,
             votes: own.votes,
             confirmed: own.confirmed,
-            farewell: own
-                .farewell
+            clean_shutdown: own
+                .clean_shutdown
                 .filter(|(_, is_heard)| !is_heard || !bounds.has(Rule::OneHeir)),
             ..Replica::default()
         };
         match restart {
             Restart::Empty => {}
-            Restart::Farewell => new.farewell = Some((own.promised, false)),
+            Restart::HalfCopied(donor) => {
+                return self.half_copied(bounds, own, &self.replicas[donor]);
+            }
+            Restart::CleanShutdown => new.clean_shutdown = Some((own.promised, false)),
             Restart::OldVolume => {
                 (new.promised, new.log) = (1, own.log.prefix(1));
+                if own.bookmark == Bookmark::Term && !bounds.has(Rule::ExposedRank) {
+                    new.claim_term(bounds);
+                }
                 if !bounds.has(Rule::Serial) {
                     new.admission = Admission::Owes((1, 1));
                 }
             }
             Restart::Stop(length) | Restart::Crash(length) => {
                 new.log = own.log.prefix(length);
-                new.store = if bounds.has(Rule::Bookmark) {
+                new.store = if bounds.has(Rule::AppliedPosition) {
                     bounds.apply(Store::default(), &new.log)
                 } else {
                     own.store
@@ -106,6 +119,9 @@ impl Replica {
     }
 
     pub(super) fn raise_debt(&mut self, bounds: &Bounds, term: u8) {
+        if self.has_paid(bounds) && bounds.has(Rule::PaidVote) {
+            return;
+        }
         if matches!(self.admission, Admission::Owes(_)) && bounds.has(Rule::VoteRaisesDebt) {
             self.admission = Admission::Owes((term, 0));
         }

@@ -39,15 +39,35 @@ pub(super) enum Rule {
     /// After a vote, only an entry of that term or a later one settles a debt.
     VoteRaisesDebt,
     /// The store's files and their position change in one step.
-    Bookmark,
+    AppliedPosition,
     /// An old copy of a volume is exposed.
     Serial,
-    /// A farewell counts only in the term that its replica has promised.
-    FarewellTerm,
-    /// A farewell admits only the first successor that the leader hears.
+    /// A clean shutdown counts only in the term that its replica has promised.
+    ShutdownTerm,
+    /// A clean shutdown admits only the first successor that the leader hears.
     OneHeir,
     /// A majority confirms the entry that admits that successor.
     HeirMajority,
+    /// The files of a leader outrank those of its followers.
+    LeaderRank,
+    /// An old copy of a leader's volume loses that rank.
+    ExposedRank,
+    /// A leader syncs its term's bookmark before it executes.
+    MarkBeforeWrites,
+    /// It also does so before it takes a follower.
+    MarkBeforeFollowers,
+    /// A term's first entry moves a follower's bookmark, although it has no effects.
+    MarkedStart,
+    /// Files keep a lower bound of their position inside a large write or a repair.
+    Floor,
+    /// A copy counts only once it is in the store's files.
+    WrittenCopy,
+    /// A donor's bookmark is not valid in its copy.
+    Lineage,
+    /// Whole files are never replaced by a copy of a donor that is behind them.
+    DonorPosition,
+    /// A vote does not raise a debt that is paid, so whole files stay whole.
+    PaidVote,
 }
 
 /// What a replica may keep through a restart. It may always lose everything.
@@ -55,7 +75,9 @@ pub(super) enum Rule {
 pub(super) enum Memory {
     Nothing,
     Volume,
-    Farewell,
+    CleanShutdown,
+    /// The synced files of a durable ring.
+    Disk,
 }
 
 /// A request, with its key.
@@ -79,6 +101,10 @@ pub(super) struct Bounds {
 impl Bounds {
     pub(super) fn has(&self, rule: Rule) -> bool {
         self.without != Some(rule)
+    }
+
+    pub(super) fn is_durable(&self) -> bool {
+        self.memory == Memory::Disk
     }
 
     pub(super) fn request(&self, id: u8) -> Request {
@@ -156,6 +182,8 @@ pub(super) enum Content {
     Empty,
     Write(u8),
     Read(u8),
+    /// The end of files without an exact position. In an elected term, it outranks all other entries.
+    Unknown,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
@@ -168,7 +196,7 @@ pub(super) struct Entry {
 pub(super) fn writes(entries: &[Entry]) -> impl Iterator<Item = u8> {
     entries.iter().filter_map(|entry| match entry.content {
         Content::Write(id) => Some(id),
-        Content::Empty | Content::Read(_) => None,
+        Content::Empty | Content::Read(_) | Content::Unknown => None,
     })
 }
 
@@ -196,6 +224,17 @@ pub(super) enum Admission {
     Granted,
 }
 
+/// What the files of a durable ring say of themselves.
+#[derive(Clone, Copy, Default, PartialEq, Hash)]
+pub(super) enum Bookmark {
+    #[default]
+    Position,
+    /// The replica has won, and its files still have the position from before its term.
+    BeforeTerm,
+    /// The replica has led the last term of its log.
+    Term,
+}
+
 #[derive(Clone, Copy, Default, Hash)]
 pub(super) struct Replica {
     pub(super) promised: u8,
@@ -210,8 +249,11 @@ pub(super) struct Replica {
     /// and the last entry that it has confirmed while it was admitted.
     pub(super) votes: [Option<bool>; TERMS],
     pub(super) confirmed: [u8; TERMS],
-    /// The term of its last farewell, and whether that term's leader has heard a successor.
-    pub(super) farewell: Option<(u8, bool)>,
+    /// The term of its last clean shutdown, and whether that term's leader has heard a successor.
+    pub(super) clean_shutdown: Option<(u8, bool)>,
+    pub(super) bookmark: Bookmark,
+    /// The writes in its files, while its last copy is only in memory.
+    pub(super) before_copy: Option<List<u8>>,
 }
 
 impl Replica {
@@ -221,7 +263,14 @@ impl Replica {
 
     /// The term and the number of its last elected entry.
     pub(super) fn position(&self, bounds: &Bounds) -> (u8, u8) {
-        let entries = self.log.iter().map(|entry| entry.term).zip(1..);
+        let entries = self
+            .log
+            .iter()
+            .zip(1..)
+            .map(|(it, number)| match it.content {
+                Content::Unknown => (it.term, u8::MAX),
+                _ => (it.term, number),
+            });
         let (term, number) = entries.max().unwrap_or_default();
         if bounds.has(Rule::ElectedPosition) {
             (term, number)
@@ -241,6 +290,8 @@ pub(super) struct Term {
     /// The length of its leader's log at the election, and its store then.
     pub(super) start: u8,
     pub(super) base: Store,
+    /// Its leader takes no follower yet.
+    pub(super) is_closed: bool,
 }
 
 impl Term {
@@ -279,6 +330,8 @@ pub(super) enum Violation {
     ExecutedTwice,
     /// A majority lacks the value of an acknowledged write.
     ValueOnMinority,
+    /// The disks with an acknowledged write are no majority, even with the volumes that were lost.
+    OnTooFewDisks,
     StoreDiffersFromLog,
     LeaderLacksAcknowledgedWrite,
 }
@@ -289,7 +342,7 @@ impl<const N: usize> State<N> {
     pub(super) const ENOUGH: usize = N - Self::MAJORITY + 1;
 
     /// Replica 0 leads in term 1, and all know it.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(bounds: &Bounds) -> Self {
         let mut replica = Replica {
             promised: 1,
             ..Replica::default()
@@ -306,6 +359,9 @@ impl<const N: usize> State<N> {
             restarts: 0,
         };
         state.replicas[0].role = Role::Leader;
+        if bounds.is_durable() {
+            state.replicas[0].bookmark = Bookmark::Term;
+        }
         state.terms[1] = Term {
             leaders: 1,
             log: replica.log,
@@ -329,7 +385,7 @@ impl<const N: usize> State<N> {
         // A run without a rule goes on past these two invariants, until the harm shows.
         // Without `Start` or a rule for restarts, that would take too many states.
         let is_strict = matches!(bounds.without, None | Some(Rule::Start))
-            || bounds.memory != Memory::Nothing && bounds.has(Rule::Bookmark);
+            || bounds.memory != Memory::Nothing && bounds.has(Rule::AppliedPosition);
         if is_strict && self.count(|it| bounds.apply(Store::default(), &it.log) != it.store) > 0 {
             return Some(Violation::StoreDiffersFromLog);
         }
@@ -358,6 +414,10 @@ impl<const N: usize> State<N> {
                     .any(lacks)
             {
                 return Some(Violation::LeaderLacksAcknowledgedWrite);
+            }
+            let disks = || self.count(|it| it.has_on_disk(id)) + usize::from(self.restarts);
+            if bounds.is_durable() && disks() < Self::MAJORITY {
+                return Some(Violation::OnTooFewDisks);
             }
         }
         None

@@ -5,10 +5,11 @@
 //! may stand at any time, which covers all timers.
 
 use super::state::{
-    Admission, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State, Store,
-    common, writes,
+    Admission, Bookmark, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State,
+    Store, common, writes,
 };
 
+use super::durability::{Found, can_join};
 use super::restart::Restart;
 
 /// What one replica does.
@@ -31,6 +32,12 @@ pub(super) enum Step {
     Vote(u8),
     Win,
     Restart(Restart),
+    /// Loses its power in a durable ring, and resumes from its files.
+    PowerCut(Found),
+    /// As a new leader, syncs the bookmark of its term.
+    Mark,
+    /// Gets its copy into its files.
+    WriteCopy,
     /// Finds that it has all that it owes.
     Pay,
     /// Copies the store of any other replica.
@@ -50,11 +57,9 @@ impl<const N: usize> State<N> {
             }
         };
         let own = &self.replicas[index];
-        let others = self
-            .replicas
-            .iter()
-            .enumerate()
-            .filter(|(at, it)| *at != index && !it.log.is_empty());
+        let others = self.replicas.iter().enumerate().filter(|(at, it)| {
+            *at != index && !it.log.is_empty() && it.bookmark != Bookmark::BeforeTerm
+        });
         if own.log.is_empty() {
             return others.for_each(|(at, _)| when(true, Step::Copy(at)));
         }
@@ -62,13 +67,26 @@ impl<const N: usize> State<N> {
         for id in (0..).take(bounds.requests.len()) {
             when(self.may_execute(bounds, own, id), Step::Execute(id));
         }
+        self.restarts(bounds, own, |restart| when(true, Step::Restart(restart)));
+        if bounds.is_durable() {
+            self.power_cuts(bounds, own, |found| when(true, Step::PowerCut(found)));
+        }
+        if own.bookmark == Bookmark::BeforeTerm {
+            return when(true, Step::Mark);
+        }
         for (at, other) in others {
+            when(
+                bounds.is_durable() && own.may_copy(bounds, other),
+                Step::Copy(at),
+            );
             if leads {
                 let has_joined = other.promised <= own.promised;
                 let is_proposed =
                     matches!(other.admission, Admission::Proposed(term, _) if term >= own.promised);
+                // Copies have no limit in a durable ring, so an entry for each debt would never end.
+                let pays = bounds.is_durable() && matches!(other.admission, Admission::Owes(_));
                 when(
-                    has_joined && !other.is_admitted() && !is_proposed,
+                    has_joined && !other.is_admitted() && !is_proposed && !pays,
                     Step::Propose(at),
                 );
                 when(
@@ -77,7 +95,8 @@ impl<const N: usize> State<N> {
                 );
             } else if other.role != Role::Leader && other.log != own.log {
                 when(
-                    other.position(bounds) >= own.position(bounds),
+                    other.position(bounds) >= own.position(bounds)
+                        && can_join(&own.log, &other.log),
                     Step::FollowUnelected(at),
                 );
             }
@@ -91,6 +110,9 @@ impl<const N: usize> State<N> {
                     its.leaders == 0 && its.candidate.is_some_and(has_all),
                     Step::Vote(term),
                 );
+            }
+            if its.is_closed || !can_join(&own.log, &its.log) {
+                continue;
             }
             // Entries from before the term come piece by piece only if there is nothing to repair.
             let first = if its.log.starts_with(&own.log) {
@@ -109,6 +131,10 @@ impl<const N: usize> State<N> {
                 );
             }
         }
+        when(own.before_copy.is_some(), Step::WriteCopy);
+        if own.awaits_files(bounds) {
+            return;
+        }
         when(
             own.role == Role::Candidate && self.has_votes(own.promised),
             Step::Win,
@@ -116,12 +142,13 @@ impl<const N: usize> State<N> {
         when(own.damaged.contains(&true), Step::Fetch);
         when(self.admits(bounds, own), Step::Admitted);
         when(own.has_paid(bounds), Step::Pay);
-        self.restarts(bounds, own, |restart| when(true, Step::Restart(restart)));
     }
 
     fn may_execute(&self, bounds: &Bounds, own: &Replica, id: u8) -> bool {
         let (call, leads) = (&self.calls[usize::from(id)], own.role == Role::Leader);
-        if own.damaged[bounds.key(id)] || call.answer.is_some() {
+        let awaits_mark =
+            own.bookmark == Bookmark::BeforeTerm && bounds.has(Rule::MarkBeforeWrites);
+        if awaits_mark || own.damaged[bounds.key(id)] || call.answer.is_some() {
             return false;
         }
         let Some(sent_in) = call.term else {
@@ -151,8 +178,8 @@ impl<const N: usize> State<N> {
         let are_enough = self.count(has_confirmed) >= Self::ENOUGH
             || self.count(|it| has_confirmed(it) || has(it)) == N;
         let is_heir = own
-            .farewell
-            .is_some_and(|it| it.0 == term || !bounds.has(Rule::FarewellTerm))
+            .clean_shutdown
+            .is_some_and(|it| it.0 == term || !bounds.has(Rule::ShutdownTerm))
             && (self.count(has_confirmed) + 1 >= Self::MAJORITY || !bounds.has(Rule::HeirMajority));
         has(own) && (are_enough || is_heir || !bounds.has(Rule::Admission))
     }
@@ -178,6 +205,9 @@ impl<const N: usize> State<N> {
                 }
             }
             Step::FollowUnelected(other) | Step::Copy(other) => {
+                if bounds.is_durable() && step == Step::Copy(other) {
+                    own.begin_copy(bounds);
+                }
                 take_log(
                     bounds,
                     own,
@@ -218,19 +248,29 @@ impl<const N: usize> State<N> {
                 let its = &mut next.terms[usize::from(own.promised)];
                 (its.start, its.base) = (own.log.length(), own.store);
                 its.leaders += 1;
+                if bounds.is_durable() {
+                    own.bookmark = Bookmark::BeforeTerm;
+                    its.is_closed = bounds.has(Rule::MarkBeforeFollowers);
+                }
                 next.append(bounds, index, Content::Empty);
             }
             Step::Restart(restart) => {
                 *own = self.restarted(bounds, own, restart);
                 next.restarts += 1;
             }
+            Step::PowerCut(found) => *own = self.resumed(bounds, own, found),
+            Step::Mark => {
+                own.bookmark = Bookmark::Term;
+                next.terms[usize::from(own.promised)].is_closed = false;
+            }
+            Step::WriteCopy => own.write_copy(bounds),
             Step::Pay => own.pay(),
             Step::Propose(other) => {
                 let (term, number) = (own.promised, own.log.length() + 1);
                 let other = &mut next.replicas[other];
                 other.admission = Admission::Proposed(term, number);
-                other.farewell = other
-                    .farewell
+                other.clean_shutdown = other
+                    .clean_shutdown
                     .map(|(its, is_heard)| (its, is_heard || its == term));
                 next.append(bounds, index, Content::Empty);
             }
@@ -285,7 +325,8 @@ impl<const N: usize> State<N> {
             let (Content::Write(id) | Content::Read(id)) = entry.content else {
                 continue;
             };
-            let is_due = self.is_committed(term, number) && !bounds.is_at_one(id);
+            // Files keep no answer for a write above their floor.
+            let is_due = entry.term > 0 && self.is_committed(term, number) && !bounds.is_at_one(id);
             let call = &mut self.calls[usize::from(id)];
             if is_due && call.answer.is_none() {
                 let seen = self.terms[usize::from(entry.term)].store_at(bounds, number);
@@ -317,5 +358,5 @@ fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, values: Store)
             _ => own.store[key] = values[key],
         }
     }
-    own.log = log;
+    (own.log, own.bookmark) = (log, Bookmark::Position);
 }

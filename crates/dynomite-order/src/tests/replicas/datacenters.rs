@@ -22,7 +22,7 @@ enum Trouble {
     /// One replica loses its channels, and the messages on them.
     Unplug(Place),
     Mend,
-    /// The wish of this datacenter names it as the home. Each replica gets it at another time.
+    /// The desired state of this datacenter names it as the home. Each replica gets it at another time.
     Switch(usize),
     Force(usize),
 }
@@ -129,9 +129,9 @@ impl Globe {
                     self.judge.allow_forks();
                 }
                 self.home = (side, self.home.1 + 1);
-                let wish = HomeWish::new(NAMES[side], self.home.1, is_forced).unwrap();
+                let desired = HomeWish::new(NAMES[side], self.home.1, is_forced).unwrap();
                 self.wishes
-                    .extend((0..self.sides[side].size()).map(|index| ((side, index), wish)));
+                    .extend((0..self.sides[side].size()).map(|index| ((side, index), desired)));
             }
         }
     }
@@ -143,8 +143,8 @@ impl Globe {
     fn run(&mut self, rounds: u32) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.round += 1;
-            if let Some(((side, index), wish)) = self.wishes.pop_front() {
-                self.sides[side].name_home(index, Some(wish));
+            if let Some(((side, index), desired)) = self.wishes.pop_front() {
+                self.sides[side].name_home(index, Some(desired));
             }
             (0..self.channels.len()).for_each(|at| self.carry(at));
             for side in 0..3 {
@@ -232,7 +232,7 @@ impl Globe {
         Ok(())
     }
 
-    /// Ends all faults. The last wish must then hold, and each datacenter must serve a quorum read.
+    /// Ends all faults. The last desired state must then hold, and each datacenter must serve a quorum read.
     fn recover(&mut self) -> Result<(), Violation> {
         self.inject(Trouble::Mend);
         self.sides

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::extension::Inert;
 use super::store::ListStore;
 use crate::{Backlog, Replica, VolumeEvent, VolumeJob};
 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
-    ballot: Bytes,
+    hard_state: Bytes,
     store: ListStore,
     files: BTreeMap<String, Vec<u8>>,
     backlog: Option<Backlog>,
@@ -18,10 +19,10 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Gives a new replica what was synced.
-    pub(super) fn mount(&mut self, replica: &mut Replica<ListStore>) {
+    pub(super) fn mount(&mut self, replica: &mut Replica<ListStore, Inert>) {
         (self.backlog, self.jobs) = (None, Vec::new());
         *replica.store_mut() = self.store.clone();
-        replica.open_volume(self.ballot.clone());
+        replica.open_volume(self.hard_state.clone());
     }
 
     pub(super) fn give(&mut self, job: VolumeJob) {
@@ -32,19 +33,19 @@ impl Disk {
         self.store = store.saved();
     }
 
-    pub(super) fn work(&mut self, replica: &mut Replica<ListStore>) {
+    pub(super) fn work(&mut self, replica: &mut Replica<ListStore, Inert>) {
         let backlog = self
             .backlog
             .get_or_insert_with(|| Backlog::open(&self.files));
         for job in self.jobs.drain(..) {
             match job {
-                VolumeJob::SaveBallot(ballot) => {
-                    self.ballot = ballot;
-                    replica.take_volume_event(VolumeEvent::BallotSaved);
+                VolumeJob::SaveHardState(hard_state) => {
+                    self.hard_state = hard_state;
+                    replica.handle_volume_event(VolumeEvent::HardStateSaved);
                 }
                 VolumeJob::Backlog(job) => {
                     if let Some(piece) = backlog.carry_out(job, &mut self.files) {
-                        replica.take_volume_event(VolumeEvent::Read(piece));
+                        replica.handle_volume_event(VolumeEvent::Read(piece));
                     }
                 }
             }

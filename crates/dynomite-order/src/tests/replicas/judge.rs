@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dynomite_protocol::order::EntryId;
 
+use super::extension::Inert;
 use super::store::{ERROR, LOST, ListStore, Lists};
 use crate::{Cursor, Operation, ReadError, Replica};
 
@@ -25,7 +26,7 @@ pub(super) fn require(holds: bool, otherwise: Violation) -> Result<(), Violation
 }
 
 /// Whether the replica claims that its store has exactly the entries of its position.
-pub(super) fn is_settled(replica: &Replica<ListStore>) -> bool {
+pub(super) fn is_settled(replica: &Replica<ListStore, Inert>) -> bool {
     let keys = [[0].as_slice(), &[1]].map(Bytes::from_static);
     replica.store().is_settled() && !keys.iter().any(|key| replica.doubts(key))
 }
@@ -109,7 +110,10 @@ impl Judge {
         Ok(())
     }
 
-    pub(super) fn check_replica(&mut self, replica: &Replica<ListStore>) -> Result<(), Violation> {
+    pub(super) fn check_replica(
+        &mut self,
+        replica: &Replica<ListStore, Inert>,
+    ) -> Result<(), Violation> {
         let lists = &replica.store().lists;
         if let Some(position) = replica.position().filter(|_| is_settled(replica)) {
             if let Some(known) = self.stores.get(&position.entry()) {
@@ -126,7 +130,7 @@ impl Judge {
         self.read_from(replica)
     }
 
-    fn read_from(&mut self, replica: &Replica<ListStore>) -> Result<(), Violation> {
+    fn read_from(&mut self, replica: &Replica<ListStore, Inert>) -> Result<(), Violation> {
         let Some((reader, position)) = replica
             .reader()
             .zip(replica.position())

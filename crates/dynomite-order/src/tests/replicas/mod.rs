@@ -2,15 +2,17 @@
 
 mod datacenters;
 mod disk;
+mod extension;
 mod judge;
 mod rejections;
+mod slowness;
 mod store;
 mod world;
 
 use self::judge::Violation;
 use self::world::{FAILOVER, Fault, World};
 use super::{is_long_run, seeds};
-use crate::{Protection, identify};
+use crate::{Membership, Protection, identify};
 
 /// Faults, each with the rounds until the next.
 type Schedule = Vec<(Fault, u32)>;
@@ -120,6 +122,28 @@ fn a_stalled_candidate_does_not_win_with_the_votes_of_a_later_term() -> Result<(
             world.run(FAILOVER)?;
             world.recover()?;
         }
+    }
+    Ok(())
+}
+
+/// Two voters remain, and only one of them votes.
+#[test]
+fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<(), Violation> {
+    let mut world = World::new(3, None);
+    world.inject(Fault::Isolate(0));
+    assert!(
+        (0..FAILOVER)
+            .any(|_| world.run(1).is_ok() && world.replica(1).view().election.is_candidate())
+    );
+    let membership = Membership {
+        votes: false,
+        voters: 2,
+        ..world.membership(1)
+    };
+    world.replica(1).set_membership(membership);
+    for _ in 0..FAILOVER {
+        world.run(1)?;
+        assert_eq!(world.replica(1).elected_term(), None);
     }
     Ok(())
 }

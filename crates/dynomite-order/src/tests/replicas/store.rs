@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use crate::{
     CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, Requester, Store, StoreEvent,
@@ -71,9 +71,9 @@ impl Dialect for Pairs {
 
 #[derive(Clone)]
 enum Job {
-    Attach(u64),
+    Attach(LogIndex),
     Enter(StorePhase),
-    Feed(Vec<u8>, u64, Marking),
+    Feed(Vec<u8>, LogIndex, Marking),
     Batch(Vec<(Bytes, Option<Requester>)>),
     Dump(u64, Vec<Bytes>),
 }
@@ -81,15 +81,16 @@ enum Job {
 #[derive(Clone, Default)]
 pub(super) struct ListStore {
     pub(super) lists: Lists,
-    bookmark: Option<Bytes>,
+    applied_position: Option<Bytes>,
     phase: StorePhase,
-    applied: u64,
+    applied: LogIndex,
     batch: Vec<(Bytes, Option<Requester>)>,
     batch_is_quorum: bool,
     /// Its next effect loses its key.
     pub(super) loses_key: bool,
     /// It rejects all of the next appends that it is fed at once, as a store aborts a transaction.
     pub(super) aborts: bool,
+    pub rank: u64,
     jobs: Vec<Job>,
     events: VecDeque<StoreEvent>,
 }
@@ -106,7 +107,7 @@ impl ListStore {
     pub(super) fn saved(&self) -> Self {
         Self {
             lists: self.lists.clone(),
-            bookmark: self.bookmark.clone(),
+            applied_position: self.applied_position.clone(),
             ..Self::default()
         }
     }
@@ -153,8 +154,8 @@ impl ListStore {
                 Job::Feed(effects, number, marking) => {
                     match marking {
                         Marking::Keep => {}
-                        Marking::Set(text) => self.bookmark = Some(text),
-                        Marking::Remove => self.bookmark = None,
+                        Marking::Set { text, .. } => self.applied_position = Some(text),
+                        Marking::Remove => self.applied_position = None,
                     }
                     self.apply(&effects);
                     self.applied = number;
@@ -205,7 +206,14 @@ impl Store for ListStore {
     }
 
     fn health(&self) -> StoreHealth {
-        StoreHealth::default()
+        StoreHealth {
+            rank: self.rank,
+            ..StoreHealth::default()
+        }
+    }
+
+    fn awaited_answer(&self) -> Option<u64> {
+        None
     }
 
     fn is_idle(&self) -> bool {
@@ -222,7 +230,7 @@ impl Store for ListStore {
 
     fn tick(&mut self, _: bool) {}
 
-    fn attach(&mut self, applied: u64) {
+    fn attach(&mut self, applied: LogIndex) {
         (self.phase, self.jobs) = (StorePhase::Attaching, vec![Job::Attach(applied)]);
     }
 
@@ -235,7 +243,7 @@ impl Store for ListStore {
         self.phase = StorePhase::Demoting;
     }
 
-    fn finish_demotion(&mut self, _: Now, last: u64) {
+    fn finish_demotion(&mut self, _: Now, last: LogIndex) {
         if self.is_idle() && !self.has_events() {
             self.attach(last);
         }
@@ -250,20 +258,20 @@ impl Store for ListStore {
         (self.phase, self.jobs) = (StorePhase::Detached, Vec::new());
     }
 
-    fn feed(&mut self, effects: Vec<Bytes>, number: u64, marking: Marking) {
+    fn feed(&mut self, effects: Vec<Bytes>, number: LogIndex, marking: Marking) {
         self.jobs.push(Job::Feed(effects.concat(), number, marking));
     }
 
-    fn read_bookmark(&mut self) {
+    fn read_applied_position(&mut self) {
         self.events
-            .push_back(StoreEvent::Bookmark(self.bookmark.clone()));
+            .push_back(StoreEvent::AppliedPosition(self.applied_position.clone()));
     }
 
-    fn applied(&self) -> Option<u64> {
+    fn applied(&self) -> Option<LogIndex> {
         (self.phase == StorePhase::Following).then_some(self.applied)
     }
 
-    fn rewind_to(&mut self, number: u64) {
+    fn rewind_to(&mut self, number: LogIndex) {
         self.applied = self.applied.min(number);
     }
 

@@ -7,10 +7,11 @@ use dynomite_protocol::home::{DatacenterId, HomeWish};
 use dynomite_protocol::order::{BacklogSize, OrderFacts, OrderPosition, OrderRole, OrderWish};
 
 use super::disk::Disk;
+use super::extension::Inert;
 use super::judge::{Judge, Violation, is_settled, require};
 use super::store::{ListStore, Lists};
-use crate::limits::TICK;
-use crate::now::millis;
+use crate::interface::millis;
+use crate::limits::{SECOND, TICK};
 use crate::{
     Beginning, CallerId, Config, Member, Membership, Message, Now, Output, PeerId, Protection,
     Replica, Reply, Store as _, Waiter,
@@ -22,12 +23,13 @@ const ROUNDS_PER_TICK: u32 = 2;
 pub(super) const FAILOVER: u32 = 40 * ROUNDS_PER_TICK;
 
 const CONFIG: Config = Config {
-    wish: Some(OrderWish {
+    desired: Some(OrderWish {
         wait: None,
         backlog: BacklogSize::OnVolume(1 << 20),
         yields: false,
         home: None,
         local_writes: None,
+        is_durable: false,
     }),
     is_opposed: false,
     timeout: Duration::from_secs(5),
@@ -76,7 +78,7 @@ struct Connection {
 
 #[derive(Clone)]
 struct Node {
-    replica: Replica<ListStore>,
+    replica: Replica<ListStore, Inert>,
     is_frozen: bool,
     incoming: Vec<Connection>,
     disk: Option<Disk>,
@@ -104,11 +106,11 @@ impl Node {
     /// A process that has begun to stop does not come back.
     fn configure(&mut self, config: Config) {
         if !self.replica.config().leaves {
-            let wish = config.wish.map(|it| OrderWish {
+            let desired = config.desired.map(|it| OrderWish {
                 home: self.home,
                 ..it
             });
-            self.replica.configure(Config { wish, ..config });
+            self.replica.configure(Config { desired, ..config });
         }
     }
 }
@@ -172,27 +174,31 @@ impl World {
         world
     }
 
-    fn start(&mut self, index: usize) -> Replica<ListStore> {
+    fn start(&mut self, index: usize) -> Replica<ListStore, Inert> {
         self.starts += 1;
         let mut replica = Replica::new(self.starts, ListStore::default(), CONFIG.timeout);
         replica.set_time(self.now());
-        let member = |other| Member {
-            id: peer(other),
-            rack: other.to_string(),
-            votes: true,
-        };
-        replica.set_membership(Membership {
-            datacenter: self.datacenter,
-            peers: self.others(index).map(member).collect(),
-            votes: true,
-            voters: self.size,
-            preference: index as u64,
-        });
+        replica.set_membership(self.membership(index));
         replica.configure(CONFIG);
         if let Some(protection) = self.without {
             replica.take_out(protection);
         }
         replica
+    }
+
+    pub(super) fn membership(&self, index: usize) -> Membership {
+        let member = |other| Member {
+            id: peer(other),
+            rack: other.to_string(),
+            votes: true,
+        };
+        Membership {
+            datacenter: self.datacenter,
+            peers: self.others(index).map(member).collect(),
+            votes: true,
+            voters: self.size,
+            preference: index as u64,
+        }
     }
 
     pub(super) fn others(&self, index: usize) -> impl Iterator<Item = usize> + use<> {
@@ -203,12 +209,22 @@ impl World {
         self.size
     }
 
-    pub(super) fn replica(&mut self, index: usize) -> &mut Replica<ListStore> {
+    pub(super) fn replica(&mut self, index: usize) -> &mut Replica<ListStore, Inert> {
         &mut self.nodes[index].replica
     }
 
     pub(super) fn is_frozen(&self, index: usize) -> bool {
         self.nodes[index].is_frozen
+    }
+
+    /// For so many seconds, a replica runs only in one tick of nine.
+    pub(super) fn throttle(&mut self, index: usize, seconds: u32) -> Result<(), Violation> {
+        for tick in 0..seconds * SECOND {
+            self.nodes[index].is_frozen = !tick.is_multiple_of(9);
+            self.run(ROUNDS_PER_TICK)?;
+        }
+        self.nodes[index].is_frozen = false;
+        Ok(())
     }
 
     pub(super) fn name_home(&mut self, index: usize, home: Option<HomeWish>) {

@@ -1,6 +1,5 @@
 //! Which replicas count as behind, by the numbers of their coordinators.
 
-use dynomite_api::contract::Source;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use proptest::prelude::*;
 

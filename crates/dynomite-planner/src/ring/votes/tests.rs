@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use crate::fake_cluster::{FakeCluster, targets};
 use crate::observed::Seen;
 use crate::plan::{Action, StepName};
-use crate::safety::{self, LeaveRefusal};
-use crate::wait::Wait;
+use crate::wait::{LeaveRefusal, Wait};
+use crate::{objects, safety};
 
 const A: &str = "ring-a-0";
 const B: &str = "ring-b-0";
@@ -95,8 +95,7 @@ fn a_drain_takes_no_voter_while_a_ready_replica_has_no_vote() {
         let mut world = FakeCluster::in_one_order(3, 2);
         change(world.order_of(B));
         world.tick();
-        let budgets =
-            world.in_pass(|it| crate::objects::disruption_budgets(it.cluster, it.ring, 0));
+        let budgets = world.in_pass(|it| objects::disruption_budgets(it.cluster, it.ring, 0));
         let least: Vec<_> = budgets
             .into_iter()
             .filter_map(|it| it.spec?.min_available)
@@ -200,7 +199,8 @@ fn no_store_is_upgraded_that_may_have_more_than_its_leader() {
             .position
             .get_or_insert_default()
             .elected
-            .number = 9;
+            .number
+            .0 = 9;
     };
     assert_eq!(roll_of_the_store(&[B, C], is_ahead), [A]);
     assert_eq!(

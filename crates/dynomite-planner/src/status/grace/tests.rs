@@ -1,14 +1,11 @@
 //! The status stays ready while the operator briefly cannot reach the nodes.
 
-use dynomite_api::contract::{Finding, NodePhase, Unproven};
+use dynomite_api::contract::{Bookmark, Finding, NodePhase, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
-use jiff::SignedDuration;
 
 use super::*;
 use crate::fake_cluster::FakeCluster;
-use crate::observed::Seen;
-use crate::plan::Outcome;
-use crate::status::status;
+use crate::status::{Outcome, status};
 
 /// How long a ring may need to heal without help.
 const HEALED: SignedDuration = SignedDuration::from_secs(15);
@@ -215,11 +212,13 @@ fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
     };
     report.phase = NodePhase::Failed;
     reason.clone_into(&mut report.reason);
-    "copying ring-b-0: its name is not found; accept the loss".clone_into(&mut report.message);
+    "copying ring-b-0: its name is not found, or accept the loss of what only they had"
+        .clone_into(&mut report.message);
     report.unproven = Some(Unproven {
         since: report.at - SignedDuration::from_secs(seconds),
         permission: None,
         account: None,
+        bookmark: Bookmark::Absent,
     });
     Operator::default().pass(&mut world)
 }
@@ -234,6 +233,15 @@ fn a_node_has_not_failed_while_its_donors_may_still_be_starting() {
     let text = serde_json::to_string(&status).expect("serialises");
     assert!(!text.contains("NodeFailed"), "{text}");
     assert!(!text.contains("accept the loss"), "{text}");
+}
+
+#[test]
+fn a_failed_copy_offers_no_loss_even_if_an_older_sidecar_does() {
+    let text = serde_json::to_string(&without_donor(0, "StreamBroken")).expect("serialises");
+    assert!(
+        text.contains("is not found") && !text.contains("loss"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -8,9 +8,8 @@ use jiff::SignedDuration;
 
 use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
-use crate::plan::Outcome;
 use crate::status::grace::GracePeriods;
-use crate::status::status;
+use crate::status::{Outcome, status};
 
 const A: &str = "ring-a-0";
 const B: &str = "ring-b-0";
@@ -107,7 +106,7 @@ fn a_slow_request_is_an_outage_only_if_writes_wait_for_its_store() {
 }
 
 #[test]
-fn a_wait_for_admission_is_an_outage_with_its_end_and_its_command() {
+fn a_wait_for_admission_is_an_outage_with_its_end_and_offers_no_loss() {
     let mut watch = WatchedRing::without_admission(Some(75));
     let status = watch.lasting();
     assert_eq!(available(&status), ("False", "AwaitingAdmission"));
@@ -116,15 +115,10 @@ fn a_wait_for_admission_is_an_outage_with_its_end_and_its_command() {
     assert_eq!((token.headroom, &token.voters), (-1, &vec![A.to_owned()]));
     let end = watch.world.now + SignedDuration::from_secs(225);
     assert_eq!(token.wait_ends_at.as_ref().map(|it| it.0), Some(end));
-    for words in [
-        B,
-        C,
-        &end.to_string(),
-        "kubectl patch",
-        r#""waitSeconds":0"#,
-    ] {
+    for words in [B, C, &end.to_string(), "unavailable.md"] {
         assert!(message(&status).contains(words), "{}", message(&status));
     }
+    assert!(!message(&status).contains("kubectl"));
     // Reports are up to a second old, and the engine counts whole seconds.
     watch.world.order_of(A).unheard_seconds = Some(78);
     assert_eq!(watch.after(4), status);
@@ -157,7 +151,24 @@ fn a_wait_without_an_end_asks_a_person() {
     let status = watch.lasting();
     assert_eq!(status.phase, Some(ClusterPhase::Stalled));
     assert_eq!(status.tokens[0].wait_ends_at, None);
+    assert!(!message(&status).contains("kubectl"), "it may still return");
+    watch.world.order_of(A).unheard_seconds = Some(300);
+    let status = watch.after(0);
+    assert!(message(&status).contains("lose the writes that only it has"));
     assert!(message(&status).contains(r#""afterwards":"Serve""#));
+}
+
+#[test]
+fn no_timer_ends_the_wait_of_a_durable_ring() {
+    let mut watch = WatchedRing::without_admission(Some(75));
+    watch.world.ask_for_disk();
+    let status = watch.lasting();
+    assert_eq!(status.tokens[0].wait_ends_at, None);
+    assert!(!message(&status).contains("kubectl"), "it may still return");
+    watch.world.order_of(A).unheard_seconds = Some(300);
+    let status = watch.after(0);
+    assert_eq!(status.phase, Some(ClusterPhase::Stalled));
+    assert!(message(&status).contains(r#"{"durability":"Memory"},"recovery""#));
 }
 
 #[test]
@@ -195,6 +206,22 @@ fn an_election_is_no_outage_unless_it_lasts_or_requests_fail() {
         );
         let ready = condition(&status.conditions, ConditionType::Ready).expect("it is set");
         assert_eq!(ready.status, "False");
+    }
+}
+
+#[test]
+fn the_time_of_a_failover_stays_in_the_status() {
+    let mut watch = WatchedRing::new();
+    watch.world.order_of(A).role = OrderRole::Follower;
+    watch.world.order_of(B).role = OrderRole::Leader;
+    for node in [A, B, C] {
+        watch.world.order_of(node).leader = "b".to_owned();
+    }
+    let seen_at = watch.world.now + SignedDuration::from_secs(5);
+    for _ in 0..2 {
+        let token = watch.after(5).tokens.remove(0);
+        assert_eq!(token.leader.as_deref(), Some(B));
+        assert_eq!(token.leader_since.map(|it| it.0), Some(seen_at));
     }
 }
 
@@ -254,7 +281,7 @@ fn load_changes_no_status_and_a_lasting_lag_is_named() {
     assert_eq!(calm.tokens[0].voters, [A, B, C]);
     for round in 0..20 {
         let position = watch.world.order_of(B).position.get_or_insert_default();
-        (position.last, position.level) = (round * 1000, round % 2 == 0);
+        (position.last.0, position.level) = (round * 1000, round % 2 == 0);
         assert_eq!(watch.after(5), calm);
     }
     assert_eq!(watch.after(10).tokens[0].behind, [B]);

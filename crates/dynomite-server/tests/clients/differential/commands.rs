@@ -11,6 +11,7 @@ pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
         "no store has these commands",
     ),
     ("readonly readwrite", "Redis refuses them outside a cluster"),
+    ("wait waitaof", "a bare store has no replicas"),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

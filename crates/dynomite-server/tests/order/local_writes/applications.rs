@@ -1,4 +1,4 @@
-//! A session store and a rate limiter of `tests/applications` run in both datacenters at once.
+//! Caches, a session store and a rate limiter of `tests/applications` run in both datacenters at once.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -59,10 +59,19 @@ impl Application {
 
 #[test]
 fn sessions_and_rate_limits_work_on_both_sides_of_a_partition_in_long_runs() {
+    run_through_a_partition(&["express-session", "rack-attack"]);
+}
+
+#[test]
+fn djangos_caches_act_in_a_partition_as_the_manual_says_in_long_runs() {
+    run_through_a_partition(&["django"]);
+}
+
+fn run_through_a_partition(names: &[&str]) {
     let Some(both) = start_in_long_runs() else {
         return;
     };
-    for name in ["express-session", "rack-attack"] {
+    for name in names {
         let mut application = Application::start(name, &both);
         application.wait_for("halfway");
         settle(&both);

@@ -74,8 +74,10 @@ const HOME_IS_EARLIER: &[Conflict] = &[
 const BRIEF: &str = "4000";
 
 /// Writes are compared by the millisecond.
+const LATER: Duration = Duration::from_millis(3);
+
 pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
-    std::thread::sleep(Duration::from_millis(3));
+    std::thread::sleep(LATER);
     ask(client, requests)
 }
 
@@ -105,22 +107,28 @@ fn conflicts() -> Vec<(usize, [String; 5])> {
 
 #[test]
 fn each_conflict_ends_as_the_manual_says() {
+    // All writes must be done before `BRIEF` has passed, so they go in a few pipelines.
+    let _alone = dynomite_rig::alone();
     let conflicts = conflicts();
     for program in stores() {
         let both = start_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         let mut sides = clients(&both);
-        for (_, [before, ..]) in &conflicts {
-            ask(&mut sides[1], before);
-        }
+        let before: Vec<_> = conflicts.iter().map(|(_, row)| &*row[0]).collect();
+        sides[1].ask_text(&before.join("; "));
         ask(
             &mut sides[1],
             &format!("SET session 1 PX {BRIEF}; SET window 5 PX {BRIEF}"),
         );
         both.wait_until_equal();
         both.cut();
-        for (first, [_, earlier, later, ..]) in &conflicts {
-            ask(&mut sides[*first], earlier);
-            ask_later(&mut sides[1 - first], later);
+        for first in [0, 1] {
+            let column = |at: usize| {
+                let rows = conflicts.iter().filter(|it| it.0 == first);
+                rows.map(|it| &*it.1[at]).collect::<Vec<_>>().join("; ")
+            };
+            sides[first].ask_text(&column(1));
+            std::thread::sleep(LATER);
+            sides[1 - first].ask_text(&column(2));
         }
         assert_eq!(ask(&mut sides[0], "EXPIRE session 900; INCR window"), "6");
         eventually("the brief keys have expired", || {

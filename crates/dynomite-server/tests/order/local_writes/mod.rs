@@ -4,6 +4,7 @@ mod applications;
 mod commands;
 mod conflicts;
 mod faults;
+mod lifetimes;
 mod load;
 mod older_home;
 

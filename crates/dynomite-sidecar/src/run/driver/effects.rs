@@ -15,9 +15,10 @@ use crate::run::disk_task::WriteRequest;
 use crate::run::donor_task::DonorCommand;
 use crate::run::engine_task::EngineCommand;
 use crate::run::kept_files;
+use crate::run::start_task::LaunchRequest;
 use crate::run::unloadable_files::set_aside;
 use crate::store::{StoreCommand, sockets};
-use crate::{launch, tunnel};
+use crate::tunnel;
 
 impl Driver {
     /// Carries out one effect. Some effects have an immediate result.
@@ -38,8 +39,11 @@ impl Driver {
                 return Some(Event::Rendered(outcome));
             }
             NodeEffect::Start(ProcessName::Store) => return self.start_store(),
-            NodeEffect::Start(name) => self.launcher(name).start(),
-            NodeEffect::Stop { process, grace } => self.launcher(process).stop(grace),
+            NodeEffect::Start(ProcessName::Engine) => self.engine_launcher.start(),
+            NodeEffect::Stop { process, grace } => match process {
+                ProcessName::Store => self.ask_store_launcher(LaunchRequest::Stop(grace)),
+                ProcessName::Engine => self.engine_launcher.stop(grace),
+            },
             NodeEffect::Withdraw => self.withdraw(),
             NodeEffect::OpenStream => self.gate.open(),
             NodeEffect::EndProviding => self.gate.plays(None),
@@ -80,7 +84,7 @@ impl Driver {
         let outlived = self.life.has_outlived_files();
         match disk::before_store_starts(&self.site, self.store(), outlived) {
             Ok(written) => {
-                self.store_launcher.start();
+                self.ask_store_launcher(LaunchRequest::Start(self.desired.clone()?));
                 written.map(Event::FilesFound)
             }
             Err(error) => {
@@ -180,10 +184,10 @@ impl Driver {
             .unwrap_or_default()
     }
 
-    fn launcher(&self, name: ProcessName) -> &launch::LauncherClient {
-        match name {
-            ProcessName::Store => &self.store_launcher,
-            ProcessName::Engine => &self.engine_launcher,
+    /// The lifecycle repeats a request that has no effect.
+    fn ask_store_launcher(&self, request: LaunchRequest) {
+        if self.store_launches.try_send(request).is_err() {
+            tracing::warn!("the store waits until its files are read: check the data volume");
         }
     }
 }

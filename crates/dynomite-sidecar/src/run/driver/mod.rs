@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
-    Beginning, CommandId, CopyRefusal, DataSight, Event, Lifecycle, ProcessName, StoreObservation,
-    WhichData, accept, keep_access, room_for_copy,
+    Beginning, CommandId, CopyRefusal, DataObservation, Event, Lifecycle, ProcessName,
+    StoreObservation, WhichData, accept, keep_access, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
@@ -26,6 +26,7 @@ use super::disk::{self, DiskError};
 use super::disk_task::{self, WriteRequest};
 use super::donor_task::{self, DonorCommand, PeerAccess};
 use super::engine_task::{self, EngineCommand};
+use super::start_task::{self, LaunchRequest};
 use super::store_task;
 use super::tasks::Inbox;
 use super::unreadable_record::load_record;
@@ -85,7 +86,7 @@ pub(super) struct Driver {
     life: Lifecycle,
     received_inputs: mpsc::Receiver<Input>,
     events: mpsc::Receiver<Event>,
-    store_launcher: launch::LauncherClient,
+    store_launches: mpsc::Sender<LaunchRequest>,
     engine_launcher: launch::LauncherClient,
     store_commands: mpsc::Sender<(CommandId, StoreCommand)>,
     engine_commands: mpsc::Sender<(CommandId, EngineCommand)>,
@@ -93,7 +94,7 @@ pub(super) struct Driver {
     gate: Arc<Gate>,
     services: Services,
     /// The state of a restore's staged data and rollback file, as last sent to the lifecycle.
-    data: (DataSight, DataSight),
+    data: (DataObservation, DataObservation),
     disk_requests: mpsc::Sender<WriteRequest>,
     paces: Paces,
     view: watch::Sender<SidecarView>,
@@ -128,6 +129,9 @@ impl Driver {
         let launcher = |name: ProcessName| {
             launch::LauncherClient::spawn(name, site.launcher_socket(name), inputs.clone())
         };
+        let (store_launches, requests) = mpsc::channel(QUEUE);
+        let of_store = launcher(ProcessName::Store);
+        tokio::spawn(start_task::attend(Arc::clone(&site), of_store, requests));
         let (to_driver, events) = mpsc::channel(QUEUE);
         let paces = Paces::new(&life);
         let desired = desired.map(Arc::new);
@@ -159,6 +163,8 @@ impl Driver {
             to_driver.clone(),
         ));
         tokio::spawn(volume_task::keep_up(Arc::clone(&site), view.subscribe()));
+        let sockets = launch::sockets_dir(&site.run_dir);
+        tokio::spawn(launch::shortage::attend(sockets, to_driver.clone()));
         let gate = Arc::clone(&reach.gate);
         let (donor_commands, commands) = mpsc::channel(QUEUE);
         let shown = view.subscribe();
@@ -172,7 +178,7 @@ impl Driver {
         let mut driver = Self {
             phase: (life.outline(clock.now()).phase, clock.now()),
             mark: desired.as_deref().map(DesiredMark::of),
-            store_launcher: launcher(ProcessName::Store),
+            store_launches,
             engine_launcher: launcher(ProcessName::Engine),
             site,
             clock,
@@ -184,7 +190,7 @@ impl Driver {
             donor_commands,
             gate,
             services,
-            data: (DataSight::Missing, DataSight::Missing),
+            data: (DataObservation::Missing, DataObservation::Missing),
             disk_requests,
             paces,
             view,
@@ -269,6 +275,7 @@ impl Driver {
                 }
             }
             Input::NotReadySeen => self.handle(Event::NotReadySeen),
+            Input::OutOfMemory => self.handle(Event::SidecarOutOfMemory),
             Input::Terminate => self.handle(Event::Terminate),
         }
     }
@@ -407,6 +414,7 @@ impl Driver {
             serves_seeds: self.life.may_serve_seeds(),
             store_socket: sockets::current(&self.site),
             operator_heard_at: self.operator_heard_at,
+            started_at: self.view.borrow().started_at,
         };
         self.paces.update(&self.life, &view.report);
         if self.view.borrow().report.copies != view.report.copies {

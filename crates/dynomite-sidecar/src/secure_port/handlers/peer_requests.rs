@@ -1,7 +1,7 @@
 //! The answers to other nodes: copies of the store, cuts, comparisons, and the engine's facts.
 
 use dynomite_api::contract::{COMPARE_BODY_MAX, UPGRADE_REPLICATION};
-use dynomite_lifecycle::CutSight;
+use dynomite_lifecycle::CutObservation;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use hyper::{HeaderMap, Request, StatusCode};
@@ -65,8 +65,8 @@ impl SecureServer {
     pub(super) async fn cut(self, headers: &HeaderMap, identity: &CallerRole) -> Handled {
         self.grant(headers, identity).await?;
         match engine::read_cut(self.addresses.admin).await {
-            Ok(CutSight::Cut(cut)) => Ok(http::json(StatusCode::OK, &*cut)),
-            Ok(CutSight::Unnumbered { why }) => {
+            Ok(CutObservation::Cut(cut)) => Ok(http::json(StatusCode::OK, &*cut)),
+            Ok(CutObservation::Unnumbered { why }) => {
                 let remedy = "copy without numbers; that is not exact";
                 Err(refusal(StatusCode::NOT_IMPLEMENTED, why, remedy))
             }

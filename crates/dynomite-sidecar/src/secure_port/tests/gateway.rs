@@ -156,6 +156,43 @@ async fn a_channel_is_relayed_and_redialled_until_its_link_ends() {
 }
 
 #[tokio::test]
+async fn a_new_ca_is_reported_before_the_link_is_interrupted() {
+    let (rings, near_engine) = (Rings::new(), listen(0));
+    assert!(
+        rings
+            .client()
+            .distrust(&rings.near.links[0])
+            .await
+            .is_none()
+    );
+    let own = credentials(&rings.near_ca, CN_NODE);
+    let dialer = Dialer::new(near_engine.local_addr().unwrap());
+    let (_view, shown) = watch::channel(view(rings.near.clone()));
+    tokio::spawn(dialer.clone().attend(PeerClient::new(own.clone()), shown));
+    let (mut far, _) = soon(rings.far_engine.accept()).await.unwrap();
+    let (mut near, _) = soon(near_engine.accept()).await.unwrap();
+    receive(&mut far, "@near\n").await;
+    receive(&mut near, "@far\n").await;
+
+    let dir = tempfile::tempdir().unwrap();
+    Authority::new().files(dir.path(), CN_NODE);
+    own.refresh(dir.path(), None);
+    let traffic = async {
+        while dialer.errors().is_empty() {
+            near.write_all(b"there").await.unwrap();
+            receive(&mut far, "there").await;
+            far.write_all(b"back").await.unwrap();
+            receive(&mut near, "back").await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_mins(1), traffic)
+        .await
+        .unwrap();
+    assert!(dialer.errors()["far"].starts_with(DatacenterLink::DISTRUST));
+}
+
+#[tokio::test]
 async fn a_linked_node_copies_a_replica_until_its_link_ends() {
     let rings = Rings::new();
     let (client, donor) = (rings.client(), Donor::in_datacenter("far", 0));
@@ -173,7 +210,7 @@ async fn a_linked_node_copies_a_replica_until_its_link_ends() {
     let (mut store, _) = rings.far_store.accept().await.unwrap();
     assert!(matches!(
         client.cut(&donor, &ask).await,
-        Ok(CutSight::Unnumbered { .. })
+        Ok(CutObservation::Unnumbered { .. })
     ));
     store.write_all(b"data").await.unwrap();
     receive(&mut stream, "data").await;

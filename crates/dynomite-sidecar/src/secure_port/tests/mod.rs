@@ -16,7 +16,7 @@ use dynomite_api::contract::{
     CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CutPoint, Donor, NodeReport, Peer,
     Source, Wish,
 };
-use dynomite_lifecycle::{CopyRefusal, CutSight, DesiredRefusal, ProcessCall};
+use dynomite_lifecycle::{CopyRefusal, CutObservation, DesiredRefusal, ProcessCall};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;

@@ -141,7 +141,10 @@ async fn a_peer_that_may_copy_gets_a_cut() {
     };
     // Netflix's engine answers every path.
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
-    assert!(matches!(sight, CutSight::Unnumbered { .. }), "{sight:?}");
+    assert!(
+        matches!(sight, CutObservation::Unnumbered { .. }),
+        "{sight:?}"
+    );
     let cut = CutPoint {
         replication_id: "r1".to_owned(),
         offset: 1000,
@@ -150,7 +153,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
     };
     says("/cut", 200, &serde_json::to_string(&cut).unwrap());
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
-    assert_eq!(sight, CutSight::Cut(Box::new(cut)));
+    assert_eq!(sight, CutObservation::Cut(Box::new(cut)));
     // A temporary refusal, then a refusal because the engine does not number writes.
     says("/cut", 409, "the store is not connected\n");
     says("/info", 200, r#"{"received": {}}"#);
@@ -163,7 +166,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
     says("/info", 200, r#"{"received": null}"#);
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
     let why = "the store is not connected".to_owned();
-    assert_eq!(sight, CutSight::Unnumbered { why });
+    assert_eq!(sight, CutObservation::Unnumbered { why });
     let stranger = ReplicationAsk {
         cluster_uid: "other".to_owned(),
         ..ask()

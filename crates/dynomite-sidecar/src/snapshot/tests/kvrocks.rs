@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{BucketAnswer, RestoreOrder, RestoreState, StoreKind};
-use dynomite_lifecycle::{DataSight, WhichData};
+use dynomite_lifecycle::{DataObservation, WhichData};
 use dynomite_rig::stores;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
@@ -163,7 +163,7 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
         .snapshots
         .save_previous(StoreKind::Kvrocks, "r".to_owned());
     until("it is saved", || {
-        matches!(target.snapshots.previous(), DataSight::Ready { .. })
+        matches!(target.snapshots.previous(), DataObservation::Ready { .. })
     })
     .await;
     for _ in 0..2 {

@@ -7,7 +7,7 @@ use dynomite_api::contract::{
     RestorePart, RestoreState, TokenRange,
 };
 use dynomite_bucket::FailureReason;
-use dynomite_lifecycle::DataSight;
+use dynomite_lifecycle::DataObservation;
 use dynomite_rig::stores;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Summary, Verifier};
@@ -177,10 +177,14 @@ async fn a_store_without_data_takes_a_backup_as_it_comes_and_none_that_was_chang
     assert!(bench.restore_files().is_empty(), "nothing is on the disk");
     assert!(matches!(
         bench.snapshots.staged(true),
-        DataSight::Ready { .. }
+        DataObservation::Ready { .. }
     ));
     let next = bench.snapshots.staged(false);
-    assert_eq!(next, DataSight::Missing, "for an attempt that is staged");
+    assert_eq!(
+        next,
+        DataObservation::Missing,
+        "for an attempt that is staged"
+    );
     bench.server.fails(Act::Get, Fault::Cut, 2);
     let (store, _) = copies(&bench, "master_link_status:up").await;
     let digest: String = store.ask(&[b"DEBUG", b"DIGEST"]);

@@ -4,7 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use dynomite_api::contract::Bookmark;
 use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::store::Info;
 use redis::{Cmd, RedisResult};
 
@@ -27,11 +29,19 @@ impl StoreClient for Client {
         self.look().await.unwrap_or_else(|error| miss(&error))
     }
 
+    async fn bookmark(&mut self) -> Bookmark {
+        let list = command(
+            "FUNCTION",
+            &["LIST", "LIBRARYNAME", BOOKMARK_KEY, "WITHCODE"],
+        );
+        self.store.bookmark(redis::pipe().add_command(list)).await
+    }
+
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
         match command {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
             // The engine writes to a primary.
-            StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.detach().await),
+            StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.end_copy().await),
             StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => Event::Failed(
                 id,
@@ -72,6 +82,13 @@ impl Client {
             Err(error) if is_reply(&error) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// The sync comes first, because the node may count as soon as its store is seen as a primary.
+    async fn end_copy(&mut self) -> Result<(), StoreError> {
+        let synced = files::sync_copy(self.store.site().store_dir()).await;
+        synced.map_err(redis::RedisError::from)?;
+        self.detach().await
     }
 
     async fn detach(&mut self) -> Result<(), StoreError> {

@@ -1,7 +1,7 @@
 //! The facts that the lifecycle needs from the `INFO` of Kvrocks. Offsets are sequence numbers.
 
-use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole};
-use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
+use dynomite_api::contract::{Bookmark, StoreFacts, StoreMake, StoreRole};
+use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
 use dynomite_protocol::store::volume::is_nearly_full;
 
@@ -35,7 +35,7 @@ pub(super) fn store(
     run_id: String,
     empty: bool,
     complaint: Option<String>,
-) -> StoreSight {
+) -> StoreInfo {
     let offset = sequence(info).unwrap_or_default();
     // Only a replica loads while it listens. It names no role meanwhile.
     let loading = info.flag("loading") || info.text("role").is_empty();
@@ -47,7 +47,8 @@ pub(super) fn store(
     });
     let keys = estimated_keys(info).max(u64::from(!empty));
     let follows = link.is_some_and(|link| link.up);
-    StoreSight {
+    StoreInfo {
+        bookmark: Bookmark::Unread,
         facts: StoreFacts {
             run_id,
             version: info.version().to_owned(),
@@ -68,7 +69,7 @@ pub(super) fn store(
         // Without a link, nothing shows whose data the store has.
         replication_id: if follows { HISTORY } else { "" }.to_owned(),
         link,
-        ..StoreSight::default()
+        ..StoreInfo::default()
     }
 }
 
@@ -79,8 +80,8 @@ fn full_volume(info: &Info<'_>) -> Option<String> {
 }
 
 /// `refuses` is the donor's error reply to `PING`, if any.
-pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorSight> {
-    Some(DonorSight {
+pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObservation> {
+    Some(DonorObservation {
         run_id: String::new(),
         replication_id: HISTORY.to_owned(),
         offset: sequence(info)?,
@@ -90,6 +91,7 @@ pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorSig
         data_bytes: 0,
         refuses,
         accepted: None,
+        order: None,
     })
 }
 

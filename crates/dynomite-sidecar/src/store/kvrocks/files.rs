@@ -6,7 +6,8 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use dynomite_protocol::store::volume::reserve;
 
@@ -28,10 +29,12 @@ const CATCH_UP: Duration = Duration::from_hours(1);
 /// The limit of the text in which `RocksDB` describes its work. Its own limit is 3 GiB.
 const TEXT_LOG_BYTES: u64 = 16 << 20;
 
+/// The inode and the birth of the database's folder when all its files were synced. A copy replaces the folder.
+/// The upkeep and the client share this, because a large database takes longer than a command may.
+static SYNCED: Mutex<Option<(u64, Option<SystemTime>)>> = Mutex::new(None);
+
 pub(super) struct Files {
     directory: PathBuf,
-    /// The inode of the database's folder when all its files were synced. A copy replaces the folder.
-    synced: Option<u64>,
     copied_at: Option<Instant>,
 }
 
@@ -39,7 +42,6 @@ impl Files {
     pub(super) fn new(directory: PathBuf) -> Self {
         Self {
             directory,
-            synced: None,
             copied_at: None,
         }
     }
@@ -50,21 +52,10 @@ impl Files {
         unless_gone(self.sync()).and(trimmed)
     }
 
-    fn sync(&mut self) -> io::Result<()> {
-        let database = self.directory.join(DATABASE);
-        let folder = Some(fs::metadata(&database)?.ino());
-        for file in fs::read_dir(&database)? {
-            let path = file?.path();
-            if self.synced != folder || path.extension().is_some_and(|it| it == "log") {
-                unless_gone(File::open(path).and_then(|file| file.sync_data()))?;
-            }
-        }
-        File::open(database)?.sync_all()?;
-        if self.synced != folder {
-            File::open(&self.directory)?.sync_all()?;
-        }
-        self.synced = folder;
-        Ok(())
+    fn sync(&self) -> io::Result<()> {
+        sync_new_database(&self.directory)?;
+        let is_log = |path: &Path| path.extension().is_some_and(|it| it == "log");
+        sync_folder(&self.directory.join(DATABASE), is_log)
     }
 
     fn trim(&mut self) -> io::Result<()> {
@@ -112,6 +103,34 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// Brings a copy or a restored backup to the disk, unless the upkeep has done so.
+pub(super) async fn sync_copy(directory: PathBuf) -> io::Result<()> {
+    unless_gone(tokio::task::spawn_blocking(move || sync_new_database(&directory)).await?)
+}
+
+fn sync_new_database(directory: &Path) -> io::Result<()> {
+    let synced = || SYNCED.lock().unwrap_or_else(PoisonError::into_inner);
+    let database = directory.join(DATABASE);
+    let facts = fs::metadata(&database)?;
+    let folder = Some((facts.ino(), facts.created().ok()));
+    if *synced() != folder {
+        sync_folder(&database, |_| true)?;
+        File::open(directory)?.sync_all()?;
+        *synced() = folder;
+    }
+    Ok(())
+}
+
+fn sync_folder(folder: &Path, is_due: impl Fn(&Path) -> bool) -> io::Result<()> {
+    for file in fs::read_dir(folder)? {
+        let path = file?.path();
+        if is_due(&path) {
+            unless_gone(File::open(path).and_then(|file| file.sync_data()))?;
+        }
+    }
+    File::open(folder)?.sync_all()
 }
 
 /// The names of the checkpoint's files, between commas, if it has no records and is not about to go.
@@ -197,8 +216,6 @@ impl Room {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
     use super::*;
 
     #[test]
@@ -264,6 +281,20 @@ mod tests {
         }
         files.tend().unwrap();
         assert_eq!(bytes_below(&database), 7);
+    }
+
+    #[tokio::test]
+    async fn the_tables_of_a_copy_are_synced() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name| directory.path().join(name);
+        for folder in [DATABASE, PARTIAL_COPY] {
+            fs::create_dir(at(folder)).unwrap();
+        }
+        sync_copy(at("")).await.unwrap();
+        // This device refuses syncs, which makes a sync visible.
+        std::os::unix::fs::symlink("/dev/null", at(PARTIAL_COPY).join("000007.sst")).unwrap();
+        fs::rename(at(PARTIAL_COPY), at(DATABASE)).unwrap();
+        assert!(sync_copy(at("")).await.is_err());
     }
 
     #[test]

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::DonorSight;
+use dynomite_lifecycle::DonorObservation;
 use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
@@ -85,7 +85,7 @@ impl Store for Kvrocks {
         &self,
         site: &Site,
         begins_copy: &(dyn Fn() -> bool + Sync),
-    ) -> Result<DonorSight, DonorError> {
+    ) -> Result<DonorObservation, DonorError> {
         let (text, refuses) = resp::donor_info(site).await?;
         let info = Info::parse(&text);
         resp::check_release(site, &info, begins_copy).await?;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dynomite_api::contract::StoreSettings;
-use dynomite_lifecycle::{CommandId, Event, StoreObservation, StoreSight};
+use dynomite_lifecycle::{CommandId, Event, StoreInfo, StoreObservation};
 use dynomite_protocol::store::log;
 use dynomite_rig::{Store as Process, stores, usage};
 use tokio::net::TcpListener;
@@ -58,7 +58,7 @@ impl Node {
         Some(node)
     }
 
-    async fn restart(&mut self) -> StoreSight {
+    async fn restart(&mut self) -> StoreInfo {
         self.process.restart();
         self.until(|_| true).await
     }
@@ -67,7 +67,7 @@ impl Node {
         Kvrocks.client(Arc::clone(&self.site), Arc::clone(&self.gate))
     }
 
-    async fn until(&self, holds: impl Fn(&StoreSight) -> bool) -> StoreSight {
+    async fn until(&self, holds: impl Fn(&StoreInfo) -> bool) -> StoreInfo {
         let began = std::time::Instant::now();
         loop {
             match self.client().observe().await {

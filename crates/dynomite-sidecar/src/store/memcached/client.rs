@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use dynomite_lifecycle::{CommandId, Event, StoreObservation, StoreSight};
+use dynomite_lifecycle::{CommandId, Event, StoreInfo, StoreObservation};
 use tokio::net::UnixStream;
 
 use super::connection::{Connection, TIMEOUT};
@@ -27,7 +27,7 @@ impl Client {
     }
 
     /// Retries once on a new connection, because the old connection may belong to an earlier run.
-    async fn see(&mut self) -> io::Result<StoreSight> {
+    async fn see(&mut self) -> io::Result<StoreInfo> {
         if let Some(connection) = &mut self.connection
             && let Ok(stats) = Stats::read(connection).await
             // After a surplus reply, every later reply would be that of an earlier check.

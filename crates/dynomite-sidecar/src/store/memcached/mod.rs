@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::DonorSight;
+use dynomite_lifecycle::DonorObservation;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::{DonorError, FillWatch, Ping, Store, StoreClient};
@@ -63,7 +63,7 @@ impl Store for Memcached {
         &self,
         site: &Site,
         _begins_copy: &(dyn Fn() -> bool + Sync),
-    ) -> Result<DonorSight, DonorError> {
+    ) -> Result<DonorObservation, DonorError> {
         let read = async {
             Stats::read(&mut connect_to_donor(site).await?)
                 .await?

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use dynomite_api::contract::{StoreFacts, StoreMake};
-use dynomite_lifecycle::{DonorSight, StoreSight};
+use dynomite_lifecycle::{DonorObservation, StoreInfo};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::connection::Connection;
@@ -100,9 +100,9 @@ impl Stats {
         Ok(format!("{}-{started}", self.number("pid")?))
     }
 
-    pub(super) fn store(&self) -> io::Result<StoreSight> {
+    pub(super) fn store(&self) -> io::Result<StoreInfo> {
         let keys = self.items()?;
-        Ok(StoreSight {
+        Ok(StoreInfo {
             facts: StoreFacts {
                 run_id: self.run_id()?,
                 version: self.0.get("version").cloned().unwrap_or_default(),
@@ -116,12 +116,12 @@ impl Stats {
             all_keys: keys,
             durable: true,
             changes: self.number("total_items")?,
-            ..StoreSight::default()
+            ..StoreInfo::default()
         })
     }
 
-    pub(super) fn donor(&self) -> io::Result<DonorSight> {
-        Ok(DonorSight {
+    pub(super) fn donor(&self) -> io::Result<DonorObservation> {
+        Ok(DonorObservation {
             // The stores of two pods may have the same process id and the same start.
             run_id: format!("donor-{}", self.run_id()?),
             replication_id: HISTORY.to_owned(),
@@ -131,6 +131,7 @@ impl Stats {
             data_bytes: self.number("bytes")?,
             refuses: None,
             accepted: None,
+            order: None,
         })
     }
 

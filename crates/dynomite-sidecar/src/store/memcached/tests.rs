@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dynomite_api::contract::{StoreKind, StoreSettings};
-use dynomite_lifecycle::{CommandId, Event, FillProgress, StoreObservation, StoreSight};
+use dynomite_lifecycle::{CommandId, Event, FillProgress, StoreInfo, StoreObservation};
 use dynomite_rig::{Store as Process, stores};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
@@ -105,7 +105,7 @@ impl Server {
     }
 }
 
-async fn sight(client: &mut dyn StoreClient) -> StoreSight {
+async fn sight(client: &mut dyn StoreClient) -> StoreInfo {
     match client.observe().await {
         StoreObservation::Facts(sight) => *sight,
         other => panic!("{other:?}"),

@@ -1,13 +1,15 @@
 //! Checks a Redis store, and carries out the lifecycle's commands.
 
 use async_trait::async_trait;
+use dynomite_api::contract::Bookmark;
 use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
 use dynomite_protocol::store::Info;
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
 };
 
-use super::{facts, torn_file};
+use super::facts;
 use crate::driver_channels::answer;
 use crate::store::resp::connection::{OwnStore, detach, follow, is_busy, miss};
 use crate::store::resp::{TIMEOUT, connect_own};
@@ -23,17 +25,23 @@ impl StoreClient for Client {
             Err(error) => return miss(&error),
         };
         let info = Info::parse(&info);
-        if torn_file::needs_rewrite(self.0.site(), &info)
-            && let Err(error) = self.0.query(redis::cmd("BGREWRITEAOF")).await
-        {
-            tracing::warn!(%error, "the store does not rewrite its torn append-only file");
-        }
         match facts::store(&info, complaint) {
             Some(sight) => StoreObservation::Facts(Box::new(sight)),
             None => StoreObservation::Unreachable {
                 why: "gave an INFO without a run_id".to_owned(),
             },
         }
+    }
+
+    async fn bookmark(&mut self) -> Bookmark {
+        // No other command of this connection depends on its database.
+        let mut commands = redis::pipe();
+        commands
+            .cmd("SELECT")
+            .arg(BOOKMARK_DATABASE)
+            .cmd("GET")
+            .arg(BOOKMARK_KEY);
+        self.0.bookmark(&commands).await
     }
 
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {

@@ -1,15 +1,8 @@
 //! The facts that the lifecycle needs from a store's `INFO`.
 
-use dynomite_api::contract::{PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
-use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
+use dynomite_api::contract::{Bookmark, PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
+use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
-
-/// False while the append-only file is not yet rewritten after a copy.
-fn is_durable(info: &Info<'_>) -> bool {
-    let rewrites = info.flag("aof_rewrite_in_progress") || info.flag("aof_rewrite_scheduled");
-    let failed = info.text("aof_last_bgrewrite_status") == "err";
-    !(info.flag("aof_enabled") && (rewrites || failed))
-}
 
 /// Whether the last rewrite of the append-only file failed and no rewrite is running. During a
 /// rewrite, the last status may be old.
@@ -36,7 +29,7 @@ fn role(info: &Info<'_>) -> Option<StoreRole> {
 
 /// The facts of the local store. `None` without a `run_id`, which ties facts to one run of a
 /// store.
-pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreSight> {
+pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreInfo> {
     let run_id = info.text("run_id");
     if run_id.is_empty() {
         return None;
@@ -54,12 +47,13 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreS
         replication_offset: info.number("master_repl_offset"),
         complaint: complaint.or_else(|| out_of_memory(info)),
     };
-    Some(StoreSight {
+    Some(StoreInfo {
         facts,
         empty: info.is_empty(),
         is_fed: follows_feed(info),
         all_keys: info.all_keys(),
-        durable: is_durable(info),
+        durable: !info.awaits_rewrite(),
+        bookmark: Bookmark::Unread,
         changes: info.number("rdb_changes_since_last_save"),
         saving: info.flag("rdb_bgsave_in_progress"),
         saved_at: info.text("rdb_last_save_time").parse().ok(),
@@ -120,14 +114,14 @@ pub(crate) fn forks(info: &Info<'_>) -> Option<String> {
 }
 
 /// The facts of a donor's store. `refuses` is its error reply to `PING`, if any.
-pub(crate) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorSight> {
+pub(crate) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObservation> {
     let run_id = info.text("run_id");
     let replication_id = info.text("master_replid");
     let offset = info.text("master_repl_offset").parse().ok()?;
     if run_id.is_empty() || replication_id.is_empty() {
         return None;
     }
-    Some(DonorSight {
+    Some(DonorObservation {
         run_id: run_id.to_owned(),
         replication_id: replication_id.to_owned(),
         offset,
@@ -136,6 +130,7 @@ pub(crate) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorSig
         data_bytes: info.number("used_memory_dataset"),
         refuses,
         accepted: None,
+        order: None,
     })
 }
 

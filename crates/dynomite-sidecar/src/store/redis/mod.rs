@@ -18,7 +18,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::DonorSight;
+use dynomite_lifecycle::DonorObservation;
 use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
@@ -51,8 +51,8 @@ impl Store for Redis {
         &["dump.rdb", "appendonly.aof", "appendonlydir"]
     }
 
-    fn inspect_files(&self, site: &Site) {
-        torn_file::inspect(site);
+    fn mend_files(&self, site: &Site, desired: &NodeDesired) -> io::Result<()> {
+        torn_file::mend(site, desired)
     }
 
     fn backups(&self) -> Option<&dyn StoreBackups> {
@@ -71,7 +71,7 @@ impl Store for Redis {
         &self,
         site: &Site,
         begins_copy: &(dyn Fn() -> bool + Sync),
-    ) -> Result<DonorSight, DonorError> {
+    ) -> Result<DonorObservation, DonorError> {
         let (text, refuses) = resp::donor_info(site).await?;
         let info = Info::parse(&text);
         resp::check_release(site, &info, begins_copy).await?;

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use dynomite_api::contract::{AppliedPosition, Bookmark};
 use dynomite_lifecycle::{CommandId, Event, SettingFault, StoreObservation};
 use redis::aio::MultiplexedConnection;
-use redis::{Cmd, RedisError, RedisResult};
+use redis::{Cmd, Pipeline, RedisError, RedisResult};
 
 use super::{StoreError, TIMEOUT, connect_own, describe, is_reply, reply_text};
 use crate::driver_channels::answer;
@@ -55,6 +56,24 @@ impl OwnStore {
         };
         let info = self.ask(redis::cmd("INFO")).await?;
         Ok((redis::from_redis_value(info).unwrap_or_default(), complaint))
+    }
+
+    /// Sends commands whose last reply ends with the bookmark. They use the connection of the last check, and so
+    /// reach the same run of the store.
+    pub(crate) async fn bookmark(&mut self, commands: &Pipeline) -> Bookmark {
+        let Some(connection) = &mut self.connection else {
+            return Bookmark::Unread;
+        };
+        let Ok(mut reply) = commands.query_async(connection).await else {
+            return Bookmark::Unread;
+        };
+        while let redis::Value::Array(mut elements) = reply {
+            reply = elements.pop().unwrap_or(redis::Value::Nil);
+        }
+        match reply {
+            redis::Value::BulkString(text) => AppliedPosition::parse(&text).into(),
+            _ => Bookmark::Absent,
+        }
     }
 
     pub(crate) async fn set(&mut self, id: CommandId, name: &str, value: &str) -> Event {

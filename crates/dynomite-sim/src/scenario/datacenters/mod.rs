@@ -1,8 +1,10 @@
 //! Scenarios with three datacenters: how they are configured, and how each must end.
 
 mod faults;
+mod growth;
 mod joining;
 mod local_writes;
+mod overlap;
 mod promotion;
 mod switchover;
 
@@ -55,9 +57,11 @@ pub(super) fn run(
         Scenario::EmptiedHome => promotion::emptied_home,
         Scenario::LocalWrites => local_writes::many_troubles,
         Scenario::LocalTrouble => local_writes::one_trouble,
+        Scenario::LinkedGrowth => growth::growth,
+        Scenario::Overlap => overlap::overlap,
         _ => return None,
     };
-    let configs = configs(
+    let mut configs = configs(
         if scenario == Scenario::LocalTrouble {
             1
         } else {
@@ -65,6 +69,14 @@ pub(super) fn run(
         },
         without,
     );
+    match scenario {
+        Scenario::LinkedGrowth => growth::configure(seed, &mut configs),
+        Scenario::Overlap => overlap::configure(&mut configs),
+        _ => {}
+    }
+    if scenario.is_durable(seed) {
+        configs.iter_mut().for_each(WorldConfig::make_durable);
+    }
     let mut federation = Federation::new(scenario, seed, &configs[0]);
     let went = play(&mut federation, configs)
         .and_then(|()| federation.ends_equal())

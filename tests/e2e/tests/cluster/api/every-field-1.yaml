@@ -136,6 +136,7 @@ spec:
   gateway:
     type: LoadBalancer
     address: blue.example.com:8443
+    externalTrafficPolicy: Cluster
     annotations: {example.com/note: blue}
     loadBalancerSourceRanges: [10.1.0.0/16]
   service:

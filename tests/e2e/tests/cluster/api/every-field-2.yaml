@@ -136,6 +136,7 @@ spec:
   gateway:
     type: LoadBalancer
     address: green.example.com:8443
+    externalTrafficPolicy: Local
     annotations: {example.com/note: green}
     loadBalancerSourceRanges: [10.2.0.0/16]
   service:

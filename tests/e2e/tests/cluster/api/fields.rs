@@ -144,14 +144,24 @@ fn with_home(mut example: Value, side: usize) -> Value {
     let (spec, epoch) = (&mut example["spec"], side + 1);
     spec["home"] = json!({"datacenter": spec["datacenter"], "epoch": epoch, "forceEpoch": epoch});
     spec["home"]["localWrites"] = json!(side == 0);
+    spec["home"]["detached"] = json!(side == 0);
     spec["home"]["journalSize"] = json!(["32Mi", "48Mi"][side]);
     spec["consistency"]["order"] = json!("One");
     spec["remoteDatacenters"] = json!([]);
     example
 }
 
-/// All forms of each example: unchanged, refreshed, with its own certificate, with a home, and with
-/// each alternative of [`ONE_OF`].
+/// The example with a durability. `Disk` needs one order, and only the first example has volumes.
+fn with_durability(mut example: Value, side: usize) -> Value {
+    let spec = &mut example["spec"];
+    spec["consistency"]["durability"] = json!(["Disk", "Memory"][side]);
+    spec["consistency"]["order"] = json!("One");
+    spec["remoteDatacenters"] = json!([]);
+    example
+}
+
+/// All forms of each example: unchanged, refreshed, with its own certificate, with a home, with a
+/// durability, and with each alternative of [`ONE_OF`].
 pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     let mut all = [Vec::new(), Vec::new()];
     for (side, text) in EXAMPLES.into_iter().enumerate() {
@@ -160,6 +170,7 @@ pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
         all[side].push(refreshed(example.clone(), side)?);
         all[side].push(with_own_certificate(example.clone(), side));
         all[side].push(with_home(example.clone(), side));
+        all[side].push(with_durability(example.clone(), side));
         for other in instead() {
             let mut form = example.clone();
             let place = form.pointer_mut(ONE_OF).context("the example has it")?;

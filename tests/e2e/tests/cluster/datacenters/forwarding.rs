@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_e2e::harm::{self, CutOff, STORE};
+use dynomite_e2e::harm::CutOff;
 use dynomite_e2e::ring::open_example;
 use dynomite_e2e::ring::{READY_WITHIN, said};
 use dynomite_e2e::{Load, TestCluster, TestRing, holds, prepare, wait_for};
@@ -58,6 +58,9 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     let far = TestRing::manifest(&cluster, &namespace, far)?;
     near.wait_ready()?;
     far.wait_ready()?;
+    for target in near.rack_targets()? {
+        Load::wait_routed(&target)?;
+    }
 
     // Until each has found the other, a write reaches its own datacenter only.
     wait_for(
@@ -114,10 +117,8 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
         before.len() < written.len(),
         "nothing was missed: nothing would be shown"
     );
-    let uid = far.pod_uids()?[FAR].clone();
-    harm::kill_and_see_others(&uid, STORE, REPLICATED_WITHIN)?;
+    far.crash_store(FAR)?;
     far.wait_ready()?;
-    far.wait_endpoint(FAR, true, Duration::from_mins(1))?;
     assert_eq!(keys(&near, FAR, "alone")?, before, "it copied from afar");
     assert!(!keys(&near, FAR, "out")?.is_empty(), "its volume was read");
     follow(&cluster, &near, &far)?;

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::Cordon;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
-use dynomite_e2e::{Namespace, ObjectStorage, TestCluster, TestRing, prepare, wait_for};
+use dynomite_e2e::{Namespace, ObjectStorage, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 use browser::Browser;
@@ -127,20 +127,18 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
 #[test]
 fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
     let (_, namespace, _) = shared()?;
-    namespace.kubectl(&[
-        "create",
-        "role",
-        "reader",
-        "--verb=get",
-        "--resource=dynomiteclusters",
-    ])?;
-    namespace.kubectl(&[
-        "create",
-        "rolebinding",
-        "reader",
-        "--role=reader",
-        "--user=reader",
-    ])?;
+    let grant = |role, verbs, resource| {
+        namespace.kubectl(&["create", "role", role, verbs, "--resource", resource])?;
+        namespace.kubectl(&[
+            "create",
+            "rolebinding",
+            role,
+            "--role",
+            role,
+            "--user=reader",
+        ])
+    };
+    grant("reader", "--verb=get", "dynomiteclusters")?;
     let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
     ensure!(
         view.contains("you lack the right to get pods/proxy"),
@@ -153,7 +151,11 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
             "{said:?}"
         );
     }
-    Ok(())
+    grant("forwarder", "--verb=get,create", "pods/portforward")?;
+    wait_for("the figures to come through port forwards", LIMIT, || {
+        let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
+        Ok(holds(!view.contains("you lack the right"), view))
+    })
 }
 
 #[test]

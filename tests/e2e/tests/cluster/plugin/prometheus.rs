@@ -163,7 +163,7 @@ impl Prometheus {
     pub fn wait_alerts(&self, names: &[&str], fire: bool) -> Result<()> {
         let operator = if fire { "and" } else { "unless" };
         names.iter().try_for_each(|name| self.wait_result(&format!(
-            "dynomite_cluster_nodes{{namespace='$namespace'}} {operator} on (namespace, cluster) ALERTS{{alertname='{name}',alertstate='firing'}}"
+            "dynomite_cluster_nodes{{namespace='$namespace'}} {operator} on (namespace, cluster, ring) ALERTS{{alertname='{name}',alertstate='firing'}}"
         )))
     }
 
@@ -195,7 +195,7 @@ impl Prometheus {
                 return Ok(());
             }
             self.wait_result(&format!(
-                "count_over_time({name}{{namespace='$namespace',cluster='$ring'}}[1h])"
+                "count_over_time({name}{{namespace='$namespace',cluster='$ring',ring='$ring'}}[1h])"
             ))
         })
     }

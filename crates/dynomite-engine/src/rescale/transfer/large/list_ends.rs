@@ -19,7 +19,7 @@ const POP: [&[u8]; 2] = [b"LPOP", b"RPOP"];
 /// Elements at one end that may be placeholders; beyond, the list begins again.
 const MAX_UNKNOWN: usize = 16_384;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ListEnds {
     key: Bytes,
     /// A write of this key shows the place of a read among the effects.
@@ -37,9 +37,7 @@ impl ListEnds {
         Self {
             key,
             marker,
-            depths: [0; 2],
-            asked: [0; 2],
-            cut: None,
+            ..Self::default()
         }
     }
 

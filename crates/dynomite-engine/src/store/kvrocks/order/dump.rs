@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::layout::{METADATA, Metadata, join_key};
 use super::write_batch::{Operation, Record, WriteBatch};
+use crate::lua::include_lua;
 use crate::store::own::limits::{MESSAGE_BYTES, REPAIR_BYTES};
 
 /// A store holds a copy of a key several times in memory, and its memory may be small. A string has no such
@@ -15,28 +16,7 @@ const KEY_BYTES: usize = 8 << 20;
 /// Sizes on disk are estimates of compressed data, so the elements are limited too.
 const KEY_ELEMENTS: usize = 100_000;
 
-/// Returns 1 if it has copied all keys. A script runs alone, so no client sees a copy.
-const SCRIPT: &str = "
-local total = 0
-for _, key in ipairs(KEYS) do
-  local facts, bytes, elements, is_string = redis.pcall('KMETADATA', key), 0, 0, false
-  for at = 1, #facts, 2 do
-    if facts[at] == 'size' then elements = facts[at + 1] end
-    if facts[at + 1] == 'MBbloom--' then bytes = redis.call('BF.INFO', key, 'SIZE') end
-    if facts[at + 1] == 'string' then bytes, is_string = redis.call('STRLEN', key), true end
-  end
-  if bytes == 0 then bytes = tonumber(redis.pcall('DISK', 'USAGE', key)) or 0 end
-  total = total + bytes
-  if not is_string and bytes > tonumber(ARGV[2]) or elements > tonumber(ARGV[3]) or total > tonumber(ARGV[4]) then return 0 end
-end
-for _, key in ipairs(KEYS) do
-  if redis.call('EXISTS', key) == 1 then
-    local copied = redis.pcall('COPY', key, ARGV[1] .. key, 'REPLACE')
-    redis.call('DEL', ARGV[1] .. key)
-    if copied ~= 1 and redis.call('EXISTS', key) == 1 then return 0 end
-  end
-end
-return 1";
+const SCRIPT: &str = include_lua!("dump.lua");
 
 #[derive(Debug)]
 pub(super) struct Dump {

@@ -18,7 +18,7 @@ use crate::store::own::limits::MESSAGE_BYTES;
 use crate::store::own::{ChangedKeys, StoreLinks};
 
 /// A store holds a write batch several times in memory. It gets more effects than this in several
-/// batches, and has no bookmark between them.
+/// batches, and has no exact bookmark between them.
 const BATCH_BYTES: usize = 4 * MESSAGE_BYTES;
 
 impl Kvrocks {
@@ -35,7 +35,13 @@ impl Kvrocks {
         let (mut batch, mut messages) = (WriteBatch::default(), Vec::new());
         for effect in &effects {
             if batch.size() >= BATCH_BYTES {
-                batch.push(Record::delete(SCRIPTS, &bookmark));
+                batch.push(match marking {
+                    Marking::Set {
+                        meanwhile: Some(text),
+                        ..
+                    } => Record::put(SCRIPTS, &bookmark, text),
+                    _ => Record::delete(SCRIPTS, &bookmark),
+                });
                 self.apply(links, &mut batch);
             }
             for record in records(effect.arg(1)) {
@@ -48,7 +54,7 @@ impl Kvrocks {
         }
         match marking {
             Marking::Keep => {}
-            Marking::Set(text) => batch.push(Record::put(SCRIPTS, &bookmark, text)),
+            Marking::Set { text, .. } => batch.push(Record::put(SCRIPTS, &bookmark, text)),
             Marking::Remove => batch.push(Record::delete(SCRIPTS, &bookmark)),
         }
         self.apply(links, &mut batch);

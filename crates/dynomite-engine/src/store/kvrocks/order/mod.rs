@@ -19,7 +19,7 @@ mod write_batch;
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase};
+use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase, Syncing};
 use dynomite_protocol::order::{BOOKMARK_KEY, OrderPosition};
 
 use self::compaction::{HOLD, LAST_COMPACTION, Lag, LastCompaction, renewals};
@@ -58,6 +58,8 @@ struct Kvrocks {
     rank: u32,
     is_copied: bool,
     is_nearly_full: bool,
+    /// Whether it syncs each write. That changes only with a restart.
+    syncs: Option<bool>,
 }
 
 impl Kvrocks {
@@ -110,6 +112,10 @@ impl Backend for Kvrocks {
         self.is_copied
     }
 
+    fn syncing(&self) -> Syncing {
+        Syncing::of(self.syncs)
+    }
+
     /// A store that waits for its disk shows no work.
     fn stuck_after_ticks(&self) -> u32 {
         3 * SECOND
@@ -131,6 +137,11 @@ impl Backend for Kvrocks {
         links.demand(&["REPLICAOF", "NO", "ONE"]);
         self.ask_for_library(links, LAST_COMPACTION, Expected::LastCompaction);
         self.ask(links, &["CONFIG", "GET", HOLD], Expected::Hold);
+        self.ask(
+            links,
+            &["CONFIG", "GET", "rocksdb.write_options.sync"],
+            Expected::Syncs,
+        );
         self.ask_for_info(links, Occasion::Attached);
     }
 
@@ -248,6 +259,11 @@ impl Backend for Kvrocks {
         self.report_dumps(links);
         self.changed.append(self.stream.take_changed_keys());
         Ok(())
+    }
+
+    /// The stream has a thread of its own, which does not wait for the disk.
+    fn is_keep_alive(&self, bytes: &[u8]) -> bool {
+        bytes == b"$4\r\nping\r\n"
     }
 
     fn take_marked(&mut self) -> Option<Bytes> {

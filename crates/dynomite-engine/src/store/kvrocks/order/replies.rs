@@ -5,16 +5,15 @@ use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::reply;
-use dynomite_protocol::store::Info;
-use dynomite_protocol::store::Release;
 use dynomite_protocol::store::volume::is_nearly_full;
+use dynomite_protocol::store::{Info, Release, StoreKind};
 
 use super::Kvrocks;
 use super::compaction::{HOLD, LAST_COMPACTION, LastCompaction, is_late};
 use super::layout::{SCRIPTS, library_key};
 use super::stream::BatchStream;
 use super::write_batch::{APPLY, Record, WriteBatch};
-use crate::store::own::{ChangedKeys, StoreLinks, refusal};
+use crate::store::own::{ChangedKeys, StoreLinks, has_settings, refusal};
 
 #[derive(Debug)]
 pub(super) enum Expected {
@@ -23,6 +22,7 @@ pub(super) enum Expected {
     LastCompaction,
     /// The value of the setting that holds compactions.
     Hold,
+    Syncs,
     Applied(ChangedKeys),
     /// Whether a key exists, before a renewal of this time.
     Renewed(u64),
@@ -65,7 +65,7 @@ impl Kvrocks {
                 self.answered_dumps.push_back((ticket, is_one));
                 self.report_dumps(links);
             }
-            Expected::Bookmark => links.report(StoreEvent::Bookmark(library_text(answer))),
+            Expected::Bookmark => links.report(StoreEvent::AppliedPosition(library_text(answer))),
             _ if reply::is_error(answer) => {
                 // A later batch may still move the bookmark.
                 if matches!(expected, Expected::Applied(_)) {
@@ -80,6 +80,9 @@ impl Kvrocks {
             Expected::LastCompaction => {
                 let saved = library_text(answer).map(|it| LastCompaction::parse(&it, now_millis));
                 self.last_compaction = saved.unwrap_or_default();
+            }
+            Expected::Syncs => {
+                self.syncs = has_settings(answer, StoreKind::Kvrocks.sync_settings());
             }
             Expected::Hold => {
                 let found = reply::elements(answer).and_then(|it| reply::string(it.get(1)?));

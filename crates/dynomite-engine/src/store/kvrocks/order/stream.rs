@@ -79,9 +79,7 @@ impl BatchStream {
                 None => return Err(refusal(&frame)),
             }
         }
-        if self.inbox.is_empty() {
-            self.inbox = BytesMut::new();
-        }
+        inbox::release_if_empty(&mut self.inbox);
         Ok(())
     }
 

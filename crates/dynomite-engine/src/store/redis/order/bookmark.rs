@@ -20,7 +20,7 @@ const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// How `MULTI` begins, in capitals or not.
 const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
-/// A store holds a whole transaction in memory. It gets more effects than this without a bookmark.
+/// A store holds a whole transaction in memory. It gets more effects than this without an exact bookmark.
 const TRANSACTION_BYTES: usize = 4 * MESSAGE_BYTES;
 
 /// The effects, with the commands that change the bookmark.
@@ -30,12 +30,13 @@ pub(super) fn marked(mut effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
     match marking {
         Marking::Keep => {}
         Marking::Remove => effects.insert(0, remove()),
-        Marking::Set(text) if length(&effects) <= TRANSACTION_BYTES => {
+        Marking::Set { text, .. } if length(&effects) <= TRANSACTION_BYTES => {
             effects = vec![transaction(&effects, &[b"SET", key, &text])];
         }
-        Marking::Set(text) => {
-            effects.insert(0, remove());
-            effects.push(transaction(&[], &[b"SET", key, &text]));
+        Marking::Set { meanwhile, text } => {
+            let set = |text: Bytes| transaction(&[], &[b"SET", key, &text]);
+            effects.insert(0, meanwhile.map_or_else(remove, set));
+            effects.push(set(text));
         }
     }
     effects

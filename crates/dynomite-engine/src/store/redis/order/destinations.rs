@@ -3,15 +3,9 @@
 use dynomite_protocol::resp::Request;
 
 use super::effects::key_places;
+use crate::command;
 use crate::store::is_any;
 use crate::store::own::WrittenKeys;
-
-#[rustfmt::skip]
-const WRITE_FIRST_KEY: &[&str] = &[
-    "bitop", "geosearchstore", "pfmerge", "sdiffstore", "sinterstore", "sunionstore", "zdiffstore",
-    "zinterstore", "zrangestore", "zunionstore",
-];
-const WRITE_LAST_KEY: &[&str] = &["copy", "georadius", "georadiusbymember", "sort"];
 
 pub(super) fn note(effect: &Request, written: &mut WrittenKeys) {
     // The most frequent effect needs no search for its keys.
@@ -22,12 +16,15 @@ pub(super) fn note(effect: &Request, written: &mut WrittenKeys) {
         return written.add_all();
     }
     let places = key_places(effect);
+    let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
     let changed = match &places[..] {
-        // It only caches its result in the value.
+        // Neither command changes the counts that it reads.
         _ if effect.arg_is(0, "pfcount") => &[][..],
-        [first, _, ..] if is_any(effect, WRITE_FIRST_KEY) => &[*first],
-        [_, .., last] if is_any(effect, WRITE_LAST_KEY) => &[*last],
-        all => all,
+        [first, _, ..] if effect.arg_is(0, "pfmerge") => &[*first],
+        [] | [_] => &places,
+        // Of several `STORE` options, a store executes the last.
+        [.., last] if is_any(effect, &["georadius", "georadiusbymember", "sort"]) => &[*last],
+        all => command::without_sources(name(), all),
     };
     for at in changed {
         written.add(effect.arg(*at));

@@ -20,6 +20,7 @@ use crate::store::own::limits::MESSAGE_BYTES;
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct EffectStream {
     inbox: BytesMut,
     parser: RequestParser,
@@ -34,6 +35,8 @@ pub(super) struct EffectStream {
     claims: StreamClaims,
     corrector: Corrector,
     in_transaction: bool,
+    /// A flush has deleted the bookmark too.
+    has_flushed: bool,
     /// The `SELECT` of a script that has left database 0.
     database: Option<Request>,
     /// The effects before each marker that has arrived.
@@ -75,6 +78,10 @@ impl EffectStream {
         self.marked.len()
     }
 
+    pub(super) fn take_flush(&mut self) -> bool {
+        std::mem::take(&mut self.has_flushed)
+    }
+
     pub(super) fn take_marked(&mut self) -> Option<Bytes> {
         self.marked.pop_front()
     }
@@ -103,14 +110,12 @@ impl EffectStream {
             let before = self.inbox.len();
             let parsed = self.parser.parse(&mut self.inbox, &Limits::ANY_SIZE);
             self.offset += (before - self.inbox.len()) as u64;
-            match parsed.map_err(|error| format!("the store's stream is invalid: {error}"))? {
-                Some(command) => self.take(now, command, marker),
-                None if self.inbox.is_empty() => {
-                    self.inbox = BytesMut::new();
-                    return Ok(());
-                }
-                None => return Ok(()),
-            }
+            let parsed = parsed.map_err(|error| format!("the store's stream is invalid: {error}"));
+            let Some(command) = parsed? else {
+                inbox::release_if_empty(&mut self.inbox);
+                return Ok(());
+            };
+            self.take(now, command, marker);
         }
     }
 
@@ -129,6 +134,7 @@ impl EffectStream {
             if self.database.is_none() {
                 destinations::note(&command, &mut self.written);
             }
+            self.has_flushed |= command.arg_is(0, "flushall");
             self.in_transaction =
                 command.arg_is(0, "multi") || self.in_transaction && !command.arg_is(0, "exec");
             let absolute = self

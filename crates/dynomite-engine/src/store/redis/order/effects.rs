@@ -86,10 +86,7 @@ impl EffectFormat for Commands {
 }
 
 pub(super) fn key_places(effect: &Request) -> Vec<usize> {
-    let keyless = [
-        "multi", "exec", "select", "publish", "spublish", "script", "function",
-    ];
-    if effect.len() < 2 || is_any(effect, &keyless) || is_any(effect, FLUSHES) {
+    if effect.len() < 2 || is_any(effect, command::KEYLESS_EFFECTS) || is_any(effect, FLUSHES) {
         return Vec::new();
     }
     let known = command::lookup(effect.arg(0));

@@ -70,7 +70,7 @@ impl LocalFormat for Commands {
                 add_writes(&effect, &mut found);
             } else if is_any(&effect, &["del", "unlink"]) && effect.arg(1) == LEDGER_KEY.as_bytes()
             {
-                found.push(Effect::LedgerLost);
+                found.push(Effect::VersionsLost);
             }
         }
         found

@@ -15,12 +15,13 @@ mod replica_buffer;
 mod replies;
 mod role;
 mod stream_claims;
+mod syncs;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase};
+use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StoreEvent, StorePhase, Syncing};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
@@ -30,6 +31,7 @@ use self::effects::Commands;
 use self::feed::Feed;
 use self::repair_values::RepairValues;
 use self::replies::Expected;
+use self::syncs::Syncs;
 use crate::error_text;
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
@@ -56,6 +58,7 @@ struct Redis {
     /// The store refused the `PING` before a change of role during a long script.
     was_busy: bool,
     dumped: RepairValues,
+    syncs: Syncs,
     recipient: Recipient,
     /// The limit to put back when the store no longer leads.
     usual_limit: Option<UnreadLimit>,
@@ -92,6 +95,7 @@ impl Redis {
             links.ask_if_it_can_save();
             self.ask(links, &["INFO"], Expected::Check { leads });
             self.ask_for_limit(links);
+            self.ask_for_syncs(links);
         }
     }
 }
@@ -129,6 +133,10 @@ impl Backend for Redis {
         self.is_copied
     }
 
+    fn syncing(&self) -> Syncing {
+        self.syncs.state()
+    }
+
     fn stuck_after_ticks(&self) -> u32 {
         SECOND
     }
@@ -163,6 +171,7 @@ impl Backend for Redis {
         for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
             links.tell(&["CONFIG", "SET", name, "yes"]);
         }
+        self.ask_for_syncs(links);
         self.follow_engine(links);
         self.ask(links, &["INFO"], Expected::Attached);
     }
@@ -280,6 +289,9 @@ impl Backend for Redis {
         bytes: BytesMut,
     ) -> Result<(), String> {
         self.stream.read(now, bytes, links.marker_channel())?;
+        if self.stream.take_flush() {
+            links.report(StoreEvent::PositionErased);
+        }
         if self.phase == StorePhase::Promoting && self.stream.flows() {
             self.phase = StorePhase::Leading;
             self.unpause(links, now);

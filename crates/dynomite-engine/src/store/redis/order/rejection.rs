@@ -3,8 +3,7 @@
 use dynomite_protocol::order::DELIVERY_KEYS;
 
 use super::effects::key_places;
-use crate::command;
-use crate::store::request_keys::first_words;
+use crate::command::{self, is_named, name_in};
 use crate::store::{commands, is_any};
 
 /// Common writes whose effect has the request's key in its place, in every release. Their entries need not
@@ -15,10 +14,7 @@ const KEEP_THEIR_KEYS: &[&str] = &[
 ];
 
 pub(super) fn may_lose_keys(payload: &[u8]) -> bool {
-    let name = first_words(payload).next().unwrap_or_default();
-    !KEEP_THEIR_KEYS
-        .iter()
-        .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+    !is_named(payload, KEEP_THEIR_KEYS)
 }
 
 /// A repair carries the keys of database 0, and the engine's own records. A script may write elsewhere, and
@@ -47,12 +43,12 @@ pub(super) fn is_repairable(effects: &[u8]) -> bool {
 
 /// A store writes only the names of its own commands into the first place of an effect.
 pub(super) fn name_of(effect: &[u8]) -> Option<String> {
-    let letters = first_words(effect).next()?.iter().take(32);
+    let letters = name_in(effect).iter().take(32);
     let letters = letters.filter(|it| it.is_ascii_graphic());
     let name: String = letters
         .map(|it| char::from(it.to_ascii_uppercase()))
         .collect();
-    (!["MULTI", "EXEC", "SELECT"].contains(&name.as_str())).then_some(name)
+    (!["", "MULTI", "EXEC", "SELECT"].contains(&name.as_str())).then_some(name)
 }
 
 #[cfg(test)]

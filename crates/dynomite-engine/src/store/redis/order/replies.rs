@@ -30,6 +30,7 @@ pub(super) enum Expected {
         leads: bool,
     },
     Limit,
+    Syncs,
     Restated,
     /// The list of the store's replicas.
     Copies,
@@ -50,6 +51,7 @@ impl Redis {
         expected: Expected,
         answer: &Bytes,
     ) -> Result<(), String> {
+        let text = || String::from_utf8_lossy(answer);
         match expected {
             Expected::Awake if answer.starts_with(b"-BUSY") => self.was_busy = true,
             Expected::Awake => self.change_role(links, now),
@@ -60,14 +62,10 @@ impl Redis {
             Expected::Released if reply::is_error(answer) => {
                 return Err(refusal(answer));
             }
-            Expected::Attached => {
-                self.attached(links, &Info::parse(&String::from_utf8_lossy(answer)))?;
-            }
-            Expected::Promoted => {
-                self.promoted(links, &Info::parse(&String::from_utf8_lossy(answer)))?;
-            }
+            Expected::Attached => self.attached(links, &Info::parse(&text()))?,
+            Expected::Promoted => self.promoted(links, &Info::parse(&text()))?,
             Expected::Paused => {
-                let text = String::from_utf8_lossy(answer);
+                let text = text();
                 let info = Info::parse(&text);
                 self.verify(links, &info, true)?;
                 self.phase = StorePhase::Demoting;
@@ -78,34 +76,31 @@ impl Redis {
                 self.feed.hang_up_all(links.outputs());
             }
             Expected::EarlierRejections => {
-                self.rejected_effects =
-                    rejected_effects(&Info::parse(&String::from_utf8_lossy(answer)));
+                self.rejected_effects = rejected_effects(&Info::parse(&text()));
             }
             Expected::Bookmark => {
                 // An earlier engine may have ended before it saw that the store had rejected an effect.
                 // The count also has the commands that failed while the store loaded its files.
                 let bookmark = reply::string(answer).filter(|_| self.rejected_effects == 0);
-                links.report(StoreEvent::Bookmark(bookmark));
+                links.report(StoreEvent::AppliedPosition(bookmark));
             }
 
             // A store that runs a long script answers BUSY, and is asked again later.
             Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
             Expected::Rejections(offset) => {
                 // This follows every batch, and the lossy conversion is slow.
-                let text = str::from_utf8(answer)
-                    .map_or_else(|_| String::from_utf8_lossy(answer), Into::into);
+                let text = str::from_utf8(answer).map_or_else(|_| text(), Into::into);
                 self.note_rejections(links, offset, &Info::parse(&text));
             }
-            Expected::Check { leads } => {
-                self.checked(links, &Info::parse(&String::from_utf8_lossy(answer)), leads)?;
-            }
+            Expected::Check { leads } => self.checked(links, &Info::parse(&text()), leads)?,
             Expected::Offset(end) => self.note_offset(links, end, answer),
             Expected::Restated => self.note_restatement(answer),
+            Expected::Syncs => self.syncs.note_settings(answer),
             Expected::Limit => self.note_limit(links, answer),
             Expected::Copies => self.end_slow_copies(links, answer),
 
             Expected::Cut(id, position) => {
-                let text = String::from_utf8_lossy(answer);
+                let text = text();
                 let info = Info::parse(&text);
                 self.verify(links, &info, info.is_primary())?;
                 let cut = StoreCut {
@@ -147,6 +142,7 @@ impl Redis {
             .clone_into(&mut self.replication_id);
         self.rejected_effects = rejected_effects(info);
         self.largest_write = largest_write(info);
+        self.syncs.note_info(info);
         self.recipient = Recipient::new(info.release());
         self.rank = info.release().map_or(0, Release::rank);
         self.is_before_redis_7 = info.text("redis_version").starts_with("6.");
@@ -164,6 +160,7 @@ impl Redis {
         leads: bool,
     ) -> Result<(), String> {
         self.verify(links, info, leads)?;
+        self.syncs.note_info(info);
         self.rewrite_damaged_file(links, info);
         self.is_copied = info.number("connected_slaves") > u64::from(leads);
         self.largest_write = largest_write(info);

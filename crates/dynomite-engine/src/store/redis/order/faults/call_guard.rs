@@ -3,14 +3,11 @@
 use dynomite_protocol::resp::Request;
 use memchr::memchr2_iter;
 
+use crate::command::name_in;
+use crate::lua::{include_lua, with_guard};
 use crate::store::commands;
 
-/// Takes the table `redis`, and returns its replacement. It is one line, to keep a script's line numbers.
-const REPLACE: &str = "(function(R) local function guard(call) return function(name,...) \
-    if type(name)~='string' or name:lower()~='COMMAND' then return call(name,...) end \
-    local a={...} local function word(i) return tostring(a[i]):lower():match('^%Z*') end \
-    local function fail(m) return call==R.call and error(m,0) or {err=m} end BODY end end \
-    return setmetatable({call=guard(R.call),pcall=guard(R.pcall)},{__index=R}) end)";
+const REPLACE: &str = include_lua!("call_guard.lua");
 
 #[derive(Debug)]
 pub(super) struct CallGuard {
@@ -19,7 +16,7 @@ pub(super) struct CallGuard {
     pub(super) is_needed: fn(&[u8]) -> bool,
     /// Whether a request for the command itself becomes a script.
     pub(super) takes_requests: bool,
-    /// Returns the answer. It has the arguments in `a`, and the caller's kind of call in `call`.
+    /// The `BODY` of `call_guard.lua`.
     pub(super) body: &'static str,
 }
 
@@ -37,17 +34,9 @@ pub(super) fn statements(guards: &[CallGuard], text: &[u8], variable: &str) -> O
     needed.map(statement).reduce(|all, next| all + &next)
 }
 
-/// The command of a request, unless its name is as short as `GET` and `SET`.
-pub(super) fn long_name(payload: &[u8]) -> Option<&[u8]> {
-    if matches!(payload, [_, _, b'\r', b'\n', b'$', b'3', b'\r', ..]) {
-        return None;
-    }
-    Some(payload.split(|it| *it == b'\n').nth(2)?.trim_ascii_end())
-}
-
 /// The script that the store gets in place of a request.
 pub(super) fn rewrite(guards: &[CallGuard], payload: &[u8]) -> Option<Request> {
-    let name = long_name(payload)?;
+    let name = name_in(payload);
     let is = |command: &str| name.eq_ignore_ascii_case(command.as_bytes());
     let own = guards.iter().find(|it| it.takes_requests && is(it.command));
     let guards = own
@@ -63,11 +52,7 @@ pub(super) fn rewrite(guards: &[CallGuard], payload: &[u8]) -> Option<Request> {
             &head.chain(request.args_from(0)).collect::<Vec<_>>(),
         ));
     }
-    // A line that begins with `#!` must stay the first.
-    let script = request.arg(1);
-    let line_end = memchr::memchr(b'\n', script).filter(|_| script.starts_with(b"#!"));
-    let (flags, code) = script.split_at(line_end.map_or(0, |at| at + 1));
-    Some(request.with_arg(1, &[flags, guard.as_bytes(), code].concat()))
+    Some(request.with_arg(1, &with_guard(request.arg(1), &guard)))
 }
 
 pub(super) fn contains(text: &[u8], word: &str) -> bool {

@@ -1,12 +1,16 @@
 //! The table of faults. Each row names its test in `dynomite-server/tests/order/store_faults.rs`.
 
+use std::collections::BTreeSet;
+
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::store::Vendor::{Redis, Valkey};
 use dynomite_protocol::store::{Release, Vendor};
 
 use super::super::effects::key_places;
-use super::call_guard::{CallGuard, after_each, contains, long_name, rewrite};
+use super::call_guard::{CallGuard, after_each, contains, rewrite};
 use super::doubts::{Doubts, Part};
+use crate::command::name_in;
+use crate::lua::include_lua;
 
 #[derive(Debug)]
 pub(super) struct Fault {
@@ -132,6 +136,25 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
+    // A key that is named twice with a past time expires in between, and its `DEL` comes first. Then a
+    // replica finds `XX` unmet, and keeps the other keys.
+    // Test: a_repeated_key_that_expires_at_once_spares_no_other_key
+    Fault {
+        since: &[(Redis, (8, 4)), (Valkey, (9, 1))],
+        effects: &["msetex"],
+        needs_field_lifetimes: false,
+        correction: |effect, doubts| {
+            let count = effect.number(1).and_then(|it| usize::try_from(it).ok());
+            let count = count.unwrap_or_default().min(effect.len());
+            if (2 + 2 * count..effect.len()).any(|at| effect.arg_is(at, "xx")) {
+                let keys: BTreeSet<_> = effect.args_from(2).step_by(2).take(count).collect();
+                for key in keys.iter().filter(|_| keys.len() < count) {
+                    doubts.add(key, Part::Value, []);
+                }
+            }
+            Verdict::Keep
+        },
+    },
     // Each store sorts for itself. Members of a set with equal weights stay in the store's own order,
     // and a pattern may read a field that has expired in only one store.
     // Test: a_sorted_list_has_one_order
@@ -168,18 +191,7 @@ pub(super) const FAULTS: &[Fault] = &[
 /// The faults that leave no usable effect, by release.
 pub(super) fn request_correction(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
-        |it| {
-            rewrite(
-                &[
-                    SILENT_GROWTH,
-                    VECTOR_UPDATE,
-                    STREAM_TRIM,
-                    TRIMMING_ADD,
-                    SILENT_RELEASE,
-                ],
-                it,
-            )
-        }
+        |it| rewrite(LIBRARY_GUARDS, it)
     } else if release.is_at_least(Valkey, (9, 0)) {
         |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL], it)
     } else if grows_silently(release) {
@@ -190,6 +202,7 @@ pub(super) fn request_correction(release: Release) -> Rewrite {
 }
 
 /// The faults that the text of a library can show. A library outlives the release that has loaded it.
+/// Redis 8 has all of these faults.
 pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     SILENT_GROWTH,
     VECTOR_UPDATE,
@@ -208,16 +221,7 @@ const VECTOR_UPDATE: CallGuard = CallGuard {
     command: "vadd",
     is_needed: |_| true,
     takes_requests: true,
-    body: "local at=word(2)=='reduce' and 4 or 2 at=at+2+(word(at)=='values' and tonumber(word(at+1)) or 0) \
-        for i=#a,math.max(at,4)+1,-1 do \
-        if word(i)=='cas' and (i==at+1 or word(i-1)~='setattr') then table.remove(a,i) end end \
-        local added=call(name,unpack(a)) if added and added~=0 then return added end \
-        local key,element=a[1],a[at] local attributes=R.call('VGETATTR',key,element) \
-        local function add(it) a[at]=it R.call(name,unpack(a)) end \
-        local second=R.call('VCARD',key)==1 and element..'~' \
-        if second then add(second) end R.call('VREM',key,element) add(element) \
-        if attributes then R.call('VSETATTR',key,element,attributes) end \
-        if second then R.call('VREM',key,second) end return added",
+    body: include_lua!("calls/vector_update.lua"),
 };
 
 /// A trim with `DELREF` or `ACKED` can leave a node without entries, and then no store loads the snapshot.
@@ -233,25 +237,7 @@ const STREAM_TRIM: CallGuard = CallGuard {
             || after_each(it, "minid").any(|rest| !rest.starts_with(b"\r\n$1\r\n~"))
     },
     takes_requests: true,
-    body: "local widths={minid=2,maxlen=2,limit=2,delref=1,acked=1,keepref=1,idmp=3,idmpauto=2,nomkstream=1} \
-        local key,at,of,trim,rest=a[1],2,{},{},{} \
-        while widths[word(at)] do local w=word(at) local last=at+widths[w]-1 \
-        if w:find('^m') and word(last):find('^[~=]$') then of[word(last)]=true last=last+1 end of[w]=word(last) \
-        for i=at,last do table.insert(w:find('^[in]') and rest or trim,a[i] or '') end at=last+1 end \
-        local mode,adds=of.delref or of.acked,name:lower()=='xadd' for i=at,#a do rest[#rest+1]=a[i] end \
-        if not (mode and of.maxlen or of.minid and (mode or not of['~'])) or not adds and #rest>0 \
-        or R.pcall('XTRIM','\\0dynomite:none',unpack(trim))~=0 then return call(name,...) end \
-        local id=call(adds and name or 'XLEN',key,unpack(rest)) if not id or type(id)=='table' then return id end \
-        if not mode then local first=R.call('XRANGE',key,of.minid,'+','COUNT',1)[1] \
-        local count=R.call('XTRIM',key,first and 'MINID' or 'MAXLEN',first and first[1] or 0) \
-        return adds and id or count end \
-        local most=R.call('XLEN',key)-(of.maxlen or 0) if (of.limit or 0)+0>0 then most=math.min(most,of.limit) end \
-        local count,from,to=0,'-',of.minid and '('..of.minid..(of.minid:find('%-') and '' or '-0') or '+' \
-        while count<most do local ids={} \
-        for i,it in ipairs(R.pcall('XRANGE',key,from,to,'COUNT',math.min(most-count,100))) do ids[i]=it[1] end \
-        if #ids==0 then break end from='('..ids[#ids] \
-        for _,it in ipairs(R.call('XDELEX',key,mode,'IDS',#ids,unpack(ids))) do \
-        if it==1 then count=count+1 end end end return adds and id or count",
+    body: include_lua!("calls/stream_trim.lua"),
 };
 const TRIMMING_ADD: CallGuard = CallGuard {
     command: "xadd",
@@ -265,10 +251,7 @@ const SILENT_RELEASE: CallGuard = CallGuard {
     command: "xdelex",
     is_needed: |it| contains(it, "delref"),
     takes_requests: true,
-    body: "local at=word(2)=='delref' and 4 or word(#a)=='delref' and 3 \
-        if at and not R.pcall(name,'\\0dynomite:none',unpack(a,2)).err then \
-        for _,group in ipairs(R.pcall('XINFO','GROUPS',a[1])) do \
-        R.pcall('XACK',a[1],group[2] or group.map.name,unpack(a,at+1,at+a[at])) end end return call(name,...)",
+    body: include_lua!("calls/silent_release.lua"),
 };
 
 /// `BITFIELD` makes or extends its string even if all its writes fail by overflow, and then has no effect.
@@ -278,9 +261,7 @@ const SILENT_GROWTH: CallGuard = CallGuard {
     is_needed: |it| contains(it, "overflow") && contains(it, "fail"),
     // Lua would round the answer, so requests get `doubt_lengths`.
     takes_requests: false,
-    body: "local before=R.pcall('STRLEN',a[1]) local answer=call(name,...) \
-        local length=not answer.err and R.call('STRLEN',a[1]) if length and length~=before then \
-        R.call('SETRANGE',a[1],length-1,R.call('GETRANGE',a[1],-1,-1)) end return answer",
+    body: include_lua!("calls/silent_growth.lua"),
 };
 
 pub(super) fn grows_silently(release: Release) -> bool {
@@ -289,9 +270,9 @@ pub(super) fn grows_silently(release: Release) -> bool {
 
 /// Finds `BITFIELD` also in transactions and other envelopes. A value that looks like it does no harm.
 pub(super) fn doubt_lengths(payload: &[u8], doubts: &mut Doubts) {
-    let may_have_it =
-        |name: &[u8]| name.eq_ignore_ascii_case(b"bitfield") || name.starts_with(b"dyno_");
-    if !long_name(payload).is_some_and(may_have_it) || !(SILENT_GROWTH.is_needed)(payload) {
+    let name = name_in(payload);
+    let may_have_it = name.eq_ignore_ascii_case(b"bitfield") || name.starts_with(b"dyno_");
+    if !may_have_it || !(SILENT_GROWTH.is_needed)(payload) {
         return;
     }
     let mut rest = payload;
@@ -315,8 +296,7 @@ const KEY_WITH_NUL: CallGuard = CallGuard {
     command: "hsetex",
     is_needed: |it| contains(it, "x\0"),
     takes_requests: true,
-    body: "if tostring(a[1]):lower():find('^f?[nx]x%z') then return fail('ERR Dynomite: Valkey cannot \
-        replicate HSETEX for a key with this name: use HSET and HEXPIRE') end return call(name,...)",
+    body: include_lua!("calls/key_with_nul.lua"),
 };
 
 /// An infinite increment fails, but leaves an empty hash in the leader's store.
@@ -325,8 +305,7 @@ const EMPTY_HASH: CallGuard = CallGuard {
     command: "hincrbyfloat",
     is_needed: |it| contains(it, "inf"),
     takes_requests: true,
-    body: "local sum=R.pcall(name,...) if type(sum)~='table' then return sum end \
-        if R.pcall('HLEN',a[1])==0 then R.call('DEL',a[1]) end return fail(sum.err)",
+    body: include_lua!("calls/empty_hash.lua"),
 };
 
 /// Nothing says which key was lost, so the fields are restated in every key with such a name.

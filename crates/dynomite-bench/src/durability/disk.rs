@@ -1,0 +1,61 @@
+//! The disks under the candidates, and the syncs that reach them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use dynomite_rig::Dir;
+use rustix::process::Pid;
+
+const PAGE_BYTES: u64 = 4096;
+
+pub enum Disk {
+    /// The disk of the temporary directory, which all servers share.
+    Real,
+    /// Each server has its own disk, whose syncs take 2 ms.
+    Imitated(Dir),
+}
+
+impl Disk {
+    pub fn description(&self) -> &'static str {
+        match self {
+            Self::Real => "one real disk",
+            Self::Imitated(_) => "syncs of 2 ms",
+        }
+    }
+
+    /// A program that runs `program` on this disk, in the same process.
+    pub fn launcher(&self, program: &Path) -> Result<PathBuf> {
+        let Self::Imitated(dir) = self else {
+            return Ok(program.to_owned());
+        };
+        let (source, launcher) = (dir.join("disk.c"), dir.join(program.file_name().unwrap()));
+        fs::write(&source, include_str!("imitated_disk.c"))?;
+        let mut compile = Command::new("cc");
+        compile
+            .arg(format!("-DPROGRAM=\"{}\"", program.display()))
+            .arg(format!("-DCOUNTS=\"{}\"", dir.display()))
+            .arg("-o")
+            .args([&launcher, &source]);
+        ensure!(
+            compile.status()?.success(),
+            "cc cannot compile the imitated disk"
+        );
+        Ok(launcher)
+    }
+
+    /// The syncs of a process so far. For the real disk it is an upper limit: Linux counts the pages
+    /// that a process makes dirty, and a log's last page counts again after each sync.
+    pub fn syncs(&self, process: Pid) -> u64 {
+        let id = process.as_raw_nonzero();
+        match self {
+            Self::Real => {
+                let text = fs::read_to_string(format!("/proc/{id}/io")).unwrap();
+                let bytes = text.lines().find_map(|it| it.strip_prefix("write_bytes: "));
+                bytes.unwrap().parse::<u64>().unwrap() / PAGE_BYTES
+            }
+            Self::Imitated(dir) => fs::metadata(dir.join(id.to_string())).unwrap().len(),
+        }
+    }
+}

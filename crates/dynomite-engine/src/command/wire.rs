@@ -1,0 +1,40 @@
+//! Reads the start of a request that is in wire form already.
+
+/// The arguments at the start of a request in RESP. A large request is not copied for them.
+pub(crate) fn first_words(request: &[u8]) -> impl Iterator<Item = &[u8]> {
+    fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+        let end = bytes.iter().position(|byte| *byte == b'\r')?;
+        Some((&bytes[..end], bytes.get(end + 2..)?))
+    }
+    let mut rest = line(request).unwrap_or_default().1;
+    std::iter::from_fn(move || {
+        let (head, tail) = line(rest)?;
+        let length = head
+            .strip_prefix(b"$")?
+            .iter()
+            .try_fold(0_usize, |sum, digit| {
+                sum.checked_mul(10)?
+                    .checked_add(digit.checked_sub(b'0')?.into())
+            })?;
+        let (word, tail) = tail.split_at_checked(length)?;
+        rest = tail.get(2..)?;
+        Some(word)
+    })
+}
+
+/// Several parts ask this of every request, so names as short as `GET` and `SET` need no search.
+#[inline]
+pub(crate) fn name_in(request: &[u8]) -> &[u8] {
+    match request {
+        [_, _, b'\r', b'\n', b'$', b'3', b'\r', b'\n', _, _, _, ..] => &request[8..11],
+        _ => first_words(request).next().unwrap_or_default(),
+    }
+}
+
+#[inline]
+pub(crate) fn is_named(request: &[u8], names: &[&str]) -> bool {
+    let name = name_in(request);
+    names
+        .iter()
+        .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+}

@@ -1,0 +1,59 @@
+//! The seam between the features and the protocol of the ring's clients: each protocol plans its own
+//! requests. Jobs and their replication are shared.
+
+use dynomite_protocol::dnode::{Header, Kind};
+
+use super::{Context, Features, memcached};
+use crate::interface::SessionId;
+use crate::job::RequestPlan;
+use crate::session::AnyRequest;
+
+impl Features {
+    /// Decides what to do for a new request. Only a peer's request has a header.
+    #[inline]
+    pub(crate) fn plan(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        request: AnyRequest,
+        header: Option<&Header>,
+    ) -> RequestPlan {
+        let request = match request {
+            AnyRequest::Resp(ref request) => request,
+            AnyRequest::Memcached(request) => {
+                let command = cx.sessions.admit_memcached(id, request);
+                return command.map_or(RequestPlan::Later, |it| memcached::plan(cx, id, it));
+            }
+        };
+        if let Some(header) = header {
+            let (replication, mut cx) = cx.replication();
+            replication.take_header(&mut cx, id, header, request);
+        }
+        let plan = match header {
+            None => self.plan_for_client(cx, id, request),
+            Some(header) if cx.settings.speaks_memcached() => {
+                memcached::plan_for_peer(cx, id, header, request).into()
+            }
+            Some(header) if header.kind == Kind::Forward => self.plan_for_forward(cx, id, request),
+            Some(header) => self.plan_for_peer(cx, id, header, request).into(),
+        };
+        // `HELLO` is answered in the protocol that it has just chosen.
+        cx.sessions.shape_newest(id, request);
+        plan
+    }
+
+    /// Decides what to do for a request that has waited for its turn.
+    pub(crate) fn plan_parked(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        request: AnyRequest,
+    ) -> RequestPlan {
+        let is_forwarded = cx.sessions.peer(id).is_some();
+        match request {
+            AnyRequest::Resp(request) if is_forwarded => self.plan_for_forward(cx, id, &request),
+            AnyRequest::Resp(request) => self.plan_for_client(cx, id, &request),
+            AnyRequest::Memcached(request) => memcached::plan(cx, id, request.command),
+        }
+    }
+}

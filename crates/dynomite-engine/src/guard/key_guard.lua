@@ -1,0 +1,73 @@
+-- Replaces `redis` by a table that refuses keys which may be on other nodes. `R` is the former table.
+
+-- The hashed parts of the declared keys. HASHED returns the part of key `k` that places it.
+local own = {}
+local function hashed(k) HASHED end
+for _, k in ipairs(KEYS) do own[hashed(k)] = true end
+
+-- The error for a call that reaches keys without naming them, or leaves database 0.
+local function objection(...)
+  local c = tostring((...)):upper()
+  if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY INFO ')
+    :find(' ' .. c .. ' ', 1, true) then return end
+  local a = {...}
+  for i = 1, #a do a[i] = tostring(a[i]) end
+
+  -- Whether the literal start of pattern `p` has the whole hash tag of a declared key. All its matches
+  -- are then on this node.
+  local function bound(p, wild)
+    p = p:match('^[^' .. wild .. ']*')
+    local h = hashed(p)
+    return h ~= p and own[h]
+  end
+
+  if c == 'SORT' or c == 'SORT_RO' then
+    for i = 3, #a - 1 do
+      local w = a[i]:upper()
+      -- SORT has only the wildcard `*`.
+      if (w == 'BY' or w == 'GET') and a[i + 1]:find('*', 1, true) and not bound(a[i + 1], '*') then
+        return 'Dynomite: BY and GET of SORT name keys that may be on other nodes: ' ..
+          'begin each pattern with the hash tag of a key in KEYS'
+      end
+    end
+  elseif c == 'INFO' and not table.concat(a, ' '):upper():find('KEYSPACE', 1, true) then
+    return
+  elseif c == 'SELECT' or c == 'MOVE' or c == 'COPY' then
+    local leaves = c == 'MOVE' or c == 'SELECT' and a[2] ~= '0'
+    for i = 4, #a - 1 do leaves = leaves or a[i]:upper() == 'DB' and a[i + 1] ~= '0' end
+    return leaves and 'DB index is out of range: a ring has one database, number 0; ' ..
+      'remove ' .. c .. ' from the script'
+  else
+    local p = c == 'KEYS' and a[2]
+    if c == 'SCAN' then
+      -- The last MATCH counts.
+      for i = 3, #a - 1, 2 do
+        if a[i]:upper() == 'MATCH' then p = a[i + 1] end
+      end
+    end
+    if not (p and bound(p, '*?[\\')) then
+      return 'Dynomite: ' .. c .. ' in a script reaches one node of the ring only: send it outside the script' ..
+        (p and ', or begin its pattern with the hash tag of a key in KEYS' or '')
+    end
+  end
+end
+
+local function checked(call, fail)
+  return function(...)
+    local why = objection(...)
+    if why then return fail(why) end
+    for _, k in ipairs(R.pcall('COMMAND', 'GETKEYS', ...)) do
+      if not own[hashed(k)] then
+        return fail('Dynomite: Script attempted to access the undeclared key ' .. string.format('%q', k:sub(1, 64)) ..
+          ', which may be on another node: pass it in KEYS, or give it the hash tag of a key in KEYS')
+      end
+    end
+    return call(...)
+  end
+end
+
+redis = setmetatable({
+  call = checked(R.call, function(m) error(m, 0) end),
+  pcall = checked(R.pcall, function(m) return {err = 'ERR ' .. m} end)
+}, {__index = R})
+server = redis

@@ -1,0 +1,126 @@
+//! Keeps a script or a function away from keys that may be on other nodes.
+//!
+//! A store executes whatever a script calls. A key of another node would be read as missing, or
+//! written where no client finds it. So the script gets a first statement that checks each call.
+//! The statement of `replication_guard` follows it.
+
+use dynomite_protocol::hash::HashTag;
+use dynomite_protocol::resp::Request;
+
+use super::replication_guard::{NAMES, assignment, may_reach_set_repl};
+use crate::lua::{include_lua, with_guard};
+use crate::store::library_corrections;
+
+/// One line, so that Lua's own errors keep their line numbers. A store reports a failed `redis.call`
+/// at the guard's line.
+const SCRIPT: &str = "local redis,server=redis do local R=redis CHECKS end ";
+
+const CHECKS: &str = include_lua!("key_guard.lua");
+
+const LIBRARY: &str = include_lua!("library.lua");
+
+/// These comments enclose the guard of a library. Later releases must still find the guards in old data.
+const BEGIN: &[u8] = b"--[[dynomite guard]]";
+
+const END: &[u8] = b"--[[end of dynomite guard]]";
+
+fn checks(tag: Option<HashTag>) -> String {
+    let hashed = tag.map_or_else(
+        || "return k".to_owned(),
+        |HashTag { open, close }| {
+            format!(
+                "local a=k:find('\\{open}',1,true) local b=a and k:find('\\{close}',a+1,true) \
+                 return b and b>a+1 and k:sub(a+1,b-1) or k"
+            )
+        },
+    );
+    CHECKS.replace("HASHED", &hashed)
+}
+
+/// The first line of a library in Lua, and the rest.
+fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let is_lua = text.get(..5)?.eq_ignore_ascii_case(b"#!lua");
+    let end = text.iter().position(|&byte| is_lua && byte == b'\n')?;
+    Some(text.split_at(end + 1))
+}
+
+/// The keys that a script or a function may touch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KeyScope {
+    /// Each rack has one node.
+    All,
+    /// Its declared keys, and keys with the same hash tags.
+    Declared(Option<HashTag>),
+}
+
+/// A library with the guards of [`guarded`] scripts in its functions.
+pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
+    let text = unguarded_library(text);
+    let Some((first_line, code)) = split_library(&text) else {
+        return text;
+    };
+    let hides_set_repl = may_reach_set_repl(code);
+    // A leader corrects scripts as they come, but it never sees the code of a function.
+    let correction = library_corrections(code, "R");
+    let mut statements = match scope {
+        KeyScope::Declared(tag) => checks(tag),
+        KeyScope::All if hides_set_repl || correction.is_some() => "redis=R server=R".to_owned(),
+        KeyScope::All => return text,
+    };
+    if hides_set_repl {
+        statements = format!("{statements} {}", assignment("dynomite_globals()"));
+    }
+    if let Some(correction) = correction {
+        statements = format!("{correction}{statements}");
+    }
+    let guard = LIBRARY
+        .replace("NAMES", NAMES)
+        .replace("CHECKS", &statements);
+    [first_line, BEGIN, guard.as_bytes(), b" ", END, code].concat()
+}
+
+/// A library as its client sent it.
+pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
+    let without_guard = || {
+        let (first_line, code) = split_library(text)?;
+        let code = code.strip_prefix(BEGIN)?;
+        let end = code.windows(END.len()).position(|it| it == END)?;
+        Some([first_line, &code[end + END.len()..]].concat())
+    };
+    without_guard().unwrap_or_else(|| text.to_vec())
+}
+
+/// An `EVAL` with the guards that its script needs; `None` if it needs no guard.
+pub(crate) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) -> Option<Request> {
+    let mut guard = match scope {
+        KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag)),
+        KeyScope::All if hides_set_repl => String::new(),
+        KeyScope::All => return None,
+    };
+    if hides_set_repl {
+        guard = format!("{guard}local {}", assignment("_G"));
+    }
+    Some(request.with_arg(1, &with_guard(request.arg(1), &guard)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{MAX_GROWTH, MAX_SCRIPT_BYTES};
+
+    #[test]
+    fn the_guard_is_one_line_and_fits_the_room_that_peers_leave() {
+        let (open, close) = (b'{', b'}');
+        let scope = KeyScope::Declared(Some(HashTag { open, close }));
+        let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
+        let library = guarded_library(b"#!lua\n_G vadd", scope);
+        // A cached script may have replaced its digest before, but a library has all the room.
+        for (guard, room) in [
+            (script.arg(1), MAX_GROWTH - MAX_SCRIPT_BYTES),
+            (&library[6..], MAX_GROWTH),
+        ] {
+            assert!(!guard.contains(&b'\n'));
+            assert!(guard.len() + 64 < room);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Guards: Lua statements that the engine puts before the code of a script or of a library.
+//!
+//! | files | contents |
+//! |---|---|
+//! | `key_guard` | code touches only the keys of its own node |
+//! | `replication_guard` | code cannot keep a write from the replicas |
+//! | `dump` | the libraries inside the payload of `FUNCTION DUMP` |
+
+mod dump;
+mod key_guard;
+mod replication_guard;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::{reply, write};
+
+use self::key_guard::unguarded_library;
+
+pub(crate) use self::key_guard::{KeyScope, guarded, guarded_library};
+pub(crate) use self::replication_guard::may_reach_set_repl;
+
+/// The payload of `FUNCTION DUMP` with guards in its libraries; `None` if it is invalid or too large.
+pub(crate) fn guarded_dump(payload: &[u8], scope: KeyScope) -> Option<Vec<u8>> {
+    dump::with_libraries(payload, |text| guarded_library(text, scope))
+}
+
+/// The answer to `FUNCTION LIST` or `DUMP`, with the libraries as their clients sent them.
+pub(crate) fn without_guards(answer: &Bytes) -> Bytes {
+    if let Some(payload) = reply::string(answer) {
+        let changed = dump::with_libraries(&payload, unguarded_library);
+        return changed.map_or_else(|| answer.clone(), |payload| write::bulk_reply(&payload));
+    }
+    let mut out = BytesMut::with_capacity(answer.len());
+    for piece in reply::pieces(answer) {
+        match reply::string(&answer.slice_ref(piece)) {
+            Some(text) => write::bulk(&mut out, &unguarded_library(&text)),
+            None => out.extend_from_slice(piece),
+        }
+    }
+    out.freeze()
+}

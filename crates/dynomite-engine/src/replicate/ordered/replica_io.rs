@@ -1,0 +1,82 @@
+//! The driver's events that concern only this node's replica: its volume, and its connections.
+
+use bytes::Bytes;
+use dynomite_order::{ProcessorUse, VolumeEvent};
+
+use super::Ordered;
+use crate::interface::{Attempt, Conn, LinkId, Now, SessionId};
+use crate::link::Notice;
+use crate::store::SideEvent;
+
+pub(crate) struct ReplicaIo<'a>(pub(super) &'a mut Ordered);
+
+impl ReplicaIo<'_> {
+    /// Returns false while the replica serves, or is not asked for the order.
+    pub(crate) fn resume(self, now: Now) -> bool {
+        let config = self.0.replica.config();
+        let may_resume = config.desired.is_some() && !config.serves;
+        if may_resume {
+            self.0.touch(now);
+            self.0.replica.resume();
+        }
+        may_resume
+    }
+
+    pub(crate) fn open_volume(self, ballot: Bytes) {
+        self.0.replica.open_volume(ballot);
+    }
+
+    pub(crate) fn handle_volume_event(self, now: Now, event: VolumeEvent) {
+        self.0.touch(now);
+        self.0.replica.handle_volume_event(event);
+    }
+
+    /// An event on one of the order's links to the store. Returns whether it is still wanted.
+    pub(crate) fn handle_store_link(
+        self,
+        now: Now,
+        id: LinkId,
+        attempt: Attempt,
+        event: SideEvent,
+    ) -> bool {
+        self.0.touch(now);
+        self.0.replica.store_mut().handle(now, id, attempt, event)
+    }
+
+    /// Bytes at the address of the feed, from the store or over a channel. Returns a channel's notices.
+    pub(crate) fn feed_bytes(self, now: Now, id: SessionId, bytes: &[u8]) -> Vec<Notice> {
+        self.0.touch(now);
+        if !self.0.channels.recognises(id, bytes) {
+            self.0.replica.store_mut().feed_bytes(id, bytes);
+            return Vec::new();
+        }
+        let notices = self.0.channels.read(id, bytes, &mut self.0.replica);
+        notices.unwrap_or_else(|why| {
+            tracing::warn!(why, "closing a channel to another datacenter");
+            self.0.hang_up(id);
+            Vec::new()
+        })
+    }
+
+    /// Sends a notice to a replica in another datacenter, unless its channel has ended.
+    pub(crate) fn notify(self, channel: SessionId, notice: Notice) {
+        self.0.channels.notify(channel, notice);
+        self.0.channels.flush(&mut self.0.outputs);
+    }
+
+    /// Any bytes show that a replica lives: its status may wait behind a large entry.
+    pub(crate) fn note_peer_bytes(self, id: SessionId) {
+        self.0.replica.note_bytes(id.into());
+    }
+
+    pub(crate) fn set_processor_use(self, used: ProcessorUse) {
+        self.0.replica.set_processor_use(used);
+    }
+
+    /// A store that takes large requests is not stuck.
+    pub(crate) fn note_store_progress(self, to: Conn, bytes: usize) {
+        if bytes >= 64 << 10 && !matches!(to, Conn::Session(id) if self.0.channels.contains(id)) {
+            self.0.replica.store_mut().note_work();
+        }
+    }
+}

@@ -1,0 +1,5 @@
+-- HINCRBYFLOAT. See EMPTY_HASH in table.rs.
+local sum = R.pcall(name, ...)
+if type(sum) ~= 'table' then return sum end
+if R.pcall('HLEN', a[1]) == 0 then R.call('DEL', a[1]) end
+return fail(sum.err)

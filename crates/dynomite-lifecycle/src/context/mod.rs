@@ -1,0 +1,145 @@
+//! The lowest parts, which every higher part may use, and the facts that span several of them.
+
+mod hold_request;
+
+use std::time::Duration;
+
+use dynomite_api::contract::{
+    AppliedPosition, Bookmark, EngineState, HomeFacts, NodeDesired, OrderFacts, StoreRole,
+};
+use jiff::Timestamp;
+
+use crate::desired::Desired;
+use crate::effect::{Addressee, Command};
+use crate::event::{CommandId, EngineInfo, ProcessName, StoreInfo};
+use crate::outbox::Outbox;
+use crate::process::{Observed, Process};
+use crate::recorder::Recorder;
+
+/// The context has no state besides its parts, and does not know the node's `State`.
+#[derive(Clone, Debug)]
+pub(crate) struct Context {
+    /// The time of the current event. A query between events brings its own time.
+    pub now: Timestamp,
+    pub desired: Desired,
+    pub record: Recorder,
+    pub store_process: Process,
+    pub engine_process: Process,
+    pub store: Observed<StoreInfo>,
+    pub engine: Observed<EngineInfo>,
+    pub outbox: Outbox,
+}
+
+impl Context {
+    /// Gives a command, unless another command is in flight.
+    pub(crate) fn command(&mut self, command: Command) {
+        self.outbox.command(self.now, command);
+    }
+
+    /// Logs a step of the node.
+    pub(crate) fn inform(&mut self, reason: &'static str, message: String) {
+        self.outbox.note(false, reason, message);
+    }
+
+    /// Logs something that a person should look at.
+    pub(crate) fn warn(&mut self, reason: &'static str, message: String) {
+        self.outbox.note(true, reason, message);
+    }
+
+    /// Ends and returns the command in flight, if `id` names it.
+    pub(crate) fn finish_command(&mut self, id: CommandId) -> Option<Command> {
+        let command = self.outbox.finish(id)?;
+        match command.addressee() {
+            Addressee::Store => self.store.outdate(),
+            Addressee::Engine => self.engine.outdate(),
+            // The engine's last report may speak of a connection that has ended since.
+            Addressee::Files if command == Command::Expose => self.engine.outdate(),
+            Addressee::Files | Addressee::Donor | Addressee::Tunnel => {}
+        }
+        Some(command)
+    }
+
+    /// Puts the engine on standby, so that it does not touch unproven data.
+    pub(crate) fn command_standby(&mut self) {
+        let state = self.engine_state();
+        if self.engine_process.is_up() && state.is_some_and(|state| state != EngineState::Standby) {
+            self.command(Command::EngineState(EngineState::Standby));
+        }
+    }
+
+    /// Stops a process. Returns whether it has ended.
+    pub(crate) fn stop(&mut self, name: ProcessName, grace: Duration) -> bool {
+        let process = match name {
+            ProcessName::Store => &mut self.store_process,
+            ProcessName::Engine => &mut self.engine_process,
+        };
+        let Some(effects) = process.bring_down(self.now, grace) else {
+            return true;
+        };
+        self.outbox.extend(effects);
+        false
+    }
+
+    /// The engine's state, if it was observed after the last command to the engine.
+    pub(crate) fn engine_state(&self) -> Option<EngineState> {
+        self.engine.fresh().map(|info| info.facts.state)
+    }
+
+    pub(crate) fn stands_by(&self) -> bool {
+        self.engine_state() == Some(EngineState::Standby) || !self.engine_process.is_up()
+    }
+
+    /// Whether this node's engine tracks the numbers of the writes it receives.
+    pub(crate) fn numbers_writes(&self) -> bool {
+        let engine = self.engine.last();
+        engine.is_some_and(|info| info.facts.received.is_some())
+    }
+
+    pub(crate) fn order_facts(&self) -> Option<&OrderFacts> {
+        self.engine.last()?.facts.order.as_ref()
+    }
+
+    /// The position in the store's files, as far as this node's saved votes bear it out.
+    pub(crate) fn bookmark(&self) -> Bookmark {
+        if !self.desired.get().is_some_and(NodeDesired::keeps_position) {
+            return Bookmark::Absent;
+        }
+        match (self.store.last().map(|it| &it.bookmark), self.engine.last()) {
+            (Some(Bookmark::Absent), _) => Bookmark::Absent,
+            (Some(Bookmark::Found(found)), Some(_)) => {
+                // Only a durable ring keeps its bookmark right in every role of the store.
+                let is_kept = match found.claim {
+                    Some(_) => self.desired.is_durable(),
+                    None => self.record.resumable,
+                };
+                let lineage = self.order_facts().and_then(|it| it.lineage);
+                lineage
+                    .and_then(|it| found.seen_from(it))
+                    .filter(|_| is_kept)
+                    .into()
+            }
+            _ => Bookmark::Unread,
+        }
+    }
+
+    /// The position of files with which the node can take part in an election of a durable ring.
+    pub(crate) fn durable_files(&self) -> Option<AppliedPosition> {
+        let copies = self.store.last()?.facts.role != StoreRole::Primary;
+        let found = self.bookmark().found().copied();
+        found.filter(|it| it.claim.is_some() && it.position.history != 0 && !copies)
+    }
+
+    pub(crate) fn home_facts(&self) -> Option<&HomeFacts> {
+        self.order_facts()?.home.as_ref()
+    }
+
+    /// Whether the engine gets its writes from another datacenter.
+    pub(crate) fn follows_home(&self) -> bool {
+        self.home_facts().is_some_and(HomeFacts::follows)
+    }
+
+    /// Whether the engine has yet to say where the home is. That decides how the node may get its data.
+    pub(crate) fn awaits_home_facts(&self) -> bool {
+        self.desired.get().is_some_and(|it| it.log.home.is_some()) && self.home_facts().is_none()
+    }
+}

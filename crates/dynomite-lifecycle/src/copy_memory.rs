@@ -1,0 +1,83 @@
+//! The memory that a donor needs for a copy-on-write snapshot.
+//!
+//! During a copy the store forks, so modified pages exist twice, and new
+//! writes are buffered for the replica.
+//!
+//! By default `maxmemory` is 65 % of the container's memory. With a full store, modified pages take
+//! up to 16 % and the buffer up to 13 %. That leaves 6 % for the process itself.
+
+use dynomite_api::settings::replica_buffer_bytes;
+
+/// A store may modify 1/`WRITTEN` of its data during a copy. A copy takes a minute, and most data
+/// is not written within a minute.
+const WRITTEN: u64 = 4;
+
+/// The value of `client-output-buffer-limit` for a store with `max_memory` bytes; 0 means no memory limit.
+///
+/// By default a store disconnects a replica that has had 64 MB buffered for a minute. That breaks
+/// every longer copy under moderate writes, so this value has no such soft limit.
+pub fn buffer_limit(max_memory: u64) -> String {
+    format!("replica {} 0 0", replica_buffer_bytes(max_memory))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a copy could take this node's store over its memory: it uses {used} of {limit} bytes, and \
+     what is written while it forks is there twice; give it more memory, or lower memoryPercent"
+)]
+pub struct NoRoomForCopy {
+    used: u64,
+    limit: u64,
+}
+
+/// Whether a store that uses `used` bytes of its container's `limit` has room to be copied.
+pub fn room_for_copy(used: u64, limit: u64) -> Result<(), NoRoomForCopy> {
+    if used.saturating_add(used / WRITTEN) > limit {
+        return Err(NoRoomForCopy { used, limit });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn the_replica_buffer_is_bounded_by_memory_and_not_by_time() {
+        let table = [
+            (0, "replica 1073741824 0 0"),
+            (10 << 20, "replica 16777216 0 0"),
+            (10 << 30, "replica 2147483648 0 0"),
+        ];
+        for (memory, expected) in table {
+            assert_eq!(buffer_limit(memory), expected, "{memory}");
+        }
+    }
+
+    #[test]
+    fn a_full_donor_has_room_for_all_that_a_copy_takes() {
+        let (container, max_memory) = (1000 << 20, 650 << 20);
+        let waiting = replica_buffer_bytes(max_memory);
+        assert!(max_memory + max_memory / WRITTEN + waiting < container / 100 * 95);
+    }
+
+    #[test]
+    fn a_quarter_of_the_data_must_have_room() {
+        let table = [
+            (0, 0, true),
+            (80, 100, true),
+            (81, 100, false),
+            (100, 100, false),
+            (u64::MAX, u64::MAX, true),
+            (u64::MAX, 1, false),
+        ];
+        for (used, limit, fits) in table {
+            assert_eq!(
+                room_for_copy(used, limit).is_ok(),
+                fits,
+                "{used} of {limit}"
+            );
+        }
+    }
+}

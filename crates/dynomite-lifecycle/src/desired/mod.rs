@@ -1,0 +1,99 @@
+//! The desired state: the operator's last document, and what it means for this pod.
+
+mod acceptance;
+
+use dynomite_api::contract::{
+    Distrust, Donor, HealthSettings, NodeDesired, RestoreGoal, RestoreOrder,
+};
+use dynomite_protocol::store::Ability;
+
+use crate::record::ProofRecord;
+
+pub use acceptance::{DesiredRefusal, accept};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Desired {
+    pod_uid: String,
+    document: Option<Box<NodeDesired>>,
+}
+
+impl Desired {
+    pub(crate) fn new(pod_uid: String, document: Option<Box<NodeDesired>>) -> Self {
+        Self { pod_uid, document }
+    }
+
+    /// Returns the previous document.
+    pub(crate) fn replace(&mut self, document: Box<NodeDesired>) -> Option<Box<NodeDesired>> {
+        self.document.replace(document)
+    }
+
+    pub(crate) fn get(&self) -> Option<&NodeDesired> {
+        self.document.as_deref()
+    }
+
+    pub(crate) fn pod_uid(&self) -> &str {
+        &self.pod_uid
+    }
+
+    pub(crate) fn store_has(&self, ability: Ability) -> bool {
+        self.get().is_none_or(|it| it.store.kind.has(ability))
+    }
+
+    /// Whether a write is to be answered only when a majority has it on disk.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.get()
+            .is_some_and(|it| it.log.is_durable && it.keeps_position())
+    }
+
+    pub(crate) fn health(&self) -> HealthSettings {
+        self.get().map(|it| it.health.clone()).unwrap_or_default()
+    }
+
+    /// Whether another node has the same token, in this datacenter or in the home that it follows.
+    pub(crate) fn has_replicas(&self) -> bool {
+        self.has_remote_donors()
+            || self.get().is_none_or(|desired| {
+                let own = &desired.node;
+                desired
+                    .peers
+                    .iter()
+                    .any(|peer| peer.token == own.token && peer.datacenter == own.datacenter)
+            })
+    }
+
+    /// The donors in the desired document, the best first.
+    pub(crate) fn donors(&self) -> &[Donor] {
+        self.get().map_or(&[], |desired| &desired.donors)
+    }
+
+    pub(crate) fn has_remote_donors(&self) -> bool {
+        self.donors().iter().any(|donor| donor.remote.is_some())
+    }
+
+    /// The donor that follows `tried` earlier donors. After the last donor, a new round begins.
+    pub(crate) fn donor_in_turn(&self, tried: u32) -> Option<&Donor> {
+        self.donors().get((tried % self.donors_in_round()) as usize)
+    }
+
+    /// The number of donors, but at least 1.
+    pub(crate) fn donors_in_round(&self) -> u32 {
+        u32::try_from(self.donors().len()).map_or(u32::MAX, |count| count.max(1))
+    }
+
+    /// The operator's `Distrust`, if it names this proof.
+    pub(crate) fn distrust(&self, proof: &ProofRecord) -> Option<Distrust> {
+        let distrust = self.get()?.distrust.as_ref()?;
+        let meant = distrust.pod_uid == self.pod_uid && distrust.proof_since == proof.since;
+        meant.then(|| distrust.clone())
+    }
+
+    /// The order to load, if the node may follow it now: the ring is held or has never served, so
+    /// no client writes.
+    pub(crate) fn load_order(&self) -> Option<&RestoreOrder> {
+        let desired = self.get()?;
+        let order = desired.restore.as_ref()?;
+        let loads = order.goal != RestoreGoal::Stage && order.pod_uid == self.pod_uid;
+        let quiet = desired.hold.as_ref().is_some_and(|hold| hold.ring) || !desired.serve;
+        (loads && quiet).then_some(order)
+    }
+}

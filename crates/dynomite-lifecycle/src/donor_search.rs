@@ -1,0 +1,140 @@
+//! A round-robin search for a donor, before the node gives up data that only a copy can bring back.
+//!
+//! The desired document lists every possible donor, including unreachable and unproven ones. A node
+//! must work without the operator, so it checks the donors itself. Otherwise a fault of all
+//! replicas at once, such as stalled storage or full volumes, would destroy the last copy.
+//!
+//! The node gives up data only once a donor has agreed, answers and accepts writes. A node that is
+//! itself searching for a donor does not qualify.
+
+use std::time::Duration;
+
+use dynomite_api::contract::Donor;
+use dynomite_protocol::backoff::doubled;
+use jiff::Timestamp;
+
+use crate::context::Context;
+use crate::effect::Command;
+use crate::event::{CommandId, DonorObservation};
+use crate::outbox::COMMAND_LIMIT;
+use crate::time::{after, elapsed};
+
+/// The pause after all donors failed once; it doubles with each round.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+const ROUND_PAUSE_LIMIT: Duration = Duration::from_secs(10);
+
+/// The state of the search, while the node waits for a donor.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DonorSearch {
+    /// The request in flight, and its start.
+    asked: Option<(CommandId, Timestamp)>,
+    /// When the next donor is asked; `None` while no search runs.
+    at: Option<Timestamp>,
+    refusals: u32,
+    refusal: String,
+    /// How many donors have agreed since the last refusal.
+    grants: u32,
+    /// Whether a donor agreed in the current event.
+    granted: bool,
+    /// Whether the current event still needs the search.
+    awaited: bool,
+}
+
+impl DonorSearch {
+    /// Continues the search; call it with every event, or the search ends. When a donor has just
+    /// agreed, returns the number of earlier refusals. That result is valid only for this event.
+    pub(crate) fn poll(&mut self, cx: &mut Context) -> Option<u32> {
+        let at = *self.at.get_or_insert(cx.now);
+        self.awaited = true;
+        if self.granted {
+            return Some(self.refusals);
+        }
+        match self.asked {
+            Some((_, since)) if elapsed(cx.now, since) < COMMAND_LIMIT => {}
+            Some(_) => self.skip_donor(cx, "it gave no answer in time"),
+            None if at > cx.now => {}
+            None if self.donor(cx).is_none() => {
+                self.skip_donor(cx, "there is none of the same token");
+            }
+            None => self.asked = Some((cx.outbox.issue(Command::ReadDonor), cx.now)),
+        }
+        None
+    }
+
+    /// The donor that is asked now, or next.
+    pub(crate) fn donor<'a>(&self, cx: &'a Context) -> Option<&'a Donor> {
+        let tried = self.refusals.saturating_add(self.grants);
+        self.at.and(cx.desired.donor_in_turn(tried))
+    }
+
+    /// Why there is no donor yet, once one has refused.
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        (self.refusals > 0).then_some(self.refusal.as_str())
+    }
+
+    /// Whether every donor has refused since the search began.
+    pub(crate) fn all_refused(&self, cx: &Context) -> bool {
+        self.refusals as usize >= cx.desired.donors().len()
+    }
+
+    /// Whether all donors have agreed in a row.
+    pub(crate) fn all_agreed(&self, cx: &Context) -> bool {
+        self.grants as usize >= cx.desired.donors().len()
+    }
+
+    /// Ends the request in flight if `id` names it, and returns whether it does.
+    pub(crate) fn finish_request(&mut self, id: CommandId) -> bool {
+        self.asked.take_if(|(asked, _)| *asked == id).is_some()
+    }
+
+    /// A donor has agreed, and its store has answered.
+    pub(crate) fn handle_donor(&mut self, cx: &Context, donor: &DonorObservation) {
+        let own = cx.store.last().map(|info| &info.facts.run_id);
+        if !donor.primary || own == Some(&donor.run_id) {
+            return self.skip_donor(cx, "its store is a replica itself");
+        }
+        if let Some(why) = &donor.refuses {
+            return self.skip_donor(cx, &format!("its store refuses writes: {why}"));
+        }
+        self.granted = true;
+        self.grants = self.grants.saturating_add(1);
+        // Until all donors have agreed, the next donor is asked at once.
+        if self.all_agreed(cx) {
+            self.at = Some(after(cx.now, round_pause(1)));
+        }
+    }
+
+    /// A donor's sidecar refused or was unreachable. That is a better reason than the closed
+    /// connection that follows.
+    pub(crate) fn handle_refusal(&mut self, cx: &Context, donor: &str, why: &str) {
+        if self.asked.is_some() && self.donor(cx).is_some_and(|it| it.name == donor) {
+            self.skip_donor(cx, why);
+        }
+    }
+
+    /// Moves on to the next donor. After a whole round, the search pauses.
+    pub(crate) fn skip_donor(&mut self, cx: &Context, why: &str) {
+        let name = self.donor(cx).map(|donor| donor.name.clone());
+        let donors = cx.desired.donors_in_round();
+        self.asked = None;
+        self.refusals = self.refusals.saturating_add(1);
+        self.grants = 0;
+        self.refusal = name.map_or_else(|| why.to_owned(), |name| format!("{name}: {why}"));
+        if self.refusals.is_multiple_of(donors) {
+            self.at = Some(after(cx.now, round_pause(self.refusals / donors)));
+        }
+    }
+
+    /// Ends the search if the current event did not need it.
+    pub(crate) fn end_event(&mut self) {
+        self.granted = false;
+        if !std::mem::take(&mut self.awaited) {
+            *self = Self::default();
+        }
+    }
+}
+
+/// The pause after every donor has failed `rounds` times.
+pub(crate) fn round_pause(rounds: u32) -> Duration {
+    doubled(ROUND_PAUSE, rounds.saturating_sub(1), ROUND_PAUSE_LIMIT)
+}

@@ -1,0 +1,113 @@
+//! This node as a donor: whether a peer may copy it.
+
+use dynomite_api::Token;
+use dynomite_api::contract::HomeRole;
+use jiff::Timestamp;
+
+use super::View;
+use crate::context::Context;
+use crate::copy_memory::NoRoomForCopy;
+use crate::state::State;
+
+/// Why a peer may not copy this node. The peer then tries the next donor.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CopyRefusal {
+    #[error("this node has no desired document")]
+    NoDocument,
+    /// The node belongs to the cluster with this UID, and the peer does not.
+    #[error("this node belongs to cluster {0:?}")]
+    OtherCluster(String),
+    #[error("this node has token {0}")]
+    OtherToken(Token),
+    /// The operator has not let the node serve.
+    #[error("this node does not serve")]
+    NotServing,
+    #[error("the ring's data is being exchanged, so no node may copy it")]
+    Exchanged,
+    #[error("this node is held alone, and misses the writes of the other nodes")]
+    HeldAlone,
+    #[error("this node has missed writes and is about to warm up again")]
+    MissedWrites,
+    #[error("this node needs a copy itself")]
+    NeedsCopy,
+    #[error("this node has not caught up with the home yet")]
+    BehindHome,
+    #[error("this node's datacenter is not the home")]
+    NotHome,
+    #[error("this node is not part of a majority in the home")]
+    NoMajority,
+    #[error("this node does not serve: {0}: {1}")]
+    Unhealthy(&'static str, String),
+    #[error(transparent)]
+    Memory(#[from] NoRoomForCopy),
+}
+
+impl View<'_> {
+    /// Whether a peer may start to copy this node.
+    pub(crate) fn may_be_copied(
+        &self,
+        now: Timestamp,
+        cluster_uid: &str,
+        token: Token,
+    ) -> Result<(), CopyRefusal> {
+        let cx = self.cx;
+        let desired = cx.desired.get().ok_or(CopyRefusal::NoDocument)?;
+        if desired.cluster.uid != cluster_uid {
+            return Err(CopyRefusal::OtherCluster(desired.cluster.uid.clone()));
+        }
+        if desired.node.token != token {
+            return Err(CopyRefusal::OtherToken(desired.node.token));
+        }
+        if !desired.serve && !self.state.is_held_in_sync() {
+            return Err(CopyRefusal::NotServing);
+        }
+        let hold = desired.hold.as_ref();
+        let exchanged = desired.serve && hold.is_some_and(|hold| hold.ring);
+        if exchanged && desired.donors.is_empty() && cx.desired.has_replicas() {
+            return Err(CopyRefusal::Exchanged);
+        }
+        if matches!(self.state, State::Held(hold) if !hold.is_in_sync()) {
+            return Err(CopyRefusal::HeldAlone);
+        }
+        if self.renewal.is_leaving() {
+            return Err(CopyRefusal::MissedWrites);
+        }
+        let order = cx.order_facts();
+        if order.is_some_and(|it| it.home.is_some() && it.needs_copy) {
+            return Err(CopyRefusal::NeedsCopy);
+        }
+        // A fresh copy learns only from the home that it is too old. Such copies could copy each other for ever.
+        if cx.follows_home() && order.is_some_and(|it| !it.majority && !it.refuses_quorum) {
+            return Err(CopyRefusal::BehindHome);
+        }
+        self.check_healthy(now)
+            .map_err(|(reason, message)| CopyRefusal::Unhealthy(reason, message))
+    }
+
+    /// Whether a node of a linked datacenter may start to copy this node.
+    pub(crate) fn may_be_copied_remotely(
+        &self,
+        now: Timestamp,
+        token: Token,
+    ) -> Result<(), CopyRefusal> {
+        let cx = self.cx;
+        let desired = cx.desired.get().ok_or(CopyRefusal::NoDocument)?;
+        self.may_be_copied(now, &desired.cluster.uid, token)?;
+        if cx.home_facts().is_none() || cx.follows_home() {
+            return Err(CopyRefusal::NotHome);
+        }
+        // Otherwise its last entries may never commit, and the copy could not follow the log.
+        let has_majority = cx.order_facts().is_some_and(|it| it.majority);
+        (has_majority || has_handed_over(cx))
+            .then_some(())
+            .ok_or(CopyRefusal::NoMajority)
+    }
+}
+
+/// Whether the home has committed its last entry. It reports no majority then, but its heir may need a copy.
+fn has_handed_over(cx: &Context) -> bool {
+    let position = cx.order_facts().and_then(|it| it.position);
+    cx.home_facts()
+        .is_some_and(|it| it.role == HomeRole::HandingOver)
+        && position.is_some_and(|it| it.term.heir().is_some() && it.committed == it.last)
+}

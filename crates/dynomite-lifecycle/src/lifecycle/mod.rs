@@ -1,0 +1,285 @@
+//! A level-triggered reconciler: the owner of the parts, and the order in which they get an event.
+
+mod dispatch;
+mod transitions;
+
+use std::time::Duration;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{Donor, NodeDesired, StoreSettings};
+use dynomite_protocol::rescale::RescaleWish;
+use jiff::Timestamp;
+
+use crate::context::Context;
+use crate::desired::Desired;
+use crate::donor_search::DonorSearch;
+use crate::effect::NodeEffect;
+use crate::event::{Event, ProcessName};
+use crate::health::{
+    BusyEngine, CopyRefusal, Findings, Outline, Readiness, Shortages, SlowRequest, View, WaitLog,
+    check_interval,
+};
+use crate::hold::keep_down;
+use crate::outbox::{COMMAND_LIMIT, Outbox};
+use crate::process::{Observed, Process};
+use crate::proof::Prover;
+use crate::record::Record;
+use crate::recorder::Recorder;
+use crate::rescale::Rescale;
+use crate::restore::Restore;
+use crate::settings::Settings;
+use crate::state::State;
+use crate::store_files::StoreFiles;
+use crate::warm_up::{Renewal, WarmUp, WarmUps, track_resumable};
+
+/// The most state changes in one call. More would mean a loop.
+const STEPS_LIMIT: usize = 16;
+
+#[derive(Clone, Debug)]
+pub struct Beginning {
+    /// The pod's UID; empty outside Kubernetes.
+    pub pod_uid: String,
+    pub desired: Option<NodeDesired>,
+    pub record: Record,
+    /// Whether the store's socket is at the path that the engine connects to.
+    pub exposed: bool,
+}
+
+/// The life of one node. The crate's page shows its states.
+#[derive(Clone, Debug)]
+pub struct Lifecycle {
+    cx: Context,
+    state: State,
+    settings: Settings,
+    prover: Prover,
+    search: DonorSearch,
+    files: StoreFiles,
+    warm_ups: WarmUps,
+    renewal: Renewal,
+    restore: Restore,
+    rescale: Rescale,
+    slow_request: SlowRequest,
+    busy_engine: BusyEngine,
+    shortages: Shortages,
+    findings: Findings,
+    readiness: Readiness,
+    wait_log: WaitLog,
+}
+
+impl Lifecycle {
+    /// Creates the machine. The first effects come with the first event.
+    pub fn new(beginning: Beginning) -> Self {
+        Self {
+            rescale: Rescale::new(beginning.record.rescale.clone()),
+            cx: Context {
+                now: Timestamp::UNIX_EPOCH,
+                desired: Desired::new(beginning.pod_uid, beginning.desired.map(Box::new)),
+                record: Recorder::new(beginning.record),
+                store_process: Process::new(ProcessName::Store),
+                engine_process: Process::new(ProcessName::Engine),
+                store: Observed::new(),
+                engine: Observed::new(),
+                outbox: Outbox::new(beginning.exposed),
+            },
+            state: State::Unproven,
+            settings: Settings::default(),
+            prover: Prover::default(),
+            search: DonorSearch::default(),
+            files: StoreFiles::default(),
+            warm_ups: WarmUps::default(),
+            renewal: Renewal::default(),
+            restore: Restore::default(),
+            slow_request: SlowRequest::default(),
+            busy_engine: BusyEngine::default(),
+            shortages: Shortages::default(),
+            findings: Findings::default(),
+            readiness: Readiness::default(),
+            wait_log: WaitLog::default(),
+        }
+    }
+
+    /// Handles one event, and returns the effects in the order in which they must be carried out.
+    pub fn handle(&mut self, now: Timestamp, event: Event) -> Vec<NodeEffect> {
+        self.cx.now = now;
+        let next = self.dispatch(event);
+        self.apply(next);
+        if let Some(id) = self.cx.outbox.timed_out(now) {
+            let why = format!("no answer within {} s", COMMAND_LIMIT.as_secs());
+            let next = self.handle_failure(id, why);
+            self.apply(next);
+        }
+        self.rescale.save_map(&mut self.cx);
+        // The state goes before the upkeep, because only one command can be in flight.
+        for _ in 0..STEPS_LIMIT {
+            let next = self.step();
+            if !self.apply(next) {
+                break;
+            }
+        }
+        self.upkeep();
+        self.supervise();
+        // Every part that needs a donor has polled the search by now.
+        self.search.end_event();
+        // Readiness comes last, so it sees a process that this event has stopped.
+        self.readiness.track_left_out(&self.cx);
+        let result = self.view().check_ready(now);
+        self.readiness.update(&mut self.cx, result);
+        self.cx.outbox.take_effects()
+    }
+
+    /// The work that changes no state of the node: remedies, findings, and the record.
+    fn upkeep(&mut self) {
+        let (cx, state, search) = (&mut self.cx, &self.state, &mut self.search);
+        self.slow_request.end_unkillable(cx, state, search);
+        if let State::Open(proof) = state {
+            self.rescale.save_copy(cx, proof);
+        }
+        let symptoms = self.view().symptoms();
+        self.findings
+            .update(&mut self.cx, &mut self.search, symptoms);
+        let wait = self.view().wait_why();
+        let cx = &mut self.cx;
+        self.wait_log.update(cx, wait);
+        if let State::Open(proof) = state {
+            cx.record.track_service(&mut cx.outbox, cx.now);
+            self.prover.track_writes(cx, proof);
+            track_resumable(cx);
+        } else if let Some(proof) = state.accounted_proof() {
+            self.prover.track_writes(cx, proof);
+        }
+        let is_proven = state.proof().is_some();
+        self.prover.track_unproven(cx.now, is_proven);
+        let is_stuck = self.findings.is_store_stuck(cx.now);
+        self.files.track_reason_to_keep(cx, is_proven, is_stuck);
+    }
+
+    /// Starts store and engine, unless a part needs them to stay down.
+    fn supervise(&mut self) {
+        let (cx, files) = (&mut self.cx, &mut self.files);
+        self.settings.render(cx);
+        if !self.settings.is_rendered() || self.state.is_draining() {
+            return;
+        }
+        let (is_store_halted, is_engine_halted) = self.state.halted(cx);
+        let is_replaced = self.restore.replaces_files(cx);
+        if is_store_halted {
+            keep_down(cx, ProcessName::Store);
+        } else if !files.keep_aside(cx) && !files.set_aside(cx, &mut self.search, is_replaced) {
+            cx.outbox.extend(cx.store_process.keep_up(cx.now));
+        }
+        if is_engine_halted {
+            return keep_down(cx, ProcessName::Engine);
+        }
+        for start in cx.engine_process.keep_up(cx.now) {
+            // Netflix's engine starts in NORMAL. It must not reach the store while it is unknown
+            // which writes the node has missed.
+            cx.outbox.withdraw();
+            cx.outbox.push(start);
+        }
+    }
+
+    fn view(&self) -> View<'_> {
+        View {
+            cx: &self.cx,
+            state: &self.state,
+            settings: &self.settings,
+            prover: &self.prover,
+            search: &self.search,
+            files: &self.files,
+            warm_ups: &self.warm_ups,
+            renewal: &self.renewal,
+            restore: &self.restore,
+            slow_request: &self.slow_request,
+            busy_engine: &self.busy_engine,
+            shortages: &self.shortages,
+            findings: &self.findings,
+            readiness: &self.readiness,
+        }
+    }
+
+    /// Whether the node may get client traffic, as `/readyz` says.
+    pub fn is_ready(&self) -> bool {
+        self.readiness.is_ready()
+    }
+
+    /// The node's state at `now`, for the report.
+    pub fn outline(&self, now: Timestamp) -> Outline {
+        self.view().outline(now, &self.rescale)
+    }
+
+    pub fn desired(&self) -> Option<&NodeDesired> {
+        self.cx.desired.get()
+    }
+
+    /// How soon store and engine should be checked again.
+    pub fn interval(&self) -> Duration {
+        check_interval(&self.cx, &self.state, &self.prover)
+    }
+
+    /// Whether a health check sends `PING` through the engine's client port. The engine would
+    /// refuse it before the node is opening, or while other racks answer reads. During a drain it
+    /// would count as a client.
+    pub fn asks_client_port(&self) -> bool {
+        matches!(self.state, State::Opening(_) | State::Open(_)) && !self.renewal.is_leaving()
+    }
+
+    /// Whether the configuration files exist, so that the containers of store and engine may start.
+    pub fn is_prepared(&self) -> bool {
+        self.settings.is_rendered()
+    }
+
+    /// The settings for the store's file. A rejected setting keeps its earlier value, or is left
+    /// out.
+    pub fn startable(&self, settings: &StoreSettings) -> StoreSettings {
+        self.settings.startable(&self.cx, settings)
+    }
+
+    /// The settings that take effect only when a process starts again.
+    pub fn restart_required(&self) -> Vec<String> {
+        self.settings.restart_required(&self.cx)
+    }
+
+    /// Whether the store's files are older than the last proven data. A store that starts now must
+    /// not load them.
+    pub fn has_outlived_files(&self) -> bool {
+        self.cx.record.outlived
+    }
+
+    /// The donor that the tunnel may connect to.
+    pub fn donor(&self) -> Option<&Donor> {
+        let copied = self.state.warm_up().map(WarmUp::donor);
+        copied.or_else(|| self.search.donor(&self.cx))
+    }
+
+    /// Whether a peer may start to copy this node.
+    pub fn may_be_copied(
+        &self,
+        now: Timestamp,
+        cluster_uid: &str,
+        token: Token,
+    ) -> Result<(), CopyRefusal> {
+        self.view().may_be_copied(now, cluster_uid, token)
+    }
+
+    /// Whether a node of a linked datacenter may start to copy this node.
+    pub fn may_be_copied_remotely(&self, now: Timestamp, token: Token) -> Result<(), CopyRefusal> {
+        self.view().may_be_copied_remotely(now, token)
+    }
+
+    /// Whether a running copy of this node may continue. Bad health loses no write, so it does not
+    /// end the copy. The loss of the proof does.
+    pub fn donates(&self) -> bool {
+        self.state.is_open() || self.state.is_held_in_sync()
+    }
+
+    /// The ring map that is on disk, for the engine and the report.
+    pub fn rescale(&self) -> Option<&RescaleWish> {
+        self.rescale.saved()
+    }
+
+    /// False until the node's first ring map is saved. Without a map, the engine would give a range to
+    /// each new group among its seeds.
+    pub fn may_serve_seeds(&self) -> bool {
+        self.rescale().is_some() || self.desired().is_some_and(|it| it.rescale.is_none())
+    }
+}

@@ -1,0 +1,128 @@
+//! Grants: the operator's permission to serve without a copy, and when a grant is used up.
+//!
+//! For example, a pod begins empty with `Bootstrap`, takes writes, and loses its store. The
+//! document may still hold that grant. The record marks the grant as used, so the node copies a
+//! replica instead of serving an empty store.
+
+use std::time::Duration;
+
+use dynomite_api::contract::{EngineState, Grant, ProofKind, StoreRole};
+use jiff::Timestamp;
+
+use super::opening::{OpeningCause, RESUME_LIMIT};
+use super::{Next, Prover, new_proof};
+use crate::context::Context;
+use crate::effect::Command;
+use crate::event::StoreInfo;
+use crate::reason;
+use crate::record::Record;
+use crate::time::after;
+
+/// The pause after a store has failed to remove its items.
+const EMPTY_PAUSE: Duration = Duration::from_secs(1);
+
+impl Prover {
+    /// Proves the data by a grant, once store and engine have answered and the store is prepared.
+    pub(crate) fn use_grant(&mut self, cx: &mut Context, grant: &Grant) -> Option<Next> {
+        let store = cx.store.fresh()?;
+        cx.engine_process.incarnation()?;
+        cx.engine.fresh()?;
+        let continuation = continuation(cx, grant);
+        // An engine in any other state would begin a new history as soon as it reaches the store.
+        if continuation.is_some() && cx.engine_state()? != EngineState::Standby {
+            cx.command_standby();
+            return None;
+        }
+        if continuation.is_none() && (store.facts.role != StoreRole::Primary || store.is_fed) {
+            cx.command(Command::Detach);
+            return None;
+        }
+
+        if cx.outbox.is_busy() || self.pauses(cx.now) || !empty_cache(cx) {
+            return None;
+        }
+        let kind = match grant {
+            Grant::Bootstrap { .. } => ProofKind::Bootstrap,
+            Grant::AcceptLocal { .. } => ProofKind::AcceptedLocal,
+        };
+        // With replicas, this grant counts only once: a donor repairs the next loss.
+        if kind == ProofKind::AcceptedLocal && cx.desired.has_replicas() {
+            cx.record.spend_grant(cx.now, grant.clone());
+        }
+        let proof = new_proof(cx, kind, None)?;
+        self.prove(cx, proof, continuation.unwrap_or(OpeningCause::InSync))
+    }
+}
+
+/// The grant of the desired document, if it is for this pod and has not been used.
+pub(crate) fn unused_grant(cx: &Context) -> Option<&Grant> {
+    let grant = cx.desired.get()?.grant.as_ref()?;
+    (grant.pod_uid() == cx.desired.pod_uid() && !cx.record.used.contains(grant)).then_some(grant)
+}
+
+/// The unused grant, if its condition holds: a bootstrap needs an empty store, and no home elsewhere.
+/// The home is the datacenter whose replicas write the log.
+pub(crate) fn usable_grant(cx: &Context, store: &StoreInfo) -> Option<Grant> {
+    let grant = unused_grant(cx)?;
+    (store.empty && !cx.follows_home() || matches!(grant, Grant::AcceptLocal { .. }))
+        .then(|| grant.clone())
+}
+
+/// This pod's bootstrap grant, if it must now be recorded as used. That is so once there is
+/// data to lose: clients may write, or a peer has forwarded a write. The document need not
+/// contain the grant, because an operator with a stale view could grant it again. Returned
+/// until the record is saved.
+pub(crate) fn spent_bootstrap(cx: &Context) -> Option<Grant> {
+    let desired = cx.desired.get()?;
+    let pod_uid = cx.desired.pod_uid().to_owned();
+    let grant = Grant::Bootstrap { pod_uid };
+    let given = desired.grant.as_ref() == Some(&grant);
+    let written = cx.store.last().is_some_and(|info| !info.empty);
+    let spent = desired.serve || (given && written);
+    (spent && !cx.record.used.contains(&grant)).then_some(grant)
+}
+
+/// Saves that the bootstrap is used, before the node becomes ready.
+pub(crate) fn command_spent_bootstrap(cx: &mut Context) -> bool {
+    let Some(grant) = spent_bootstrap(cx) else {
+        return false;
+    };
+    let mut record = Record::clone(&cx.record);
+    record.used.push(grant);
+    cx.command(Command::Record(Box::new(record)));
+    true
+}
+
+/// A new history would make every other datacenter copy the home. So after a clean shutdown, a home
+/// goes on with its log. After a crash, the others may have later writes, and a new history keeps
+/// their files. A durable ring always goes on, so that an election finds its last writes.
+fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
+    let has_stopped = cx.record.account.as_ref().is_some_and(|it| it.complete);
+    let is_durable = cx.durable_files().is_some();
+    let is_home = cx.home_facts().is_some() && cx.record.resumable && has_stopped;
+    let continues = matches!(grant, Grant::AcceptLocal { .. }) && (is_durable || is_home);
+    continues.then(|| OpeningCause::Continuation {
+        until: if is_durable {
+            Timestamp::MAX
+        } else {
+            after(cx.now, RESUME_LIMIT)
+        },
+        is_asked: false,
+    })
+}
+
+/// Empties a cache that is about to serve without a copy, and returns whether it may serve now.
+/// Its items may have been deleted elsewhere, and a miss does less harm than such an item.
+fn empty_cache(cx: &mut Context) -> bool {
+    let is_cache = cx.desired.get().is_some_and(|it| it.store.kind.is_cache());
+    if !is_cache || cx.outbox.is_emptied() {
+        return true;
+    }
+    cx.command(Command::EmptyStore);
+    false
+}
+
+pub(crate) fn cache_not_emptied(why: &str) -> Next {
+    let message = format!("the store's old items could not be removed: {why}");
+    Next::Backoff(EMPTY_PAUSE, reason::STORE_UNRESPONSIVE, message)
+}

@@ -1,0 +1,103 @@
+//! The generated password and CA live as long as the volumes.
+
+use super::*;
+
+const CLAIMS: &str = "persistentvolumeclaims";
+const CLAIM: &str = "data-ring-dc1-a-0";
+
+fn closed_ring() -> Value {
+    let mut ring = cluster();
+    ring["spec"]["racks"] = json!([{"name": "dc1-a"}]);
+    (ring["spec"]["access"], ring["spec"]["tls"]) = (json!({}), json!({}));
+    ring
+}
+
+fn make_claim(server: &Server) {
+    let labels =
+        json!({"app.kubernetes.io/name": "dynomite", "app.kubernetes.io/instance": "ring"});
+    let metadata = json!({"namespace": "db", "name": CLAIM, "labels": labels});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata});
+    server.put(CLAIMS, claim);
+}
+
+/// Kubernetes takes deleted owners off an object, and deletes the object with its last owner.
+fn collect_garbage(server: &Server) {
+    let before = server.objects();
+    let exists = |owner: &Value| {
+        before
+            .values()
+            .any(|it| it["metadata"]["uid"] == owner["uid"])
+    };
+    for ((plural, namespace, name), mut object) in before.clone() {
+        let owners = object["metadata"]["ownerReferences"].as_array_mut();
+        let Some(owners) = owners.filter(|owners| !owners.iter().all(exists)) else {
+            continue;
+        };
+        owners.retain(exists);
+        if owners.is_empty() {
+            server.remove(&plural, &namespace, &name);
+        } else {
+            object["metadata"]["namespace"] = json!(namespace);
+            server.put(&plural, object);
+        }
+    }
+    if server.objects() != before {
+        collect_garbage(server);
+    }
+}
+
+/// The password and the CA that applications get.
+fn credentials(server: &Server) -> [String; 2] {
+    let secret = &server.objects()[&("secrets".into(), "db".into(), "ring-app".into())];
+    ["password", "ca.crt"].map(|entry| secret["data"][entry].as_str().expect(entry).to_owned())
+}
+
+/// The claim comes last, so the Secrets begin with the ring as their only owner, as after an upgrade.
+async fn ring_with_volume() -> (Server, Arc<Context>) {
+    let server = server_with(closed_ring());
+    let ctx = operator(&server, Leadership::unlimited());
+    settle(&server, &ctx).await;
+    make_claim(&server);
+    settle(&server, &ctx).await;
+    (server, ctx)
+}
+
+/// Creates the ring. The operator sees it before Kubernetes has collected the latest garbage.
+async fn apply_again(server: &Server, ctx: &Arc<Context>) {
+    server.put("dynomiteclusters", closed_ring());
+    settle(server, ctx).await;
+    collect_garbage(server);
+    sleep(Duration::from_secs(5)).await;
+    settle(server, ctx).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ring_that_is_applied_again_over_its_volumes_keeps_its_credentials() {
+    let (server, ctx) = ring_with_volume().await;
+    let before = credentials(&server);
+    for is_collected_first in [true, false] {
+        server.remove("dynomiteclusters", "db", "ring");
+        if is_collected_first {
+            collect_garbage(&server);
+        }
+        apply_again(&server, &ctx).await;
+        assert_eq!(credentials(&server), before);
+        // While a volume is replaced, the new ring holds the Secrets.
+        server.remove(CLAIMS, "db", CLAIM);
+        collect_garbage(&server);
+        make_claim(&server);
+        settle(&server, &ctx).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_go_with_the_volumes() {
+    let (server, ctx) = ring_with_volume().await;
+    let before = credentials(&server);
+    server.remove("dynomiteclusters", "db", "ring");
+    collect_garbage(&server);
+    server.remove(CLAIMS, "db", CLAIM);
+    apply_again(&server, &ctx).await;
+    let after = credentials(&server);
+    assert!(after[0] != before[0] && after[1] != before[1]);
+}

@@ -1,0 +1,291 @@
+//! A segmented log of the last committed entries: a row of files of which the oldest is removed.
+//!
+//! Nothing depends on it but speed, so it is never synced, and may have gaps. Each record names the
+//! entry that it follows, and a reader gets only records that continue its own last entry.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
+
+use crate::interface::{AnyValue, Opaque, Recipient};
+use crate::log::{Cursor, Entry, Run};
+use crate::record;
+
+/// A file is read and sent as a whole.
+const SEGMENT_BYTES: u64 = 4 << 20;
+/// A full backlog has at least so many files, so that removing one leaves most entries.
+const SEGMENTS: u64 = 8;
+/// Files overlap where a replica has resumed. A read tries so many of them.
+const TRIES: usize = 4;
+/// The file for the entries that had not committed when the replica stopped. No reader gets them.
+const UNCOMMITTED: &str = "uncommitted";
+
+/// The directory of a backlog. Its methods may block; the host logs their errors.
+pub trait Files {
+    /// Name and length of each file.
+    fn list(&self) -> Vec<(String, u64)>;
+    /// The bytes that are free on the volume.
+    fn free(&self) -> u64;
+    /// The content of a file; empty if it cannot be read.
+    fn read(&self, name: &str) -> Bytes;
+    /// Appends to a file, which may be new. Returns whether all bytes were written.
+    fn append(&mut self, name: &str, pieces: &[Bytes]) -> bool;
+    /// Removes a file.
+    fn remove(&mut self, name: &str);
+}
+
+/// Work for [`Backlog::carry_out`]. The host keeps the order of the jobs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BacklogJob(Job);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Job {
+    Limit(u64),
+    Append(Run),
+    /// Keeps uncommitted entries, until a later start appends a run that follows them.
+    Hold(Run),
+    Read(Recipient, Cursor),
+    /// Finds the last record that has a tally.
+    Recall,
+    Extension(Opaque<dyn FileJob>),
+}
+
+/// Work of the [extension](crate::extension) on its own files, which share the backlog's directory.
+pub(crate) trait FileJob: Debug + Send + Sync {
+    fn carry_out(&self, files: &mut dyn Files) -> Option<Arc<AnyValue>>;
+}
+
+impl BacklogJob {
+    pub(crate) fn new(job: Job) -> Self {
+        Self(job)
+    }
+
+    /// The memory that it keeps. A host whose volume is too slow may drop a job with more than 0 bytes.
+    pub fn bytes(&self) -> usize {
+        match &self.0 {
+            Job::Append(run) | Job::Hold(run) => run
+                .entries
+                .iter()
+                .map(|it| it.bytes() + size_of::<Entry>())
+                .sum(),
+            Job::Limit(_) | Job::Read(..) | Job::Recall | Job::Extension(_) => 0,
+        }
+    }
+}
+
+/// What a job has found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BacklogPiece(Finding);
+
+impl BacklogPiece {
+    pub(crate) fn into_finding(self) -> Finding {
+        self.0
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Finding {
+    Entries(Recipient, Run),
+    Extension(Opaque<AnyValue>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Segment {
+    serial: u64,
+    history: u64,
+    /// The number before its first entry.
+    first: LogIndex,
+    bytes: u64,
+}
+
+impl Segment {
+    fn name(&self) -> String {
+        format!("{:010}-{}-{}.log", self.serial, self.history, self.first.0)
+    }
+
+    fn parse((name, bytes): (String, u64)) -> Option<Self> {
+        let mut words = name.strip_suffix(".log")?.split('-');
+        let mut next = || words.next()?.parse().ok();
+        Some(Self {
+            serial: next()?,
+            history: next()?,
+            first: LogIndex(next()?),
+            bytes,
+        })
+    }
+}
+
+/// The index of a backlog. The host keeps it apart from the replica, where it may wait for the volume.
+#[derive(Debug, Clone)]
+pub struct Backlog {
+    segments: VecDeque<Segment>,
+    /// Where the last segment ends. A segment of an earlier start may be torn, and is not continued.
+    end: Option<Cursor>,
+    limit: u64,
+    /// Whether the file of uncommitted entries exists.
+    holds: bool,
+}
+
+impl Backlog {
+    /// Takes over the files of earlier starts.
+    pub fn open(files: &impl Files) -> Self {
+        let mut segments: Vec<_> = files
+            .list()
+            .into_iter()
+            .filter_map(Segment::parse)
+            .collect();
+        segments.sort_unstable();
+        Self {
+            segments: segments.into(),
+            end: None,
+            limit: u64::MAX,
+            holds: files.list().iter().any(|(name, _)| name == UNCOMMITTED),
+        }
+    }
+
+    /// Returns what a job has read, for [`VolumeEvent::Read`](crate::VolumeEvent::Read).
+    pub fn carry_out(&mut self, job: BacklogJob, files: &mut impl Files) -> Option<BacklogPiece> {
+        let finding = match job.0 {
+            Job::Limit(bytes) => {
+                self.limit = bytes;
+                self.trim(files);
+                return None;
+            }
+            Job::Append(run) => {
+                self.release_held(run.after, files);
+                self.append(&run, files);
+                return None;
+            }
+            Job::Hold(run) => {
+                if std::mem::replace(&mut self.holds, true) {
+                    files.remove(UNCOMMITTED);
+                }
+                files.append(UNCOMMITTED, &record::seal(&run));
+                return None;
+            }
+            Job::Read(recipient, after) => Finding::Entries(recipient, self.read(after, files)),
+            Job::Recall => Finding::Entries(Recipient::Own, self.last_with_tally(files)?),
+            Job::Extension(job) => Finding::Extension(Opaque(job.0.carry_out(files)?)),
+        };
+        Some(BacklogPiece(finding))
+    }
+
+    /// Gives room back as the volume fills up. The host calls it every second without a job.
+    pub fn trim(&mut self, files: &mut impl Files) {
+        self.make_room(0, files);
+    }
+
+    /// The store needs the volume more, so the backlog never takes more than it leaves free.
+    fn make_room(&mut self, bytes: u64, files: &mut impl Files) -> bool {
+        let mut held: u64 = self.segments.iter().map(|it| it.bytes).sum();
+        let room = self.limit.min(held.midpoint(files.free()));
+        while held + bytes > room
+            && let Some(oldest) = self.segments.pop_front()
+        {
+            files.remove(&oldest.name());
+            held -= oldest.bytes;
+        }
+        bytes <= room
+    }
+
+    /// The held entries have committed if a committed entry follows them. They are in the store's files
+    /// but in no log, so a reader that lacks them would otherwise need a copy.
+    fn release_held(&mut self, committed: Cursor, files: &mut impl Files) {
+        if !std::mem::take(&mut self.holds) {
+            return;
+        }
+        let held = record::unseal::<Run>(&mut files.read(UNCOMMITTED));
+        files.remove(UNCOMMITTED);
+        if let Some(held) = held.filter(|it| it.end() == committed) {
+            self.append(&held, files);
+        }
+    }
+
+    fn append(&mut self, run: &Run, files: &mut impl Files) {
+        let pieces = record::seal(run);
+        let (bytes, continues) = (record::length(&pieces), self.end.take() == Some(run.after));
+        let serial = self
+            .segments
+            .back()
+            .map_or(0, |it| it.serial.saturating_add(1));
+        if !self.make_room(bytes, files) {
+            return;
+        }
+        let most = SEGMENT_BYTES.min(self.limit / SEGMENTS);
+        let open = self
+            .segments
+            .pop_back_if(|it| continues && it.bytes + bytes <= most);
+        let (history, first) = (run.after.history, run.after.entry.number);
+        let mut segment = open.unwrap_or(Segment {
+            serial,
+            history,
+            first,
+            bytes: 0,
+        });
+        segment.bytes += bytes;
+        self.segments.push_back(segment);
+        self.end = files.append(&segment.name(), &pieces).then(|| run.end());
+    }
+
+    fn last_with_tally(&self, files: &impl Files) -> Option<Run> {
+        self.segments.iter().rev().take(TRIES).find_map(|segment| {
+            let mut content = files.read(&segment.name());
+            let runs = std::iter::from_fn(|| record::unseal::<Run>(&mut content));
+            runs.filter(|run| run.entries.iter().any(|it| it.tally().is_some()))
+                .last()
+        })
+    }
+
+    fn read(&self, after: Cursor, files: &impl Files) -> Run {
+        let may_have =
+            |it: &&Segment| it.history == after.history && it.first <= after.entry.number;
+        let mut segments: Vec<&Segment> = self.segments.iter().filter(may_have).collect();
+        segments.sort_by_key(|it| it.first);
+        let mut found = Run {
+            after,
+            entries: Vec::new(),
+        };
+        for segment in segments.into_iter().rev().take(TRIES) {
+            let mut content = files.read(&segment.name());
+            while let Some(run) = record::unseal(&mut content) {
+                found.extend(run);
+            }
+            if !found.entries.is_empty() {
+                break;
+            }
+        }
+        found
+    }
+}
+
+/// Files in memory, for tests and simulations.
+#[cfg(any(test, feature = "mutations"))]
+impl Files for std::collections::BTreeMap<String, Vec<u8>> {
+    fn list(&self) -> Vec<(String, u64)> {
+        self.iter()
+            .map(|(name, content)| (name.clone(), content.len() as u64))
+            .collect()
+    }
+
+    fn free(&self) -> u64 {
+        u64::MAX
+    }
+
+    fn read(&self, name: &str) -> Bytes {
+        self.get(name).cloned().unwrap_or_default().into()
+    }
+
+    fn append(&mut self, name: &str, pieces: &[Bytes]) -> bool {
+        self.entry(name.to_owned())
+            .or_default()
+            .extend(pieces.concat());
+        true
+    }
+
+    fn remove(&mut self, name: &str) {
+        Self::remove(self, name);
+    }
+}

@@ -1,0 +1,170 @@
+//! Keeps the [`AppliedPosition`] in the store in step with the entries that the store is sent.
+
+use bytes::Bytes;
+use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
+use dynomite_protocol::order::{LogIndex, Term};
+
+use crate::interface::{Protection, Protections};
+use crate::log::{Log, Span};
+use crate::store::Marking;
+
+/// All of an applied position that does not move with each entry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Label {
+    pub lineage: u64,
+    pub claim: Option<Claim>,
+    /// The term of [`Bound::Term`].
+    pub led: Option<Term>,
+    pub protections: Protections,
+}
+
+impl Label {
+    fn text(self, log: &Log, entry: LogIndex) -> Bytes {
+        let position = log.position_at(entry);
+        // A new leader's store may still execute the entries of earlier terms.
+        if self.led.is_some_and(|term| term != position.term) {
+            return self.floor().text(log, entry);
+        }
+        let applied = AppliedPosition {
+            lineage: self.lineage,
+            position,
+            claim: self.claim,
+        };
+        applied.text()
+    }
+
+    fn floor(self) -> Self {
+        let bound = Bound::AtLeast;
+        Self {
+            claim: self.claim.map(|it| Claim { bound, ..it }),
+            led: None,
+            ..self
+        }
+    }
+
+    /// The text for files that have more than the entries up to `entry`; `None` if they must have no position.
+    fn floor_text(self, log: &Log, entry: LogIndex) -> Option<Bytes> {
+        (self.claim.is_some() && self.protections.has(Protection::Floor))
+            .then(|| self.floor().text(log, entry))
+    }
+}
+
+/// The last applied position that the store was sent.
+#[derive(Debug, Clone, Copy)]
+struct Sent {
+    label: Label,
+    entry: LogIndex,
+    term: Term,
+    /// The store has this label once it is idle, or beyond this entry.
+    awaited: Option<LogIndex>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Bookmark {
+    sent: Option<Sent>,
+    /// Whether the position is to pass entries without effects.
+    is_due: bool,
+}
+
+impl Bookmark {
+    /// The store has no valid position.
+    pub(super) fn forget(&mut self) {
+        self.sent = None;
+    }
+
+    /// The store was attached at its own position. A claim must be written again, which also syncs the files.
+    pub(super) fn note_found(&mut self, found: &AppliedPosition) {
+        self.sent = Some(Sent {
+            label: Label {
+                lineage: found.lineage,
+                claim: found.claim.map(|_| Claim::default()),
+                ..Label::default()
+            },
+            entry: found.position.last,
+            term: found.position.term,
+            awaited: None,
+        });
+    }
+
+    pub(super) fn refresh(&mut self) {
+        self.is_due = true;
+    }
+
+    pub(super) fn note_progress(&mut self, applied: LogIndex, is_idle: bool) {
+        if let Some(sent) = &mut self.sent {
+            sent.awaited.take_if(|it| is_idle || applied > *it);
+        }
+    }
+
+    pub(super) fn is_at(&self, entry: LogIndex) -> bool {
+        self.sent.is_some_and(|it| it.entry == entry)
+    }
+
+    /// Whether the store has executed a position with this label.
+    pub(super) fn is_stored(&self, label: Label) -> bool {
+        self.sent
+            .is_some_and(|it| it.label == label && it.awaited.is_none())
+    }
+
+    pub(super) fn differs_from(&self, wanted: Option<Label>) -> bool {
+        self.sent.map(|it| it.label) != wanted
+    }
+
+    /// Whether a following store that was sent the entries up to `fed` needs another marking.
+    pub(super) fn is_owed(&self, wanted: Option<Label>, fed: LogIndex) -> bool {
+        self.differs_from(wanted) || self.is_due && self.sent.is_some_and(|it| it.entry != fed)
+    }
+
+    /// The marking for the next entries.
+    pub(super) fn advance(
+        &mut self,
+        wanted: Option<Label>,
+        log: &Log,
+        Span { after, last: entry }: Span,
+        has_effects: bool,
+    ) -> Marking {
+        let Some(label) = wanted else {
+            return self.remove();
+        };
+        let term = log.term_at(entry);
+        // A term's first entry has no effects, but it commits the entries of earlier terms.
+        let begins_term = label.claim.is_some() && self.sent.is_some_and(|it| it.term != term);
+        if !has_effects && !begins_term && !self.is_owed(wanted, entry) {
+            return Marking::Keep;
+        }
+        self.is_due = false;
+        self.note_sent(label, log, entry);
+        Marking::Set {
+            meanwhile: label.floor_text(log, after),
+            text: label.text(log, entry),
+        }
+    }
+
+    /// The marking for effects after which the store has only the entries up to `entry` for sure.
+    pub(super) fn lower(&mut self, log: &Log, entry: LogIndex) -> Marking {
+        let label = self.sent.map(|it| it.label).unwrap_or_default();
+        let Some(text) = label.floor_text(log, entry) else {
+            return self.remove();
+        };
+        self.note_sent(label.floor(), log, entry);
+        self.is_due = true;
+        Marking::Set {
+            meanwhile: Some(text.clone()),
+            text,
+        }
+    }
+
+    fn note_sent(&mut self, label: Label, log: &Log, entry: LogIndex) {
+        let same = self.sent.filter(|it| it.label == label);
+        self.sent = Some(Sent {
+            label,
+            entry,
+            term: log.term_at(entry),
+            awaited: same.map_or(Some(log.last()), |it| it.awaited),
+        });
+    }
+
+    fn remove(&mut self) -> Marking {
+        self.sent.take().map_or(Marking::Keep, |_| Marking::Remove)
+    }
+}

@@ -1,0 +1,86 @@
+//! What a replica knows of its store from a rejection until the repair.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use dynomite_protocol::order::Rejections;
+
+use crate::limits::SILENT;
+use crate::log::{Log, Span};
+use crate::rejection;
+use crate::store::EffectFormat;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It waits for a repair entry, and asks for it again in so many ticks.
+    Asking(u32),
+    /// The leader is gone, and the store reads its own values under this ticket.
+    Salvaging(u64),
+    /// The store executes the repair entry, or the salvaged values.
+    Repairing,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Damage {
+    /// The entries of which the store has an unknown part.
+    span: Span,
+    keys: BTreeSet<Bytes>,
+    stage: Stage,
+}
+
+impl Damage {
+    /// `None` if the damaged keys are unknown.
+    pub(super) fn new(format: &dyn EffectFormat, log: &Log, span: Span) -> Option<Self> {
+        Some(Self {
+            span,
+            keys: rejection::keys_of(format, log, span).filter(|keys| !keys.is_empty())?,
+            stage: Stage::Asking(0),
+        })
+    }
+
+    /// The names of the commands in doubt. The rarest come first, because common commands work.
+    pub(super) fn commands(format: &dyn EffectFormat, log: &Log, span: Span) -> Vec<String> {
+        let mut counts = BTreeMap::<_, u64>::new();
+        let units = log.within(span).flat_map(|it| format.units(&it.effects));
+        for command in units.flat_map(|unit| unit.commands) {
+            if let Some(name) = format.name_of(&command) {
+                *counts.entry(name).or_default() += 1;
+            }
+        }
+        let mut names: Vec<_> = counts.into_iter().collect();
+        names.sort_by_key(|(_, count)| *count);
+        names.truncate(Rejections::MAX_COMMANDS);
+        names.into_iter().map(|(name, _)| name).collect()
+    }
+
+    pub(crate) fn span(&self) -> Span {
+        self.span
+    }
+
+    pub(crate) fn keys(&self) -> &BTreeSet<Bytes> {
+        &self.keys
+    }
+
+    pub(crate) fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    pub(super) fn enter(&mut self, stage: Stage) {
+        self.stage = stage;
+    }
+
+    /// Whether to send the request now. It is repeated, because a leader keeps it only for its term.
+    pub(super) fn take_due_request(&mut self) -> bool {
+        let is_due = self.stage == Stage::Asking(0);
+        if is_due {
+            self.stage = Stage::Asking(SILENT);
+        }
+        is_due
+    }
+
+    pub(super) fn tick(&mut self) {
+        if let Stage::Asking(ticks) = &mut self.stage {
+            *ticks = ticks.saturating_sub(1);
+        }
+    }
+}

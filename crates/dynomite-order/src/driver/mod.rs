@@ -1,0 +1,342 @@
+//! Keeps the store in step with the log and with the replica's role.
+
+mod bookmark;
+mod damage;
+mod recovery;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::order::{LogIndex, OrderPosition};
+
+use self::bookmark::Bookmark;
+pub(crate) use self::bookmark::Label;
+pub(crate) use self::damage::{Damage, Stage};
+use self::recovery::Recovery;
+use crate::interface::{Attempt, CutId, Now, Operation, Protection, Protections};
+use crate::log::{Log, Span};
+use crate::output::{Outbox, Output};
+use crate::rejection::shortcut;
+use crate::store::{Dialect as _, Requester, Store, StoreCut, StorePhase, Unit};
+
+/// The store, and the work that it has open. That work outlasts a term.
+#[derive(Debug, Clone)]
+pub(crate) struct Driver<S> {
+    store: S,
+    /// The last entry that the store was sent, and the last that it has executed.
+    fed: LogIndex,
+    applied: LogIndex,
+    bookmark: Bookmark,
+    /// The last request id of each coordinator that is in the store and not yet in the log.
+    taken: BTreeMap<u64, u64>,
+    /// Cuts that wait for an idle store, and cuts that wait for its answer.
+    waiting_cuts: Vec<CutId>,
+    asked_cuts: Vec<CutId>,
+    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`. These are
+    /// the last request ids of their coordinators.
+    merging: Option<Vec<(u64, u64)>>,
+    /// Keys that have lost such a write.
+    conflicts: u64,
+    /// The store may differ from the stores that have the same entries.
+    deviates: bool,
+    recovery: Recovery,
+    /// The keys of the writes in the store whose effects may lack a key, by coordinator and request id.
+    request_keys: BTreeMap<(u64, u64), Vec<Bytes>>,
+}
+
+impl<S: Store> Driver<S> {
+    pub(crate) fn new(store: S) -> Self {
+        Self {
+            store,
+            fed: LogIndex::ZERO,
+            applied: LogIndex::ZERO,
+            bookmark: Bookmark::default(),
+            taken: BTreeMap::new(),
+            waiting_cuts: Vec::new(),
+            asked_cuts: Vec::new(),
+            merging: None,
+            conflicts: 0,
+            deviates: false,
+            recovery: Recovery::default(),
+            request_keys: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn store(&self) -> &S {
+        &self.store
+    }
+
+    pub(crate) fn store_mut(&mut self) -> &mut S {
+        &mut self.store
+    }
+
+    pub(crate) fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    pub(crate) fn feed_state(&self, last: LogIndex) -> Feed {
+        if self.applied < self.fed {
+            Feed::Busy
+        } else if self.fed < last {
+            Feed::Due
+        } else {
+            Feed::InSync
+        }
+    }
+
+    pub(crate) fn read_progress(&mut self) {
+        if self.damage().is_none() {
+            self.applied = self.store.applied().unwrap_or(self.applied);
+            self.recovery.note_applied(self.applied);
+            self.bookmark
+                .note_progress(self.applied, self.store.is_idle());
+        }
+    }
+
+    pub(crate) fn attach(&mut self, applied: LogIndex) {
+        (self.fed, self.applied) = (applied, applied);
+        self.deviates = false;
+        self.bookmark.forget();
+        self.recovery.note_copy();
+        self.store.attach(applied);
+    }
+
+    /// The store was attached at its own applied position.
+    pub(crate) fn note_position(&mut self, found: &AppliedPosition) {
+        self.bookmark.note_found(found);
+    }
+
+    pub(crate) fn note_erased_position(&mut self) {
+        self.bookmark.forget();
+    }
+
+    /// Entries without effects move the applied position only after this call, so that reads cause few writes.
+    pub(crate) fn refresh_position(&mut self) {
+        self.bookmark.refresh();
+    }
+
+    pub(crate) fn has_saved_position(&self) -> bool {
+        self.bookmark.is_at(self.fed) && self.store.is_idle()
+    }
+
+    pub(crate) fn has_label(&self, label: Label) -> bool {
+        self.bookmark.is_stored(label)
+    }
+
+    /// Sends a following store its next entries, and an applied position with this `label` or none.
+    fn feed(&mut self, log: &Log, label: Option<Label>) {
+        let (effects, last) = self.next_effects(log);
+        let after = std::mem::replace(&mut self.fed, last);
+        let has_effects = effects.iter().any(|it| !it.is_empty());
+        let marking = self
+            .bookmark
+            .advance(label, log, Span { after, last }, has_effects);
+        self.store.feed(effects, last, marking);
+    }
+
+    /// The next effects, and their last entry. The store skips the entries for which a repair entry stands,
+    /// because it would probably reject them too.
+    fn next_effects(&self, log: &Log) -> (Vec<Bytes>, LogIndex) {
+        let here = Span {
+            after: self.fed,
+            last: self.fed,
+        };
+        if let Some(number) = log.repair_of(here) {
+            let effects = shortcut(self.store.effect_format(), log, here, number);
+            return (effects.into(), number);
+        }
+        let stop = log.repairs_after(self.fed).map(|it| it.after).min();
+        let effects: Vec<Bytes> = log
+            .piece_after(self.fed)
+            .take_while(|entry| stop.is_none_or(|it| entry.id.number <= it))
+            .map(|entry| entry.effects.clone())
+            .collect();
+        let last = self.fed + effects.len() as u64;
+        (effects, last)
+    }
+
+    /// The store follows now, so it has no batch open.
+    pub(crate) fn note_attached(&mut self) {
+        self.taken.clear();
+        self.request_keys.clear();
+        self.merging = None;
+    }
+
+    pub(crate) fn detach(&mut self, out: &mut Outbox) {
+        self.store.reset();
+        self.recovery.abandon();
+        for cut in self.waiting_cuts.drain(..).chain(self.asked_cuts.drain(..)) {
+            out.push(Output::Cut(cut, None));
+        }
+    }
+
+    /// Gives the store its role, and a following store its entries. Returns true when nothing is
+    /// left to give, because the order has ended.
+    pub(crate) fn steer(&mut self, now: Now, log: &Log, leads: bool, label: Option<Label>) -> bool {
+        let owes = |own: &Self| own.fed < log.last() || own.bookmark.is_owed(label, own.fed);
+        let awaits_cut = !self.waiting_cuts.is_empty() || !self.asked_cuts.is_empty();
+        match self.store.phase() {
+            StorePhase::Following if awaits_cut || self.damage().is_some() => {}
+            StorePhase::Following if owes(self) => {
+                while owes(self) {
+                    self.feed(log, label);
+                }
+                self.read_progress();
+            }
+            StorePhase::Following | StorePhase::Leading if log.has_ended() => return true,
+            StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
+            // Only a following store takes a position without passing it on as an effect.
+            StorePhase::Leading if !leads || self.bookmark.differs_from(label) => {
+                self.store.demote();
+            }
+            StorePhase::Demoting => self.store.finish_demotion(now, log.last()),
+            _ => {}
+        }
+        false
+    }
+
+    /// Executes an operation, unless it was sent again: then its id is in the log, or in the store.
+    pub(crate) fn execute_once(
+        &mut self,
+        operation: &Operation,
+        from: Option<Attempt>,
+        log: &Log,
+        protections: Protections,
+    ) {
+        if !operation.repeatable {
+            let taken = self.taken.entry(operation.origin).or_default();
+            let is_known = operation.id <= log.last_id(operation.origin).max(*taken);
+            if is_known && protections.has(Protection::Duplicates) {
+                return;
+            }
+            *taken = operation.id;
+        }
+        if operation.write
+            && self.store.effect_format().may_lose_keys(&operation.payload)
+            && protections.has(Protection::RequestKeys)
+        {
+            let keys = S::Dialect::keys(&operation.payload);
+            self.request_keys
+                .insert((operation.origin, operation.id), keys);
+        }
+        self.store
+            .execute(operation, Requester::new(operation, from));
+    }
+
+    /// See [`Entry::request_keys`](crate::log::Entry::request_keys).
+    pub(crate) fn take_request_keys(&mut self, answers: &[(Requester, Bytes)]) -> Vec<Bytes> {
+        let take = |(it, _): &(Requester, _)| self.request_keys.remove(&(it.origin, it.id));
+        let mut keys: Vec<_> = answers.iter().filter_map(take).flatten().collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    pub(crate) fn end_batch(&mut self) {
+        self.store.end_batch();
+        if self.store.is_idle() {
+            self.taken.clear();
+        }
+    }
+
+    /// This replica has written an entry. A store that still follows is sent it like any other.
+    pub(crate) fn note_own_entry(&mut self, number: LogIndex) {
+        if !matches!(
+            self.store.phase(),
+            StorePhase::Following | StorePhase::Attaching
+        ) {
+            (self.fed, self.applied) = (number, number);
+        }
+    }
+
+    /// Takes a following store from an uncommitted suffix after `common` to the end of the log.
+    pub(crate) fn repair(&mut self, log: &Log, common: LogIndex, commands: Bytes, values: Bytes) {
+        let last = log.last();
+        self.store.rewind_to(common);
+        (self.applied, self.fed) = (common, last);
+        let marking = self.bookmark.lower(log, common);
+        self.recovery.note_suffix_repair(last, &values);
+        self.store.feed(vec![commands, values], last, marking);
+    }
+
+    /// Repeats writes from the other side of a partition, as one batch.
+    pub(crate) fn merge(&mut self, repeated: &[Unit], origins: Vec<(u64, u64)>, conflicts: u64) {
+        if conflicts > 0 {
+            tracing::warn!(
+                keys = conflicts,
+                "both sides of a partition wrote these keys: the leader's values stay"
+            );
+        }
+        self.conflicts += conflicts;
+        for command in repeated.iter().flat_map(|unit| &unit.commands) {
+            self.store.repeat(command);
+        }
+        self.store.end_batch();
+        if !self.store.is_idle() {
+            self.taken.extend(origins.iter().copied());
+            self.merging = Some(origins);
+        }
+    }
+
+    /// Returns the request ids of the batch that has just ended, if it was a merge.
+    pub(crate) fn finish_merge(&mut self) -> Option<Vec<(u64, u64)>> {
+        self.merging.take()
+    }
+
+    pub(crate) fn note_not_repeated(&mut self, why: &str) {
+        self.conflicts += 1;
+        if self.conflicts.is_power_of_two() {
+            tracing::warn!(why, "a write from the other side of a partition is lost");
+        }
+    }
+
+    pub(crate) fn conflicts(&self) -> u64 {
+        self.conflicts
+    }
+
+    pub(crate) fn note_deviation(&mut self) {
+        self.deviates = true;
+    }
+
+    pub(crate) fn deviates(&self) -> bool {
+        self.deviates
+    }
+
+    pub(crate) fn request_cut(&mut self, id: CutId) {
+        self.waiting_cuts.push(id);
+    }
+
+    pub(crate) fn waiting_cuts(&self) -> usize {
+        self.waiting_cuts.len()
+    }
+
+    /// Passes the waiting cuts on, if the store rests at `position`.
+    pub(crate) fn ask_for_cuts(&mut self, position: OrderPosition) {
+        let is_settled = matches!(
+            self.store.phase(),
+            StorePhase::Following | StorePhase::Leading
+        );
+        if is_settled && self.store.is_idle() && self.damage().is_none() {
+            for cut in self.waiting_cuts.drain(..) {
+                self.store.cut(cut, position);
+                self.asked_cuts.push(cut);
+            }
+        }
+    }
+
+    pub(crate) fn finish_cut(&mut self, id: CutId, cut: Option<StoreCut>, out: &mut Outbox) {
+        self.asked_cuts.retain(|asked| *asked != id);
+        out.push(Output::Cut(id, cut));
+    }
+}
+
+/// How far the store is with the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Feed {
+    #[default]
+    InSync,
+    /// It has executed all that it was sent, and further entries wait.
+    Due,
+    Busy,
+}

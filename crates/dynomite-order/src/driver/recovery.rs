@@ -1,0 +1,176 @@
+//! The store from a rejected effect until its repair. [`rejection`](crate::rejection) has the design.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::order::{LogIndex, Rejections};
+
+use super::Driver;
+use super::damage::{Damage, Stage};
+use crate::interface::Now;
+use crate::log::{Log, Span};
+use crate::rejection::shortcut;
+use crate::store::{EffectFormat, Marking, Store};
+
+const BETWEEN_WARNINGS: Duration = Duration::from_secs(5);
+
+/// All that a driver knows of rejected effects.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Recovery {
+    /// Until the damage is repaired, the store gets no further entry and confirms none.
+    damage: Option<Damage>,
+    /// The leader's values for the keys of an uncommitted suffix, until the store has this entry.
+    suffix_values: Option<(LogIndex, Bytes)>,
+    counts: Rejections,
+    /// The store has rejected an effect of a newer store.
+    cannot_repeat: bool,
+    /// Until then, a further rejection is only counted, and not logged.
+    quiet_until: Duration,
+}
+
+impl Recovery {
+    /// `None` if the damaged keys are unknown.
+    fn begin(&mut self, now: Now, format: &dyn EffectFormat, log: &Log, span: Span) -> Option<()> {
+        self.counts.commands = Damage::commands(format, log, span);
+        let damage = Damage::new(format, log, span)?;
+        // A client may send the same command thousands of times in a second.
+        if now.since_start >= self.quiet_until {
+            self.quiet_until = now.since_start + BETWEEN_WARNINGS;
+            tracing::warn!(
+                commands = self.counts.commands.join(" "),
+                keys = damage.keys().len(),
+                count = self.counts.repaired + 1,
+                "the store has rejected one of these commands: their keys get the leader's values"
+            );
+        }
+        self.damage = Some(damage);
+        Some(())
+    }
+
+    pub(super) fn note_suffix_repair(&mut self, last: LogIndex, values: &Bytes) {
+        self.suffix_values = (!values.is_empty()).then(|| (last, values.clone()));
+    }
+
+    pub(super) fn note_applied(&mut self, applied: LogIndex) {
+        self.suffix_values.take_if(|(last, _)| *last <= applied);
+    }
+
+    pub(super) fn note_copy(&mut self) {
+        (self.cannot_repeat, self.counts.awaits_copy) = (false, false);
+    }
+
+    pub(super) fn abandon(&mut self) {
+        (self.damage, self.suffix_values) = (None, None);
+    }
+
+    pub(crate) fn cannot_repeat(&self) -> bool {
+        self.cannot_repeat
+    }
+
+    pub(crate) fn rejections(&self) -> Option<Box<Rejections>> {
+        let all = Rejections {
+            repairing: self.damage.is_some(),
+            ..self.counts.clone()
+        };
+        (all != Rejections::default()).then(|| Box::new(all))
+    }
+}
+
+impl<S: Store> Driver<S> {
+    pub(crate) fn damage(&self) -> Option<&Damage> {
+        self.recovery.damage.as_ref()
+    }
+
+    pub(crate) fn tick(&mut self) {
+        self.recovery.damage.iter_mut().for_each(Damage::tick);
+    }
+
+    /// See [`Damage::take_due_request`].
+    pub(crate) fn take_due_request(&mut self) -> bool {
+        let damage = self.recovery.damage.as_mut();
+        damage.is_some_and(Damage::take_due_request)
+    }
+
+    pub(crate) fn recovery(&self) -> &Recovery {
+        &self.recovery
+    }
+
+    /// An error says why no repair can help.
+    pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
+        match self.damage().map(Damage::stage) {
+            Some(Stage::Repairing) => return Err("also the values of its keys"),
+            Some(_) => return Ok(()),
+            None => {}
+        }
+        let (format, after, last) = (self.store.effect_format(), self.applied, self.fed);
+        let span = Span { after, last };
+        self.recovery
+            .begin(now, format, log, span)
+            .ok_or("the keys around it are unknown")?;
+        // The hard state that voids the applied position may wait for a slow volume.
+        let marking = self.bookmark.lower(log, after);
+        self.store.feed(Vec::new(), last, marking);
+        Ok(())
+    }
+
+    /// Sends the store the repair entry `number`, in place of the entries before it.
+    pub(crate) fn feed_repair(&mut self, log: &Log, number: LogIndex) {
+        let Some(span) = self.damage().map(Damage::span) else {
+            return;
+        };
+        // The values for an uncommitted suffix are in no entry, and may be what the store has rejected.
+        let earlier = self.recovery.suffix_values.take().map(|(_, values)| values);
+        let effects = shortcut(self.store.effect_format(), log, span, number);
+        self.feed_values(earlier.into_iter().chain(effects).collect(), number);
+    }
+
+    /// Asks the store for its own values of the damaged keys. Returns false if other keys may have changed too.
+    pub(crate) fn begin_salvage(&mut self, log: &Log, ticket: u64) -> bool {
+        let Some(damage) = &mut self.recovery.damage else {
+            return false;
+        };
+        let format = self.store.effect_format();
+        let mut units = log
+            .within(damage.span())
+            .flat_map(|it| format.units(&it.effects));
+        if self.recovery.suffix_values.is_some() || units.any(|it| it.unbounded) {
+            return false;
+        }
+        tracing::warn!(
+            keys = damage.keys().len(),
+            "the leader is gone before its repair: the next leader's values of these keys count"
+        );
+        damage.enter(Stage::Salvaging(ticket));
+        self.store.dump(ticket, damage.keys().iter().cloned());
+        true
+    }
+
+    /// The entry after `checked` now has the store's own `values`. The store executes it like every other
+    /// store, because the values lack what had expired by its clock.
+    pub(crate) fn feed_salvaged(&mut self, checked: LogIndex, values: Bytes) {
+        self.store.rewind_to(checked);
+        self.feed_values(vec![values], checked + 1);
+    }
+
+    fn feed_values(&mut self, effects: Vec<Bytes>, number: LogIndex) {
+        if let Some(damage) = &mut self.recovery.damage {
+            damage.enter(Stage::Repairing);
+        }
+        self.fed = number;
+        self.store.feed(effects, number, Marking::Keep);
+    }
+
+    pub(crate) fn finish_repair(&mut self) {
+        if let Some(damage) = self.recovery.damage.take() {
+            self.recovery.counts.repaired += 1;
+            self.recovery.counts.keys += damage.keys().len() as u64;
+        }
+        self.read_progress();
+    }
+
+    pub(crate) fn note_failed_repair(&mut self, newest_rank: Option<u64>) {
+        self.recovery.cannot_repeat = newest_rank > Some(self.store.health().rank);
+        self.recovery.counts.copied += 1;
+        self.recovery.counts.awaits_copy = true;
+    }
+}

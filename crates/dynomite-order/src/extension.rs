@@ -1,0 +1,69 @@
+//! The seam for a layer above the consensus.
+//!
+//! An extension may answer operations itself, and use the store between two batches. It cannot vote, commit
+//! or change a role, because it sees the consensus only through the read-only [`View`].
+//!
+//! The consensus carries four kinds of data for its extension, and looks into none of them:
+//!
+//! | data | leaves as | comes back as |
+//! |---|---|---|
+//! | a message | [`Payload`](crate::message::Payload) | [`Event::Message`] |
+//! | work on the volume | [`FileJob`](crate::backlog::FileJob) | [`Event::FileJobDone`] |
+//! | a transaction | a call of the store | [`Event::Transacted`] |
+//! | a part of an entry | [`Entry::set_attachment`] | [`Entry::attachment`], at every replica |
+
+use std::sync::Arc;
+
+use dynomite_protocol::home::HomeFacts;
+use dynomite_protocol::order::LogIndex;
+
+use crate::driver::Feed;
+use crate::interface::{AnyValue, Recipient};
+use crate::log::Entry;
+use crate::output::Outbox;
+use crate::request::{Pending, Submission};
+use crate::store::{Outcomes, Ticket};
+use crate::view::View;
+
+/// A replica creates its extension when a home is first named, or when a peer's extension sends a message.
+/// So a ring of one datacenter runs none of the extension's code.
+pub(crate) trait Extension<S>: Default {
+    fn handle(&mut self, cx: &mut Context<S>, event: Event);
+    /// Gives the operation back, unless the extension answers it or submits it later.
+    fn intercept(&mut self, cx: &Context<S>, new: Submission) -> Option<Submission>;
+    /// Whether the store must get neither entries nor another role now.
+    fn holds_store(&self, cx: &Context<S>) -> bool;
+    /// Lets the extension use the leader's store before the next batch. Returns false while that batch must wait.
+    fn precede_batch(&mut self, cx: &mut Context<S>) -> bool;
+    /// Sees the entry of each batch before the log does. Returns how many of the extension's writes it has.
+    fn complete_entry(&mut self, entry: &mut Entry) -> usize;
+    /// The entry after which the log must keep its entries.
+    fn needed_entry(&self) -> Option<LogIndex>;
+    /// Whether all intercepted operations are answered.
+    fn is_at_rest(&self) -> bool;
+    fn report(&self, view: &View, store: &S, facts: &mut HomeFacts);
+}
+
+/// The parts of a replica that its extension may use.
+pub(crate) struct Context<'a, S> {
+    pub view: View<'a>,
+    pub store: &'a mut S,
+    pub pending: &'a mut Pending,
+    pub out: &'a mut Outbox,
+}
+
+pub(crate) enum Event {
+    /// The settings name a home datacenter.
+    HomeNamed,
+    Tick,
+    /// The extension's step in [`Replica::advance`](crate::Replica::advance).
+    Turn(Feed),
+    /// With its sender, and the milliseconds to add to that sender's expiry times.
+    Message(Recipient, i64, Arc<AnyValue>),
+    /// A connection to a peer has changed, so messages may have been lost.
+    Reconnected,
+    FileJobDone(Arc<AnyValue>),
+    Transacted(Ticket, Outcomes),
+    /// The store has other data, or is about to undo entries. Its open transactions do not count.
+    StoreRewound,
+}

@@ -1,0 +1,124 @@
+//! The leader's side of a [`rejection`]: it turns requests for a repair into repair entries.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::order::LogIndex;
+
+use crate::interface::{Incarnation, Now, Recipient};
+use crate::limits::REPAIR_REST;
+use crate::log::{Entry, Log, Span};
+use crate::message::{Body, RepairRequest};
+use crate::output::Outbox;
+use crate::rejection;
+use crate::store::Store;
+
+/// The values that the store is reading.
+#[derive(Debug, Clone, Copy)]
+struct Dump {
+    ticket: u64,
+    sender: Recipient,
+    request: RepairRequest,
+    /// The log's last entry, and the time, when they were asked for.
+    last: LogIndex,
+    since: Duration,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct RepairRequests {
+    /// At most one of each sender.
+    waiting: Vec<(Recipient, RepairRequest)>,
+    dump: Option<Dump>,
+    /// Until then, only a repair that a commit waits for begins.
+    rests_until: Duration,
+    /// The values of all entries after this one were too large, so reading them again would only cost time.
+    too_large_after: Option<LogIndex>,
+}
+
+impl RepairRequests {
+    pub(super) fn push(&mut self, sender: Recipient, request: RepairRequest) {
+        self.waiting.retain(|(other, _)| *other != sender);
+        self.waiting.push((sender, request));
+        // The oldest goes first, because its repair entry serves the others too.
+        self.waiting.sort_by_key(|(_, it)| it.span().after);
+    }
+
+    /// Asks the store for the next values. Returns false while operations must wait, so that the values
+    /// are still the present ones when they enter the log.
+    pub(super) fn prepare(
+        &mut self,
+        now: Now,
+        log: &Log,
+        store: &mut impl Store,
+        tickets: &mut Incarnation,
+        out: &mut Outbox,
+    ) -> bool {
+        self.waiting
+            .retain(|(_, it)| log.repair_of(it.span()).is_none());
+        let is_due = |(_, it): &(_, RepairRequest)| {
+            now.since_start >= self.rests_until || log.committed() < it.last
+        };
+        while self.dump.is_none()
+            && let Some(next) = self.waiting.iter().position(is_due)
+        {
+            if !store.is_idle() || store.has_events() {
+                return false;
+            }
+            let (sender, request) = self.waiting.remove(next);
+            let (after, last) = (request.span().after, log.last());
+            let is_known = request.after.history == log.history()
+                && log.reaches(request.after.entry)
+                && (after + 1..=last).contains(&request.last);
+            let keys = || rejection::keys_of(store.effect_format(), log, Span { after, last });
+            let Some(keys) = (is_known && Some(after) > self.too_large_after)
+                .then(keys)
+                .flatten()
+            else {
+                out.send_to(sender, Body::RepairRefused(request));
+                continue;
+            };
+            let ticket = tickets.unique();
+            store.dump(ticket, keys.into_iter());
+            self.dump = Some(Dump {
+                ticket,
+                sender,
+                request,
+                last,
+                since: now.since_start,
+            });
+        }
+        self.dump.is_none()
+    }
+
+    /// The entry after which the log must keep its entries.
+    pub(super) fn needed(&self) -> LogIndex {
+        self.dump.map_or(LogIndex::MAX, |it| it.last)
+    }
+
+    pub(super) fn awaits(&self, ticket: u64) -> bool {
+        self.dump.is_some_and(|it| it.ticket == ticket)
+    }
+
+    /// The repair entry with the store's `values`, unless they were too large.
+    pub(super) fn finish(
+        &mut self,
+        now: Now,
+        values: Option<Bytes>,
+        log: &Log,
+        out: &mut Outbox,
+    ) -> Option<Entry> {
+        let dump = self.dump.take()?;
+        self.rests_until =
+            now.since_start + now.since_start.saturating_sub(dump.since) * REPAIR_REST;
+        let Some(values) = values else {
+            self.too_large_after = Some(dump.request.span().after);
+            out.send_to(dump.sender, Body::RepairRefused(dump.request));
+            return None;
+        };
+        // A key may have expired after its value was read. Entries since then have only such deletions.
+        let mut effects = vec![values];
+        effects.extend(log.after(dump.last).map(|it| it.effects.clone()));
+        let (after, effects) = (dump.request.span().after, effects.concat().into());
+        Some(Entry::repairing(after, effects, Bytes::new()))
+    }
+}

@@ -1,0 +1,175 @@
+//! At-least-once delivery: sends the pending writes to the home's leader, and again if they do not come back in its log.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
+use dynomite_protocol::order::Term;
+
+use super::chain::Life;
+use super::delivery::Item;
+use super::journal::Journal;
+use super::store::Expiry;
+use super::versions::VersionVector;
+use super::write::WriteId;
+use crate::interface::Recipient;
+use crate::limits::{DELIVERED_WRITES, MESSAGE_BYTES, REDELIVERY, RESCUE_AHEAD_MS};
+use crate::rules::reading;
+use crate::state::Role;
+use crate::view::View;
+
+/// Bytes of deliveries that are on their way, unless one write is larger.
+const WINDOW_BYTES: u64 = 4 << 20;
+
+/// The leader that takes deliveries, if this replica has read its log.
+pub(super) fn leader(view: &View) -> Option<(Recipient, Term)> {
+    match view.role {
+        _ if !view.has_quorum() || !view.is_in_sync() => None,
+        Role::Leader(leader) => Some((Recipient::Own, leader.term())),
+        Role::Follower(follower) => Some((Recipient::Peer(follower.leader()), follower.term())),
+        Role::Reader(_) => {
+            reading::leader(view).map(|(caller, term)| (Recipient::Channel(caller), term))
+        }
+        Role::Waiting => None,
+    }
+}
+
+/// Nothing but traffic depends on the replicas agreeing about this.
+fn is_preferred(view: &View) -> bool {
+    let has_better = view
+        .group
+        .states()
+        .any(|it| it.is_active() && it.reads_in_sync() && it.preference < view.preference());
+    view.role.follower().is_none() && !has_better
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Dispatcher {
+    leader: Option<(Recipient, Term)>,
+    sent: VersionVector,
+    /// The last write and the bytes of each delivery that has not come back.
+    open: VecDeque<(WriteId, u64)>,
+    /// The oldest pending write, and for how many ticks it has been so while a leader was in reach.
+    oldest: Option<WriteId>,
+    stalled: u32,
+    /// Ticks since the last progress or repetition.
+    waited: u32,
+    refusal: Option<Bytes>,
+}
+
+impl Dispatcher {
+    pub(super) fn tick(&mut self, view: &View, journal: &Journal) {
+        let (leader, oldest) = (leader(view), journal.oldest_pending());
+        if self.leader != leader || leader.is_none() || oldest.is_none() {
+            *self = Self {
+                leader,
+                ..Self::default()
+            };
+        } else if std::mem::replace(&mut self.oldest, oldest) == oldest {
+            (self.stalled, self.waited) = (self.stalled.saturating_add(1), self.waited + 1);
+        } else {
+            (self.stalled, self.waited, self.refusal) = (0, 0, None);
+        }
+        // A large write takes its time to cross the link twice.
+        let messages = self
+            .open
+            .front()
+            .map_or(0, |(_, bytes)| bytes / MESSAGE_BYTES as u64);
+        if u64::from(self.waited) >= u64::from(REDELIVERY) * (1 + messages) {
+            (self.sent, self.open, self.waited) = Default::default();
+        }
+    }
+
+    pub(super) fn note_refusal(&mut self, error: Bytes) {
+        if self.refusal.as_ref() != Some(&error) {
+            tracing::warn!(error = %Gist::of_answer(&error), "the home refuses the pending writes");
+        }
+        self.refusal = Some(error);
+    }
+
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let refusal = self.refusal.as_ref().map(|it| {
+            format!(
+                "the home refuses the pending writes: {}",
+                Gist::of_answer(it)
+            )
+        });
+        let silence = "the home is in reach, but takes no pending writes: its engines and stores must be as new as those here";
+        refusal.or((self.stalled >= 10 * REDELIVERY).then(|| silence.to_owned()))
+    }
+
+    /// The leader, if it is this replica's turn to deliver.
+    pub(super) fn recipient(&self, view: &View, is_awaited: bool) -> Option<Recipient> {
+        let steps_in = is_awaited || self.stalled >= REDELIVERY;
+        self.leader
+            .filter(|_| steps_in || is_preferred(view))
+            .map(|(it, _)| it)
+    }
+
+    /// The next writes before `end`, and the writes that must precede them.
+    pub(super) fn next(
+        &mut self,
+        journal: &Journal,
+        end: Option<WriteId>,
+        unix_millis: u64,
+    ) -> Option<(VersionVector, Vec<Item>)> {
+        while self
+            .open
+            .pop_front_if(|(id, _)| journal.pending(*id).is_none())
+            .is_some()
+        {}
+        if self.open.iter().map(|(_, bytes)| bytes).sum::<u64>() >= WINDOW_BYTES {
+            return None;
+        }
+        let (mut items, mut bytes, mut lives) = (Vec::new(), 0, BTreeMap::new());
+        for write in journal.next_pending(&self.sent, DELIVERED_WRITES) {
+            let chain = journal.chain(&write.key)?;
+            let is_at_risk = chain.needs_rescue(write);
+            let is_near = write.before.has_passed(unix_millis + RESCUE_AHEAD_MS / 2);
+            // The wait is bounded, because the key may be gone, or too large for the journal.
+            let awaits_rescue = is_at_risk
+                && is_near
+                && unix_millis < write.before.0.saturating_add(RESCUE_AHEAD_MS);
+            if awaits_rescue
+                || bytes >= MESSAGE_BYTES as u64
+                || end.is_some_and(|it| write.id >= it)
+            {
+                break;
+            }
+            let lives: &Vec<Life> = lives.entry(&write.key).or_insert_with(|| chain.lives());
+            let life = lives[..lives.partition_point(|it| it.first().id <= write.id)].last();
+            let life = life.filter(|_| !chain.concurrent().overwrite(write));
+            let missed = life
+                .map(|it| chain.missed_by(write, it))
+                .unwrap_or_default();
+            bytes += write.bytes() + missed.iter().map(|it| it.len() as u64).sum::<u64>();
+            items.push(Item {
+                write: Arc::clone(write),
+                concurrent: chain.concurrent(),
+                until: if chain.is_needless(write) {
+                    Expiry::ABSENT
+                } else {
+                    life.map_or(write.after, |it| it.until_for(write))
+                },
+                birth: life
+                    .filter(|it| it.is_own() && !it.first().keeps_expiry())
+                    .map(|it| it.first().id),
+                is_rescued: life.is_some_and(|it| it.has_rescue_after(write.id))
+                    || write.is_extension() && !is_at_risk,
+                deadline: if is_at_risk && !is_near {
+                    write.before
+                } else {
+                    Expiry::NEVER
+                },
+                missed,
+            });
+        }
+        self.open.push_back((items.last()?.write.id, bytes));
+        let after = self.sent.clone();
+        for item in &items {
+            self.sent.add(item.write.id);
+        }
+        Some((after, items))
+    }
+}

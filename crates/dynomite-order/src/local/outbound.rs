@@ -1,0 +1,369 @@
+//! A replica's own side of local writes: it answers them, keeps them, and sends them to the home.
+
+use bytes::Bytes;
+use dynomite_protocol::hidden::Gist;
+use dynomite_protocol::home::LocalWriteFacts;
+use dynomite_protocol::order::{LEDGER_KEY, LogIndex};
+
+use super::delivery::Delivery;
+use super::dispatcher::Dispatcher;
+use super::executor::Executor;
+use super::files::{JournalEvent, JournalFiles};
+use super::journal::Journal;
+use super::observer::Observer;
+use super::queues::Queues;
+use super::request::Request;
+use super::sharing::{Share, Sharing};
+use super::store::{LocalFormat, LocalStore, Step, Transaction, WriteKind};
+use super::{EXECUTOR, OBSERVER, author, dispatcher, journal_limit, step_for};
+use crate::driver::Feed;
+use crate::extension::Context;
+use crate::group::Group;
+use crate::interface::{PeerId, Protection, Recipient};
+use crate::limits::{DELIVERED_KEPT_SECONDS, REDELIVERY, RESCUE_AHEAD_MS, SECOND};
+use crate::request::Submission;
+use crate::rules::epoch;
+use crate::store::{Dialect, Outcomes, StorePhase, Ticket};
+use crate::view::View;
+
+/// The local writes of one replica. They outlast its log and its role.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Outbound {
+    journal: Journal,
+    files: JournalFiles,
+    sharing: Sharing,
+    queues: Queues,
+    executor: Executor,
+    observer: Observer,
+    dispatcher: Dispatcher,
+    ticks: u32,
+    has_ticked: bool,
+    /// The journal has own writes that neither the volume nor the peers have.
+    has_written: bool,
+    /// The journal came from files, which may have gaps. Peers fill those until this tick.
+    first_delivery: u32,
+}
+
+fn follows(view: &View) -> bool {
+    epoch::mandate(view).is_none()
+}
+
+/// Whether this datacenter has become the home, and only other racks know it. Their writes are in no journal.
+fn has_missed_promotion(view: &View) -> bool {
+    let mut terms = view
+        .group
+        .states()
+        .filter_map(|it| it.leads().or(it.follows()));
+    terms.any(|it| it.epoch().home == view.remotes.own() && it.epoch() >= epoch::in_force(view))
+        && follows(view)
+}
+
+/// Whether plain writes are to be answered locally.
+pub(super) fn is_on(view: &View) -> bool {
+    journal_limit(view).is_some() && follows(view)
+}
+
+impl Outbound {
+    pub(super) fn has_pending(&self) -> bool {
+        self.journal.key_count() > 0
+    }
+
+    /// Whether all requests that it has taken are answered.
+    pub(super) fn is_at_rest(&self) -> bool {
+        !self.queues.has_requests() && self.executor.is_idle()
+    }
+
+    fn is_loaded(&self, view: &View) -> bool {
+        view.volume.is_none() || self.files.is_loaded()
+    }
+
+    fn is_in_use(&self, view: &View) -> bool {
+        is_on(view) || !self.journal.is_empty() || self.queues.has_requests()
+    }
+
+    /// Whether a following store must get neither entries nor another role now.
+    pub(super) fn holds_store(&self, view: &View) -> bool {
+        let is_blind = !self.is_loaded(view) && follows(view)
+            || self.is_in_use(view) && self.observer.position().is_none();
+        is_blind || self.executor.holds_feed() || self.executor.is_open() && !follows(view)
+    }
+
+    pub(super) fn needed_entry(&self) -> LogIndex {
+        self.observer.needed()
+    }
+
+    /// Gives the operation back if it takes the usual way at once.
+    pub(super) fn submit(
+        &mut self,
+        view: &View,
+        format: &dyn LocalFormat,
+        submission: Submission,
+    ) -> Option<Submission> {
+        let may_be_local = submission.operation.local && follows(view);
+        let request = may_be_local
+            .then(|| Request::of(&submission, format))
+            .flatten();
+        if let Some(request) = request {
+            self.queues.push(request, &mut self.sharing);
+        } else if is_on(view) && submission.operation.quorum {
+            self.queues
+                .hold(submission, Some(self.sharing.next_round()));
+        } else if self.has_pending() || self.queues.has_held() {
+            self.queues.hold(submission, None);
+        } else {
+            return Some(submission);
+        }
+        None
+    }
+
+    /// The store's data is unknown or has gone back, and its open transactions do not count.
+    pub(super) fn forget_store(&mut self) {
+        self.queues.reclaim(&mut self.executor);
+        self.observer.stop();
+        self.dispatcher = Dispatcher::default();
+    }
+
+    pub(super) fn handle_outcomes(&mut self, view: &View, owner: u8, outcomes: &Outcomes) {
+        if owner == OBSERVER {
+            return self.observer.handle_versions(outcomes, &mut self.journal);
+        }
+        // A write is later than all that it has seen, whatever the clocks say.
+        let seen = view
+            .life
+            .log()
+            .map_or(0, |it| it.tally_at(view.applied).written_at);
+        let next_id =
+            |journal: &Journal| journal.next_id(author(view), view.now.unix_millis.max(seen));
+        let end = self.journal.end();
+        self.executor
+            .finish(outcomes, &mut self.journal, next_id, |answered, first| {
+                self.queues
+                    .note_executed(view, answered, first, &mut self.sharing);
+            });
+        self.has_written |= self.journal.end() > end;
+    }
+
+    pub(super) fn handle_share(&mut self, view: &View, peer: PeerId, share: Share) {
+        let from = share.from;
+        if !self.is_loaded(view) {
+            return;
+        }
+        let Some(record) = self.sharing.receive(peer, share, view.id) else {
+            return;
+        };
+        if view.life.log().is_some() {
+            self.journal.remember(&record.delivered);
+        } else {
+            self.journal.settle_without_receipts(&record.delivered);
+        }
+        for write in &record.writes {
+            if self.journal.insert(write, from)
+                && write.kind != WriteKind::Rescue
+                && view.protections.has(Protection::Overlays)
+            {
+                // Around an expiry, only a new overlay puts the write into the right life.
+                let is_settled = !write
+                    .before
+                    .has_passed(view.now.unix_millis + RESCUE_AHEAD_MS / 10);
+                let step = step_for(&write.key, write.kind, &write.command, Some(write.after))
+                    .filter(|_| is_settled);
+                let (overlays, chain) =
+                    (self.executor.overlays_mut(), self.journal.chain(&write.key));
+                overlays.note_missing(view.now, &write.key, chain, step);
+            }
+        }
+    }
+
+    pub(super) fn handle_journal_event(&mut self, event: JournalEvent, group: &Group) {
+        if matches!(&event, JournalEvent::Loaded(files) if !files.is_empty()) {
+            self.first_delivery = self.ticks.saturating_add(REDELIVERY);
+        }
+        self.files.handle_event(event, &mut self.journal);
+        self.sharing.repeat(group);
+    }
+
+    pub(super) fn note_refusal(&mut self, error: Bytes) {
+        self.dispatcher.note_refusal(error);
+    }
+
+    pub(super) fn note_lost_messages(&mut self, group: &Group) {
+        self.sharing.repeat(group);
+    }
+
+    pub(super) fn tick(&mut self, view: &View) {
+        (self.ticks, self.has_ticked) = (self.ticks.wrapping_add(1), true);
+        self.queues.tick(view.group, view.timed_out_before());
+        self.sharing.spare_nobody();
+        self.dispatcher.tick(view, &self.journal);
+        let hears_home = dispatcher::leader(view).is_some();
+        if self.executor.is_open() {
+            let (own, now) = (author(view), view.now.unix_millis);
+            let keys = self.journal.take_due_rescues(own, now, hears_home);
+            self.executor.add_rescues(keys);
+        }
+        if !view.protections.has(Protection::Keeping) {
+            self.journal.age(0);
+        }
+        if self.ticks.is_multiple_of(SECOND / 4) {
+            self.executor
+                .overlays_mut()
+                .drop_unused(view.now, &self.journal);
+        }
+        if self.ticks.is_multiple_of(SECOND) && self.is_in_use(view) {
+            self.sharing.repeat(view.group);
+            self.files.note_second();
+            if hears_home && self.observer.position().is_some() {
+                self.journal.age(DELIVERED_KEPT_SECONDS);
+            }
+        }
+    }
+
+    /// Does all that the last inputs have made possible, and returns the deliveries that are due.
+    pub(super) fn advance<S: LocalStore>(
+        &mut self,
+        cx: &mut Context<S>,
+        format: &dyn LocalFormat,
+        feed: Feed,
+        generation: u64,
+    ) -> Vec<(Recipient, Delivery)> {
+        let (view, out) = (&cx.view, &mut *cx.out);
+        let ticket = |owner| Ticket { generation, owner };
+        self.journal.set_limit(journal_limit(view));
+        if view.volume.is_some() {
+            self.files.load(out);
+        }
+        let has_store = matches!(view.phase, StorePhase::Following | StorePhase::Leading)
+            && view.life.based_log().is_some();
+        if !self.is_in_use(view) && !self.executor.is_open() {
+            self.observer.stop();
+        } else if has_store
+            && feed != Feed::Busy
+            && self.is_loaded(view)
+            && self.observer.start(view.applied)
+        {
+            let read = Transaction::Read(vec![Step::ReadRecord(LEDGER_KEY)]);
+            cx.store.transact(ticket(OBSERVER), read);
+        }
+        let has_entries = self.observer.position() != Some(view.applied);
+        self.observer.read(
+            view,
+            format,
+            &mut self.journal,
+            self.executor.overlays_mut(),
+        );
+        // The writes of peers alone do not wake the store. They wait until an overlay is used.
+        if has_entries || self.has_ticked {
+            self.executor.send_upkeep();
+        }
+        self.execute::<S::Dialect>(view, feed);
+        for transaction in self.executor.take_transactions() {
+            cx.store.transact(ticket(EXECUTOR), transaction);
+        }
+        self.journal.make_room();
+        let flushes =
+            std::mem::take(&mut self.has_written) || self.has_ticked || view.config.leaves;
+        if flushes && view.protections.has(Protection::Journal) {
+            self.files.save(&self.journal, out);
+        }
+        if self.is_loaded(view) && (self.is_in_use(view) || self.sharing.is_asked()) {
+            self.sharing
+                .send(view.id, view.group, &self.journal, flushes, out);
+        }
+        self.queues
+            .send_answers::<S::Dialect>(view.group, &self.sharing, out);
+        let (sharing, journal) = (&self.sharing, &self.journal);
+        for released in self.queues.release(view, format, sharing, journal) {
+            cx.pending.accept(released, view.life);
+        }
+        if !std::mem::take(&mut self.has_ticked) {
+            return Vec::new();
+        }
+        self.deliveries(view)
+    }
+
+    fn execute<D: Dialect>(&mut self, view: &View, feed: Feed) {
+        let is_ready = view.phase == StorePhase::Following && self.observer.position().is_some();
+        let needs_overlays =
+            follows(view) && (is_on(view) || self.has_pending() || self.queues.has_requests());
+        // A store that refuses overlays is asked again with each tick, and for each request.
+        if is_ready
+            && (self.executor.obstacle().is_none() || self.has_ticked || self.queues.has_requests())
+        {
+            self.executor.set_open(needs_overlays);
+        }
+        self.executor.begin_turn(feed);
+
+        if !view.is_available()
+            || view.health.is_stuck
+            || view.life.log().is_none()
+            || has_missed_promotion(view)
+        {
+            self.queues.return_all();
+        } else if !follows(view) && self.executor.is_idle() {
+            self.queues.hold_all();
+        } else if is_ready && needs_overlays {
+            self.queues
+                .execute::<D>(view, &mut self.executor, &self.sharing, &self.journal);
+            if view.protections.has(Protection::Rescue) {
+                self.executor.rescue(view.now, view.applied, &self.journal);
+            }
+        }
+    }
+
+    fn deliveries(&mut self, view: &View) -> Vec<(Recipient, Delivery)> {
+        let recipient = self
+            .dispatcher
+            .recipient(view, self.queues.has_held())
+            .filter(|_| self.ticks >= self.first_delivery);
+        let (Some(recipient), Some(number), Some(log)) =
+            (recipient, self.observer.position(), view.life.log())
+        else {
+            return Vec::new();
+        };
+        let end = self.queues.first_unconfirmed();
+        let next = || {
+            self.dispatcher
+                .next(&self.journal, end, view.now.unix_millis)
+        };
+        let mut contents: Vec<_> = std::iter::from_fn(next).collect();
+        // With a version vector in its files, the home shows after a power cut which writes it has lost.
+        if contents.is_empty()
+            && self.observer.lacks_versions()
+            && self.ticks.is_multiple_of(SECOND / 4)
+        {
+            contents.push(Default::default());
+        }
+        let deliveries = contents.into_iter().map(|(after, items)| Delivery {
+            sender: author(view),
+            seen: log.position_at(number).into(),
+            versions: self.journal.versions().clone(),
+            after,
+            items,
+        });
+        deliveries.map(|it| (recipient, it)).collect()
+    }
+
+    pub(super) fn facts(&self, view: &View) -> LocalWriteFacts {
+        let of_store = self
+            .executor
+            .obstacle()
+            .map(|it| format!("the store refuses local writes: {}", Gist::of_answer(it)));
+
+        let oldest = self.journal.oldest_pending();
+        LocalWriteFacts {
+            is_on: is_on(view),
+            pending: self.journal.pending_count() as u64,
+            pending_bytes: self.journal.pending_bytes(),
+            oldest_millis: oldest.map_or(0, |it| {
+                view.now.unix_millis.saturating_sub(it.unix_millis())
+            }),
+            waiting_keys: self.journal.key_count() as u64,
+            overwritten: self.observer.overwritten(),
+            refused: self.queues.refused(),
+            obstacle: of_store
+                .or_else(|| self.files.obstacle())
+                .or_else(|| self.dispatcher.obstacle())
+                .unwrap_or_default(),
+        }
+    }
+}

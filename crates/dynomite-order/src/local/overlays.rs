@@ -1,0 +1,192 @@
+//! Copy-on-write overlays: which keys have one in the store, and whether each still shows the home's value with
+//! the pending writes. The store keeps them as *drafts*, in `DRAFT_DATABASE`.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::chain::Chain;
+use super::journal::Journal;
+use super::store::{Expiry, KeyWrite, Step};
+use crate::interface::Now;
+
+/// Estimates of a store's speed, for the cost of building an overlay.
+const MICROS_PER_WRITE: u64 = 2;
+const BYTES_PER_MICRO: u64 = 100;
+/// An overlay that costs less is built again after each write that it lacks.
+const CHEAP: Duration = Duration::from_micros(20);
+/// Any other lasts so many times its cost, which bounds the share of the store's time.
+const LASTS: u32 = 50;
+const UNUSED: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Default)]
+struct Overlay {
+    /// Unknown until the store has built it.
+    bytes: Option<u64>,
+    /// Writes since its last whole value, and how many of them the journal does not have yet.
+    writes: usize,
+    open: usize,
+    is_stale: bool,
+    /// Whether the store may have a value for it.
+    is_stored: bool,
+    /// A blind write with its expiry time. The store gets it only if the overlay is used.
+    unsent: Option<(Bytes, Expiry)>,
+    /// Since when it may have had its writes in the wrong order.
+    mixed_at: Option<Duration>,
+    used_at: Duration,
+}
+
+impl Overlay {
+    fn cost(&self, chain: Option<&Chain>) -> Duration {
+        let writes = self.writes.min(chain.map_or(0, Chain::len)) as u64;
+        Duration::from_micros(writes * MICROS_PER_WRITE + self.bytes.unwrap_or(0) / BYTES_PER_MICRO)
+    }
+}
+
+/// Returns whether `earlier` now stands for `next` too. In a long partition, a counter has many equal writes.
+fn absorb(earlier: &mut Step, next: &Step) -> bool {
+    match (&mut *earlier, next) {
+        (Step::Run(command), Step::Run(same)) if command == same => {
+            *earlier = Step::Repeat(same.clone(), 2);
+        }
+        (Step::Repeat(command, times), Step::Run(same)) if command == same => *times += 1,
+        _ => return false,
+    }
+    true
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Overlays {
+    by_key: HashMap<Bytes, Overlay>,
+    /// What the store must execute before it uses an overlay again.
+    upkeep: Vec<Step>,
+}
+
+impl Overlays {
+    pub(super) fn take_upkeep(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.upkeep)
+    }
+
+    pub(super) fn has_open_write(&self, key: &[u8]) -> bool {
+        self.by_key.get(key).is_some_and(|it| it.open > 0)
+    }
+
+    pub(super) fn bytes_of(&self, key: &[u8]) -> Option<u64> {
+        self.by_key.get(key)?.bytes
+    }
+
+    /// Returns false if the overlay must be built first. Otherwise it is right after the upkeep.
+    pub(super) fn try_use(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> bool {
+        let Some(it) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
+            return false;
+        };
+        if let Some((command, expiry)) = it.unsent.take() {
+            self.upkeep.push(Step::Run(command));
+            self.upkeep
+                .extend((expiry != Expiry::NEVER).then(|| Step::SetExpiry(key.clone(), expiry)));
+        }
+        (it.used_at, it.is_stored) = (now.since_start, true);
+        it.mixed_at
+            .is_none_or(|at| now.since_start < at + it.cost(chain) * LASTS)
+    }
+
+    fn renew(&mut self, now: Now, key: Bytes) -> &mut Overlay {
+        let overlay = self.by_key.entry(key).or_default();
+        *overlay = Overlay {
+            open: overlay.open,
+            is_stored: overlay.is_stored,
+            used_at: now.since_start,
+            ..Overlay::default()
+        };
+        overlay
+    }
+
+    /// The steps that build an overlay. The last one reads its size.
+    pub(super) fn build(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> Vec<Step> {
+        let overlay = self.renew(now, Bytes::copy_from_slice(key));
+        let mut steps = chain.map_or_else(
+            || vec![Step::Copy(key.clone())],
+            |it| it.overlay(key, now.unix_millis),
+        );
+        if std::mem::replace(&mut overlay.is_stored, true) {
+            steps.insert(0, Step::Delete(key.clone()));
+        }
+        steps.push(Step::ReadSize(key.clone()));
+        overlay.writes = steps.len();
+        steps.dedup_by(|next, earlier| absorb(earlier, next));
+        steps
+    }
+
+    pub(super) fn note_blind_write(&mut self, now: Now, write: &KeyWrite, expiry: Expiry) {
+        let overlay = self.renew(now, write.key.clone());
+        overlay.bytes = Some(write.command.len() as u64);
+        overlay.unsent = Some((write.command.clone(), expiry));
+    }
+
+    pub(super) fn note_bytes(&mut self, key: &[u8], bytes: u64) {
+        if let Some(overlay) = self.by_key.get_mut(key) {
+            overlay.bytes = Some(bytes);
+        }
+    }
+
+    pub(super) fn begin_write(&mut self, key: &[u8]) {
+        if let Some(overlay) = self.by_key.get_mut(key) {
+            overlay.open += 1;
+            overlay.writes += 1;
+        }
+    }
+
+    pub(super) fn end_write(&mut self, key: &[u8]) {
+        if let Some(overlay) = self.by_key.get_mut(key) {
+            overlay.open -= 1;
+        }
+    }
+
+    /// The key has a write that its overlay lacks. `step` adds that write, if one step can.
+    pub(super) fn note_missing(
+        &mut self,
+        now: Now,
+        key: &[u8],
+        chain: Option<&Chain>,
+        step: Option<Step>,
+    ) {
+        let Some(overlay) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
+            return;
+        };
+        // An overlay of unknown size may be large, and must not be copied for each write.
+        let is_costly = overlay.bytes.is_none() || overlay.cost(chain) > CHEAP;
+        let Some(step) = step.filter(|_| is_costly && overlay.unsent.is_none()) else {
+            overlay.is_stale = true;
+            return;
+        };
+        overlay.writes += 1;
+        if chain.is_some() || overlay.open > 0 {
+            overlay.mixed_at.get_or_insert(now.since_start);
+        }
+        self.upkeep.push(step);
+    }
+
+    pub(super) fn make_all_stale(&mut self) {
+        self.by_key.values_mut().for_each(|it| it.is_stale = true);
+    }
+
+    /// Gives the store's memory back.
+    pub(super) fn drop_unused(&mut self, now: Now, journal: &Journal) {
+        let mut stored = Vec::new();
+        self.by_key.retain(|key, it| {
+            let idle = now.since_start.saturating_sub(it.used_at);
+            let stays = it.open > 0
+                || idle < UNUSED
+                || !it.is_stale && idle < it.cost(journal.chain(key)) * LASTS;
+            if !stays && it.is_stored {
+                stored.push(key.clone());
+            }
+            stays
+        });
+        self.by_key.shrink_to(4 * self.by_key.len());
+        // A simulation must repeat itself, whatever the order of the table.
+        stored.sort_unstable();
+        self.upkeep.extend(stored.into_iter().map(Step::Delete));
+    }
+}

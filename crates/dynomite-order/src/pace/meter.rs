@@ -1,0 +1,193 @@
+//! Measures a replica's delays, and tells a slow machine from a machine that has much to do.
+
+use std::time::Duration;
+
+use crate::interface::{Delays, ProcessorUse};
+use crate::limits::{LARGE_BYTES, NOTABLE_DELAY, TICK};
+
+/// The least time that one reading covers. It is no count of ticks, because a slow engine has few ticks.
+const PERIOD: Duration = Duration::from_secs(1);
+/// Hosts put a tick off by up to this time, to share a wake-up.
+const TICK_SLACK: Duration = Duration::from_millis(10);
+/// Ticks that are less late are the noise of a busy machine.
+const LATE_TICK: Duration = Duration::from_millis(25);
+/// From these percentages of a processor on, a process is loaded and not starved.
+const LOADED_ENGINE: u32 = 20;
+const LOADED_STORE: u32 = 12;
+/// A store that keeps its clients waiting with less than this percentage is starved, however heavy its work seems.
+const STARVED_STORE: u32 = 7;
+/// Below `LOADED_ENGINE`, each percent that the engine uses explains so much of any delay.
+const DELAY_PER_PERCENT: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reading {
+    pub delays: Delays,
+    /// The part of the delays that the load does not explain. The other part would move with the lead.
+    pub unexplained: Delays,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Period {
+    start: Duration,
+    ticks: u32,
+    has_heavy_work: bool,
+    sent_bytes: usize,
+    /// The sums of the store's silences, of their squares in seconds, and of the notable silences.
+    silence: Duration,
+    squares: f64,
+    notable_silence: Duration,
+}
+
+impl Period {
+    fn note_silence(&mut self, silence: Duration) {
+        self.silence += silence;
+        self.squares += silence.as_secs_f64() * silence.as_secs_f64();
+        if silence >= NOTABLE_DELAY {
+            self.notable_silence += silence;
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Meter {
+    period: Period,
+    /// The answer that the store owes, and since when.
+    awaited: Option<(u64, Duration)>,
+    processor_use: ProcessorUse,
+}
+
+impl Meter {
+    pub(crate) fn set_processor_use(&mut self, used: ProcessorUse) {
+        self.processor_use = used;
+    }
+
+    pub(crate) fn note_entry(&mut self, bytes: usize) {
+        self.period.sent_bytes = self.period.sent_bytes.saturating_add(bytes);
+    }
+
+    /// See [`Store::awaited_answer`](crate::Store::awaited_answer).
+    pub(crate) fn watch_store(&mut self, now: Duration, awaited: Option<u64>) {
+        if let Some((_, since)) = self.awaited.take_if(|(it, _)| Some(*it) != awaited) {
+            self.period.note_silence(now.saturating_sub(since));
+        }
+        self.awaited = self.awaited.or(awaited.map(|it| (it, now)));
+    }
+
+    /// Returns a reading about once a second.
+    pub(crate) fn tick(
+        &mut self,
+        now: Duration,
+        has_heavy_work: bool,
+        round_trip: Duration,
+    ) -> Option<Reading> {
+        let (is_starved, period) = (self.is_store_starved(), &mut self.period);
+        period.ticks += 1;
+        period.has_heavy_work |= has_heavy_work;
+        let length = now.saturating_sub(period.start);
+        if length < PERIOD {
+            return None;
+        }
+        // A starved store may take many periods for one answer.
+        if is_starved
+            && period.has_heavy_work
+            && let Some((_, since)) = &mut self.awaited
+        {
+            period.note_silence(now.saturating_sub(std::mem::replace(since, now)));
+        }
+        // A throttled store gives many quick answers between two stalls, so each silence weighs by its length.
+        let silence = period.squares / period.silence.as_secs_f64();
+        let delays = Delays {
+            engine: (length / period.ticks).saturating_sub(TICK + TICK_SLACK),
+            store: Duration::try_from_secs_f64(silence).unwrap_or_default(),
+            network: round_trip,
+        };
+        let unexplained = self.unexplained(delays, length);
+        self.period = Period {
+            start: now,
+            ..Period::default()
+        };
+        Some(Reading {
+            delays,
+            unexplained,
+        })
+    }
+
+    fn is_store_starved(&self) -> bool {
+        self.processor_use
+            .store
+            .is_some_and(|it| it < STARVED_STORE)
+    }
+
+    fn unexplained(&self, delays: Delays, length: Duration) -> Delays {
+        let (period, used) = (&self.period, self.processor_use);
+        if used.engine >= LOADED_ENGINE || used.store >= Some(LOADED_STORE) {
+            return Delays::default();
+        }
+        let rest_if = |counts, delay: Duration| {
+            if counts {
+                delay.saturating_sub(DELAY_PER_PERCENT * used.engine)
+            } else {
+                Duration::ZERO
+            }
+        };
+        // A store whose process is not visible may be working.
+        let store_stalls = used.store.is_some() && period.notable_silence >= length / 2;
+        let is_light = !period.has_heavy_work;
+        Delays {
+            engine: rest_if(is_light && delays.engine >= LATE_TICK, delays.engine),
+            store: rest_if(
+                store_stalls && (is_light || self.is_store_starved()),
+                delays.store,
+            ),
+            // Heartbeats queue behind the entries on a full link.
+            network: rest_if(is_light && period.sent_bytes < LARGE_BYTES, delays.network),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interface::Bottleneck;
+
+    /// The unexplained milliseconds of a second with these ticks and silences, and a round trip of 40 ms.
+    fn unexplained(
+        tick: u64,
+        silence: u64,
+        engine: u32,
+        store: Option<u32>,
+        bytes: usize,
+    ) -> [u128; 3] {
+        let (mut meter, ms) = (Meter::default(), Duration::from_millis);
+        meter.set_processor_use(ProcessorUse { engine, store });
+        meter.note_entry(bytes);
+        for at in 0..=1000 {
+            meter.watch_store(ms(at), Some(at / silence));
+        }
+        let reading = (1..=20).find_map(|it| meter.tick(ms(it * tick), false, ms(40)));
+        Bottleneck::ALL.map(|it| reading.unwrap().unexplained.of(it).as_millis())
+    }
+
+    #[test]
+    fn a_heavy_request_excuses_a_store_with_a_tenth_of_a_processor_but_not_a_starved_store() {
+        for (store, seconds) in [(None, 0), (Some(10), 0), (Some(5), 1)] {
+            let mut meter = Meter::default();
+            meter.set_processor_use(ProcessorUse { engine: 0, store });
+            meter.watch_store(Duration::ZERO, Some(1));
+            for second in 1..=3 {
+                let reading = meter.tick(second * PERIOD, true, PERIOD).unwrap();
+                let found = Bottleneck::ALL.map(|it| reading.unexplained.of(it).as_secs());
+                assert_eq!(found, [0, seconds, 0], "{store:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_delays_without_work_count_against_a_leader() {
+        assert_eq!(unexplained(200, 250, 5, Some(5), 0), [135, 245, 35]);
+        assert_eq!(unexplained(200, 250, 50, Some(5), 0), [0, 0, 0]);
+        assert_eq!(unexplained(200, 250, 5, Some(50), 0), [0, 0, 0]);
+        assert_eq!(unexplained(50, 250, 0, None, 0), [0, 0, 40]);
+        assert_eq!(unexplained(80, 5, 0, Some(0), LARGE_BYTES), [0, 0, 0]);
+    }
+}

@@ -1,0 +1,155 @@
+//! For how long a replica has been slower than its peers, and the growing pauses between handovers for
+//! slowness. [`rules::slowness`](crate::rules::slowness) compares the replicas.
+
+mod meter;
+
+use std::time::Duration;
+
+use dynomite_protocol::backoff;
+
+pub(crate) use self::meter::{Meter, Reading};
+use crate::interface::Bottleneck;
+use crate::limits::{HAND_BACK, TICK};
+
+/// The scores at which slowness is sustained, and at which it is worth a costly handover.
+const SUSTAINED: u32 = 5;
+const PERSISTENT: u32 = 10;
+/// The pause after a handover, and for how long the former leader counts as slow. Both double each time.
+const FIRST_PAUSE: Duration = Duration::from_secs(5);
+const FIRST_BAN: Duration = Duration::from_mins(1);
+const LONGEST_PAUSE: Duration = Duration::from_mins(10);
+const LONGEST_BAN: Duration = Duration::from_hours(1);
+/// After this time without a handover, both begin again at their first length.
+const FORGOTTEN: Duration = Duration::from_hours(2);
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pace {
+    reading: Option<Reading>,
+    /// A slow reading adds one, and any other reading takes two away.
+    score: u32,
+    /// Why this replica is the last choice as a leader, and until when.
+    ban: Option<(Bottleneck, Duration)>,
+    /// The time of the group's last handover for slowness, and how many came shortly before it.
+    last_handover: Option<(Duration, u32)>,
+    own_handovers: u64,
+}
+
+impl Pace {
+    pub(crate) fn reading(&self) -> Option<Reading> {
+        self.reading
+    }
+
+    /// Present while this replica counts as slow.
+    pub(crate) fn bottleneck(&self) -> Option<Bottleneck> {
+        self.ban.map(|(part, _)| part)
+    }
+
+    pub(crate) fn own_handovers(&self) -> u64 {
+        self.own_handovers
+    }
+
+    pub(crate) fn note_reading(
+        &mut self,
+        now: Duration,
+        reading: Reading,
+        slow: Option<Bottleneck>,
+        leads: bool,
+    ) {
+        self.reading = Some(reading);
+        self.score = match slow {
+            Some(_) => (self.score + 1).min(PERSISTENT),
+            None => self.score.saturating_sub(2),
+        };
+        if let Some(part) = slow.filter(|_| !leads && self.score >= SUSTAINED) {
+            if self.ban.is_none() {
+                tracing::warn!(
+                    cause = part.name(),
+                    "this replica is slow, so it leads only if no other can"
+                );
+            }
+            self.extend_ban(part, now + TICK * HAND_BACK);
+        } else if self.ban.take_if(|(_, until)| *until <= now).is_some() {
+            tracing::info!("this replica no longer counts as slow");
+        }
+    }
+
+    fn extend_ban(&mut self, part: Bottleneck, until: Duration) {
+        self.ban = Some((part, self.ban.map_or(until, |(_, it)| it.max(until))));
+    }
+
+    /// A new leader is judged afresh. With its ban, the preference of racks would depose it without a pause.
+    pub(crate) fn note_lead(&mut self) {
+        (self.score, self.ban) = (0, None);
+    }
+
+    pub(crate) fn allows_handover(&self, now: Duration, is_costly: bool) -> bool {
+        let has_paused =
+            |(at, earlier)| now >= at + backoff::doubled(FIRST_PAUSE, earlier, LONGEST_PAUSE);
+        self.score >= if is_costly { PERSISTENT } else { SUSTAINED }
+            && self.last_handover.is_none_or(has_paused)
+    }
+
+    /// Any replica of the group has handed over because it is slow. Its heartbeats say so several times.
+    pub(crate) fn note_handover(&mut self, now: Duration) {
+        self.last_handover = Some(match self.last_handover {
+            Some((at, earlier)) if now < at + FIRST_PAUSE => (at, earlier),
+            Some((at, earlier)) if now < at + FORGOTTEN => (now, earlier.saturating_add(1)),
+            _ => (now, 0),
+        });
+    }
+
+    /// A follower has less work, and may seem quick under the same limit. So this ban does not depend on readings.
+    pub(crate) fn note_own_handover(&mut self, now: Duration, part: Bottleneck) {
+        self.note_handover(now);
+        self.own_handovers += 1;
+        let earlier = self.last_handover.map_or(0, |(_, it)| it);
+        self.extend_ban(
+            part,
+            now + backoff::doubled(FIRST_BAN, earlier, LONGEST_BAN),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interface::Delays;
+
+    /// The seconds of the handovers, if each leader is slow in these seconds.
+    fn handovers(seconds: u64, is_slow: impl Fn(u64) -> bool) -> Vec<u64> {
+        let (mut pace, mut found) = (Pace::default(), Vec::new());
+        let reading = Reading {
+            delays: Delays::default(),
+            unexplained: Delays::default(),
+        };
+        for second in 1..seconds {
+            let now = Duration::from_secs(second);
+            pace.note_reading(
+                now,
+                reading,
+                is_slow(second).then_some(Bottleneck::Store),
+                true,
+            );
+            if pace.allows_handover(now, false) {
+                pace.note_own_handover(now, Bottleneck::Store);
+                pace.note_lead();
+                found.push(second);
+            }
+        }
+        found
+    }
+
+    #[test]
+    fn the_pauses_between_handovers_grow_until_the_group_was_calm_for_long() {
+        let found = handovers(10_020, |it| !(2000..=10_000).contains(&it));
+        assert_eq!(
+            found,
+            [5, 10, 20, 40, 80, 160, 320, 640, 1240, 1840, 10_005, 10_010]
+        );
+    }
+
+    #[test]
+    fn four_slow_seconds_of_every_six_cause_no_handover() {
+        assert_eq!(handovers(1000, |it| it % 6 < 4), [0; 0]);
+    }
+}

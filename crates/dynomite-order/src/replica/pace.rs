@@ -1,0 +1,48 @@
+//! How a replica notices that it is slow, and gives up the lead.
+
+use super::Replica;
+use crate::extension::Extension;
+use crate::group::RoundTrips;
+use crate::interface::{Bottleneck, ProcessorUse};
+use crate::rules::{handover, slowness};
+use crate::state::Role;
+use crate::store::Store;
+
+impl<S: Store, E: Extension<S>> Replica<S, E> {
+    /// Call this about once a second. A leader that uses much processor time is loaded, and keeps its lead.
+    pub fn set_processor_use(&mut self, used: ProcessorUse) {
+        self.meter.set_processor_use(used);
+    }
+
+    /// Present while this replica counts as slow, and so leads only if no other can.
+    pub fn bottleneck(&self) -> Option<Bottleneck> {
+        self.pace.bottleneck()
+    }
+
+    /// How often it has handed over because it was slow.
+    pub fn slow_handovers(&self) -> u64 {
+        self.pace.own_handovers()
+    }
+
+    pub(super) fn watch_pace(&mut self) {
+        let (now, is_busy) = (self.now.since_start, self.view().is_busy());
+        let round_trip = self.group.round_trip_to_majority(RoundTrips::median);
+        let Some(reading) = self.meter.tick(now, is_busy, round_trip) else {
+            return;
+        };
+        let slow = slowness::bottleneck(&self.view(), reading).filter(|_| self.view().is_active());
+        self.pace
+            .note_reading(now, reading, slow, self.role.leader().is_some());
+        if let Some((successor, part)) = handover::quicker_successor(&self.view())
+            && let Role::Leader(leader) = &mut self.role
+        {
+            tracing::warn!(
+                cause = part.name(),
+                delay = ?reading.delays.of(part),
+                "this leader is slow, and hands over: check the node's processor time, disk and network"
+            );
+            leader.resign_for(successor);
+            self.pace.note_own_handover(now, part);
+        }
+    }
+}

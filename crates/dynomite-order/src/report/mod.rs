@@ -1,0 +1,91 @@
+//! A replica's facts for the admin port. No decision of the order depends on them.
+
+mod datacenters;
+
+use dynomite_protocol::order::{OrderFacts, OrderRole};
+
+pub(crate) use self::datacenters::Observations;
+use crate::driver::Driver;
+use crate::group::{Group, Peer};
+use crate::interface::PeerId;
+use crate::limits::SECOND;
+use crate::rules::{durability, following, resume};
+use crate::state::Role;
+use crate::store::Store;
+use crate::view::View;
+
+/// Ticks of silence after which a replica that answers has dropped this node. An engine probes all
+/// its peers every second.
+const DROPPED: u32 = 5 * SECOND;
+
+pub(crate) fn facts(
+    view: &View,
+    driver: &Driver<impl Store>,
+    seen: &Observations,
+    rack: &str,
+) -> OrderFacts {
+    let is_ordered = view.life.log().is_some();
+    let (role, leader) = match view.role {
+        Role::Leader(_) => (OrderRole::Leader, rack),
+        Role::Follower(_) | Role::Reader(_) => {
+            (OrderRole::Follower, view.followed().map_or("", Peer::rack))
+        }
+        Role::Waiting if is_ordered || view.life.is_lost() => (OrderRole::Waiting, ""),
+        Role::Waiting => (OrderRole::Classical, ""),
+    };
+    OrderFacts {
+        wanted: view.config.desired.is_some(),
+        obstacle: String::new(),
+        role,
+        leader: leader.to_owned(),
+        majority: view.has_quorum(),
+        admitted: view.admission.is_granted(),
+        refuses_quorum: is_ordered && view.is_available() && view.refuses_quorum(),
+        voters: voting_racks(view, rack),
+        unheard_seconds: unheard_seconds(view.group).filter(|_| is_ordered),
+        dropped: false,
+        position: view.position(),
+        needs_copy: following::needs_copy(view) || view.life.is_lost(),
+        cannot_repeat: driver.recovery().cannot_repeat(),
+        rejections: driver.recovery().rejections(),
+        apart: view.lag.is_apart(),
+        // Without an order, clocks are not measured again.
+        clock_ahead_ms: if is_ordered {
+            view.group.clock_ahead()
+        } else {
+            0
+        },
+        conflicts: driver.conflicts(),
+        knows_homes: true,
+        rescale: None,
+        resumable: view.lineage() == Some(view.saved_lineage()),
+        lineage: Some(view.saved_lineage()),
+        is_durable: durability::is_whole(view),
+        resumption: resume::report(view),
+        home: seen.facts(view),
+    }
+}
+
+fn voting_racks(view: &View, own: &str) -> Option<Vec<String>> {
+    let term = view.role.leader()?.term();
+    let votes = |peer: &&Peer| peer.counts(view.history()) && peer.follows(term);
+    let others = view.group.peers().filter(votes).map(Peer::rack);
+    let own = (view.group.votes() && view.admission.is_granted()).then_some(own);
+    Some(others.chain(own).map(str::to_owned).collect())
+}
+
+fn unheard_seconds(group: &Group) -> Option<u64> {
+    let unheard = group.voters().filter(|peer| peer.heard().is_none());
+    unheard
+        .map(|peer| u64::from(peer.silent_ticks() / SECOND))
+        .min()
+}
+
+/// A replica that answers this node also hears it. So two replicas never blame each other, and the
+/// replicas of a token are never all dropped.
+pub(crate) fn is_dropped(view: &View, answers: impl Fn(PeerId) -> bool) -> bool {
+    let voters = || view.group.voters();
+    let ignores =
+        |peer: &&Peer| peer.is_connected() && answers(peer.id()) && peer.silent_ticks() >= DROPPED;
+    !view.has_quorum() && 2 * voters().filter(ignores).count() > voters().count()
+}

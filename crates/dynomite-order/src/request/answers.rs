@@ -1,0 +1,80 @@
+//! Answers that bypass the log, and go only to the replica that has asked.
+//!
+//! An answer in the log survives its leader, but every replica must receive and keep it. A read can be
+//! executed again, so its answer is always direct. The answer of a write is direct only when the log
+//! has no room, and an error takes its place there. A direct answer names the entry of its batch, and
+//! waits for that entry like any answer. That confirms the leadership for a read.
+
+use bytes::{Bytes, BytesMut};
+
+use super::pending::Pending;
+use crate::group::{Group, Peer};
+use crate::leader::Leader;
+use crate::limits::{LOGGED_ANSWER_BYTES, LOGGED_ANSWERS_BYTES, SMALL_ANSWER_BYTES};
+use crate::log::{Log, put_answer};
+use crate::message::{Body, DirectAnswer};
+use crate::output::Outbox;
+use crate::store::{Dialect, Failure, Requester};
+
+/// Delivers the direct answers of the batch that becomes the log's next entry. Returns the answers for
+/// that entry, and the bytes of the direct ones. `leader` is `None` if the term is over.
+pub(crate) fn distribute<D: Dialect>(
+    answers: Vec<(Requester, Bytes)>,
+    leader: Option<&Leader>,
+    group: &Group,
+    log: &Log,
+    pending: &mut Pending,
+    out: &mut Outbox,
+) -> (Bytes, usize) {
+    let (kept, number) = (log.answer_bytes(), log.last() + 1);
+    let attempt_of = |peer: &Peer| Some(leader?.progress(peer.id())?.attempt());
+    let (mut logged, mut direct_bytes) = (BytesMut::new(), 0);
+    let mut direct: Vec<Vec<DirectAnswer>> = vec![Vec::new(); group.peers().len()];
+    for (requester, reply) in answers {
+        let Requester { origin, id, .. } = requester;
+        let peer = requester
+            .attempt()
+            .and_then(|it| group.peers().position(|peer| attempt_of(peer) == Some(it)));
+        let fits = reply.len() <= SMALL_ANSWER_BYTES
+            || reply.len() <= LOGGED_ANSWER_BYTES
+                && kept + (logged.len() + reply.len()) as u64 <= LOGGED_ANSWERS_BYTES;
+        let status = peer.and_then(|index| group[index].status());
+        let needs_log = status.is_some_and(|it| !it.takes_direct_answers);
+        if needs_log || fits && !requester.repeatable {
+            put_answer(&mut logged, origin, id, &reply);
+            continue;
+        }
+        if !requester.repeatable {
+            put_answer(&mut logged, origin, id, &D::error(Failure::AnswerLost));
+        }
+        direct_bytes += reply.len();
+        let answer = DirectAnswer { origin, id, reply };
+        match peer {
+            Some(index) => direct[index].push(answer),
+            None if requester.attempt().is_none() => pending.note_answer(number, answer),
+            None => {}
+        }
+    }
+    for (peer, answers) in group.peers().zip(direct) {
+        if let Some(attempt) = attempt_of(peer).filter(|_| !answers.is_empty()) {
+            out.send(peer.id(), Body::Direct(attempt, number, answers));
+        }
+    }
+    (exact(logged), direct_bytes)
+}
+
+/// The answers of an entry that repeats another replica's writes. A coordinator may have missed that
+/// replica's answers, and these ids keep its retries from taking effect a second time. A merge leaves
+/// out conflicting writes, so the first answers may no longer be true.
+pub(crate) fn of_merge<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
+    let mut answers = BytesMut::new();
+    for &(origin, id) in origins {
+        put_answer(&mut answers, origin, id, &D::error(Failure::UnknownOutcome));
+    }
+    exact(answers)
+}
+
+/// The bytes without the spare capacity of their buffer: the log counts only the bytes.
+fn exact(bytes: BytesMut) -> Bytes {
+    Vec::from(bytes).into_boxed_slice().into()
+}

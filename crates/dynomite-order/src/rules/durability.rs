@@ -1,0 +1,106 @@
+//! Raft's synced log, for a durable ring: the store's files are the log, and their position is its end.
+//!
+//! The store syncs before it answers. So an entry that a replica has confirmed is on its disk, and these rules
+//! only see to it that the files never rank below that entry.
+
+use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
+use dynomite_protocol::order::{OrderPosition, Term};
+
+use super::admission;
+use crate::driver::{Driver, Label};
+use crate::interface::{Protection, Uptime};
+use crate::state::Refusal;
+use crate::store::{Store, Syncing};
+use crate::view::View;
+use crate::volume::Volume;
+
+/// Whether the replica must not be admitted yet, because a copy is still on its way to the store's files.
+/// A store that is not set to sync counts as before, so that a ring can be switched while it serves.
+pub(crate) fn awaits_files(view: &View) -> bool {
+    view.is_durable()
+        && view.health.syncing == Syncing::Soon
+        && !view.admission.is_granted()
+        && view.protections.has(Protection::WrittenCopy)
+}
+
+/// Whether the replica counts, and has on its disk what it confirms.
+pub(crate) fn is_whole(view: &View) -> bool {
+    view.is_durable() && view.health.syncing == Syncing::Always && view.admission.is_granted()
+}
+
+/// The term for which the store executes requests. After a seal not even a key may expire, so the store goes
+/// on following.
+pub(crate) fn executing_term(view: &View) -> Option<Term> {
+    let term = view.role.leader().filter(|it| !it.is_resigning())?.term();
+    term.heir().is_none().then_some(term)
+}
+
+/// How the store is to describe its files; `None` if it must have no applied position.
+pub(crate) fn label(view: &View) -> Option<Label> {
+    let leads = executing_term(view);
+    if !view.is_durable() {
+        return Some(Label {
+            lineage: view.lineage().filter(|_| leads.is_none())?,
+            ..Label::default()
+        });
+    }
+    view.life.based_log().filter(|log| !log.has_ended())?;
+    // Until the replica has heard its peers, files that it has resumed from stay as whole as they were.
+    let is_whole =
+        is_whole(view) || view.health.syncing != Syncing::Off && admission::has_paid_debt(view);
+    let led = leads
+        .filter(|it| it.is_elected() && is_whole && view.protections.has(Protection::LeaderRank));
+    let bound = match (led, leads, view.lineage()) {
+        (Some(_), ..) => Bound::Term,
+        (None, None, Some(_)) => Bound::Exact,
+        _ => Bound::AtLeast,
+    };
+    Some(Label {
+        lineage: Some(view.volume?.lineage()).filter(|it| *it != 0)?,
+        claim: Some(Claim { bound, is_whole }),
+        led,
+        protections: view.protections,
+    })
+}
+
+/// Whether the volume could still rank below an entry that the store has executed. Until then, a follower
+/// confirms nothing, and a leader takes no follower and sends no entry.
+pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool {
+    let is_saved = view
+        .volume
+        .is_some_and(|it| it.hard_state().saved() == view.hard_state());
+    is_whole(view) && label(view).is_some_and(|label| !is_saved || !driver.has_label(label))
+}
+
+/// What a replica may take from the position in its files. A durable ring never gives a position up, so that
+/// an election, and no guess, decides which files are the best.
+pub(crate) fn usable(view: &View, found: AppliedPosition) -> Result<AppliedPosition, Refusal> {
+    let found = found.seen_from(view.volume.map_or(0, Volume::lineage));
+    let found = found.ok_or(Refusal::OtherLineage)?;
+    let is_usable = view.is_durable() || found.bound() == Bound::Exact;
+    is_usable.then_some(found).ok_or(Refusal::NoPosition)
+}
+
+/// An old copy of a leader's volume would outrank all later entries of its term. So some peer must have had the
+/// chance to expose it.
+pub(crate) fn awaits_witness(view: &View, files: &AppliedPosition) -> bool {
+    files.bound() == Bound::Term && view.group.peers().all(|it| it.echo() == Uptime(0))
+}
+
+/// The log with which a replica goes on from its files. Unless their position is exact, that log ends in an
+/// entry that no other log has. So this replica copies a leader, or it wins and the others copy it.
+pub(crate) fn resumed_at(files: &AppliedPosition, unique: u64) -> OrderPosition {
+    if files.bound() == Bound::Exact {
+        return files.position;
+    }
+    let elected = files.rank();
+    OrderPosition {
+        term: Term {
+            counter: 0,
+            leader: unique,
+        },
+        last: elected.number.max(files.position.last) + 1,
+        elected,
+        ..files.position
+    }
+}

@@ -1,0 +1,263 @@
+//! Raft's leader election with pre-vote, decided from heartbeats.
+//!
+//! There is no message for a vote. A candidate's heartbeats name its term, which is a counter and the
+//! candidate's id. A replica votes by *promising* that term, and its own heartbeats repeat the promise.
+//!
+//! # When a replica votes
+//!
+//! [`vote`] runs after each heartbeat and each tick. The replica votes if all of this holds:
+//!
+//! 1. It has a log whose [initial data is identified](Log::has_base), and has not announced a
+//!    [clean shutdown](may_shut_down).
+//! 2. It hears the candidate: both connections are up, and the candidate has not fallen silent.
+//! 3. The candidate's log is at least as up to date as its own, by [`may_vote`]. Once the replica knows of a
+//!    commit, both logs must also have the same history.
+//! 4. The term is above its promise, and the highest among such candidates.
+//! 5. With several datacenters, it [may enter](epoch::may_enter) the term's epoch.
+//!
+//! It then [leaves](is_superseded) any earlier elected term at once. With a volume, it announces the vote only
+//! after its hard state is synced.
+//!
+//! Unlike in Raft, it may vote twice under one counter: for (5, A) and then for (5, B), which is a higher term.
+//! It also votes while it hears a leader, is on standby, is no voter, or is not admitted. The candidate decides
+//! what such a vote is worth, in [`would_elect`].
+//!
+//! Safety rests on [`vote`], [`may_vote`], [`is_superseded`], [`has_won`] and [`may_shut_down`]. The other rules
+//! here only choose who tries, and when.
+
+use std::cmp::Reverse;
+
+use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
+
+use super::{admission, announcement, durability, epoch};
+use crate::election::Outlook;
+use crate::group::Peer;
+use crate::interface::{NodeId, Protection};
+use crate::limits::{ALONE, SILENT, SLOW_VOTE};
+use crate::log::Log;
+use crate::message::{Majority, PeerState};
+use crate::state::{Role, Source};
+use crate::store::StorePhase;
+use crate::view::View;
+
+/// Raft's election restriction: the candidate has every entry that the voter has confirmed. Logs compare by
+/// their last entry of an elected term, first by term and then by index.
+///
+/// For example, A has entry 10 of term 3, and 50 more entries that it wrote unelected. B has entry 11 of
+/// term 3, which may be committed. A may vote for B, and B may not vote for A.
+fn may_vote(view: &View, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
+    let has_all = candidate.elected >= voter.elected || !view.protections.has(Protection::Replay);
+    // First elections may follow each other, each with its own history. Only one commits.
+    has_all && (voter.committed == LogIndex::ZERO || voter.history == candidate.history)
+}
+
+/// The term for which this replica votes now.
+pub(crate) fn vote(view: &View) -> Option<Term> {
+    let own = view.life.log()?.position();
+    let candidates = view
+        .group
+        .with_logs()
+        .filter(|(state, at)| state.is_candidate() && may_vote(view, &own, at));
+    let best = candidates.map(|(state, _)| state.promised).max();
+    best.filter(|term| *term > view.election.promised() && epoch::may_enter(view, term.epoch()))
+}
+
+/// Whether a promise ends the term in which this replica leads or follows. An unelected term commits nothing,
+/// so no promise ends it.
+///
+/// For example, C follows A in term 4, and votes for B in term 5. If C confirmed one more entry, A would commit
+/// an entry that B lacks.
+pub(crate) fn is_superseded(view: &View) -> bool {
+    let promised = view.election.promised();
+    let (term, limit) = match view.role {
+        Role::Leader(leader) => {
+            // A replica with a higher promise cannot follow this leader: a new term brings it back.
+            let comparable =
+                |at: &OrderPosition| at.history == view.history() || at.committed == LogIndex::ZERO;
+            // A replica that resumes is active only after it has followed.
+            let wants_to_follow =
+                |it: &PeerState| it.is_active() || it.is_away() && view.is_followed_by_majority();
+            let peers = view
+                .group
+                .with_logs()
+                .filter(|(state, at)| wants_to_follow(state) && comparable(at));
+            let theirs = peers.map(|(state, _)| state.promised);
+            (leader.term(), theirs.fold(promised, Term::max))
+        }
+        Role::Follower(follower) => (follower.term(), promised),
+        Role::Waiting | Role::Reader(_) => return false,
+    };
+    term.is_elected() && term < limit && view.protections.has(Protection::Promise)
+}
+
+/// Whether this candidate becomes the leader now: [enough replicas](would_elect) promise exactly its term, and
+/// its own vote is saved.
+pub(crate) fn has_won(view: &View) -> bool {
+    let has_voted = |peer: &Peer| {
+        peer.with_log()
+            .is_some_and(|(it, _)| it.promised == view.election.promised())
+    };
+    // A term with an heir hands over to another datacenter, and its first entry is the seal.
+    // A store that still leads could add effects after the seal.
+    let may_seal = view.election.promised().heir().is_none() || view.phase == StorePhase::Following;
+    // A win admits this replica for its whole log, so its store must no longer be able to reject a part of it.
+    let keeps_log = || {
+        view.admission.is_granted()
+            || view
+                .life
+                .log()
+                .is_some_and(|log| !log.has_effects_after(view.applied))
+    };
+    view.election.is_candidate()
+        && keeps_log()
+        && !durability::awaits_files(view)
+        && may_seal
+        && view.is_active()
+        && view.has_saved_state()
+        && would_elect(view, has_voted)
+}
+
+/// Whether this replica announces a clean shutdown, which leaves its last promise with its leader. A replica
+/// with a volume must not, or two later starts could each count without knowing the other's votes.
+pub(crate) fn may_shut_down(view: &View) -> bool {
+    view.config.leaves && view.volume.is_none() && view.rests() && view.hears_leader()
+}
+
+/// Whether this replica and the voters that agree can elect a leader. They must be a majority, as in Raft.
+/// Except in the first election, they must also [remember enough](admission::are_enough).
+///
+/// For example, A and C commit a write, and C restarts and copies B, which lacks the write. B and C are a
+/// majority, but only B is admitted. So B cannot win, and the election waits for A.
+fn would_elect(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
+    let majority = view.group.majority();
+    let voters = || view.group.voters().filter(|peer| agrees(peer));
+    // There are no earlier writes to find if a majority remembers that it has confirmed none.
+    let has_begun = |peer: &&Peer| peer.heard().is_some_and(|it| it.state.has_own_data);
+    let begun = voters().filter(has_begun).count() + usize::from(*view.source == Source::Own);
+    let is_first = view.history() == 0 && begun >= majority;
+    // A candidate may stop being a voter during its election.
+    view.group.votes()
+        && voters().count() + 1 >= majority
+        && (is_first || admission::are_enough(view, &agrees))
+}
+
+/// The term in which this replica becomes a candidate now. In place of Raft's random timeouts, the best
+/// replica goes first, and any other only after it could have won for [`SILENT`] ticks.
+pub(crate) fn candidacy(view: &View) -> Option<Term> {
+    let election = view.election;
+    let is_chosen =
+        |state: &PeerState| state.is_candidate() && state.promised == election.promised();
+    let is_running = election.is_candidate() || view.group.states().any(is_chosen);
+    if is_running || !election.may_campaign() || !could_win(view) {
+        return None;
+    }
+    let promises = view.group.states().map(|state| state.promised);
+    let highest = promises.fold(election.promised(), Term::max);
+    (is_best(view, Peer::votes) || election.ticks_electable() >= SILENT).then_some(Term {
+        counter: epoch::next_counter(view, highest)?,
+        leader: view.id.0,
+    })
+}
+
+/// Raft's pre-vote, read from the statuses.
+fn could_win(view: &View) -> bool {
+    let Some(own) = view.life.log().map(Log::position) else {
+        return false;
+    };
+    // A win would admit it.
+    if durability::awaits_files(view) {
+        return false;
+    }
+    let is_elected = view.role.elected_leader().is_some();
+    if !view.may_lead() || view.role.reader().is_some() || is_elected || view.knows_majority() {
+        return false;
+    }
+    // A leader without a majority is replaced only by replicas that would have one.
+    let has_leader = view.group.with_logs().any(|(state, at)| {
+        let is_valid = |term: Term| term.is_elected() && term >= view.election.promised();
+        state.leads().is_some_and(is_valid) && at.history == own.history
+    });
+    would_elect(view, |peer| {
+        peer.with_log().is_some_and(|(state, at)| {
+            let helps = state.is_active() && state.admitted && state.leads().is_none();
+            state.majority == Majority::Missing
+                && may_vote(view, at, &own)
+                && (helps || !has_leader)
+        })
+    })
+}
+
+pub(crate) fn outlook(view: &View) -> Outlook {
+    let awaits_volume = view.is_saving() || view.group.states().any(|it| it.volume.saving);
+    Outlook {
+        could_win: could_win(view),
+        is_leaderless: view.role.is_waiting(),
+        has_quorum: view.has_quorum(),
+        vote_ticks: if awaits_volume {
+            SLOW_VOTE
+        } else {
+            view.election_ticks()
+        },
+    }
+}
+
+/// Whether no replica for which `competes` holds would lead better.
+fn is_best(view: &View, competes: impl Fn(&Peer) -> bool) -> bool {
+    let Some(own) = view.life.log().map(Log::position) else {
+        return false;
+    };
+    let named = view.group.with_logs().map(|(state, _)| state.successor);
+    let successor = named.fold(view.election.successor(), NodeId::max);
+    if successor != NodeId::NONE {
+        return successor == view.id;
+    }
+    let own = merit(&announcement::own_state(view), &own);
+    let others = view.group.peers().filter(|peer| competes(peer));
+    let mut others = others.filter_map(Peer::with_log);
+    others.all(|(state, at)| !state.is_active() || merit(state, at) < own)
+}
+
+/// Orders replicas by how well they would lead.
+fn merit(state: &PeerState, position: &OrderPosition) -> impl Ord + use<> {
+    let fitness = (state.store.fit, state.leads().is_some(), state.admitted);
+    (
+        position.elected,
+        fitness,
+        position.last,
+        Reverse(state.preference),
+        state.id,
+    )
+}
+
+/// After a second without a leader, the best of the replicas that hear each other leads unelected.
+/// It takes writes at `DC_ONE`.
+pub(crate) fn leads_unelected(view: &View) -> bool {
+    let is_sealing = view.election.is_candidate() && view.election.promised().heir().is_some();
+    if !view.role.is_waiting() || !view.may_lead() || is_sealing || epoch::is_sealed(view) {
+        return false;
+    }
+    let (group, waited) = (view.group, view.election.ticks_leaderless());
+    let patience = if is_best(view, |_| true) {
+        ALONE
+    } else {
+        ALONE + SILENT
+    };
+    // Of two racks no other can be elected, so the leader's silence counts as waiting.
+    let is_silent = |peer: &Peer| peer.silent_ticks() >= ALONE - 2;
+    let is_left = group.size() == 2 && waited >= SILENT - 2 && group.peers().all(is_silent);
+    waited >= patience || is_left || group.peers().all(Peer::is_away)
+}
+
+/// Whether a replica with a lost store has waited in vain for a replica that it could copy.
+pub(crate) fn is_last_with_data(view: &View) -> bool {
+    let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
+    // A new history would void the files of a durable ring. Its node resumes from them instead.
+    let has_files = view.is_durable() && view.saved_lineage() != 0;
+    view.election.ticks_leaderless() >= ALONE
+        && !has_files
+        && epoch::mandate(view).is_some()
+        && view
+            .group
+            .peers()
+            .all(|it| is_empty(it) || it.is_given_up(view.config))
+}

@@ -1,0 +1,212 @@
+//! Epochs as fencing tokens: which datacenter may elect a leader, and how the *home*, which is that datacenter, moves.
+//!
+//! ```text
+//!   planned   B asks ─▶ A elects a leader with B as its heir ─▶ that term's first entry, the seal,
+//!             commits ─▶ B reads the seal ─▶ B elects a leader in its epoch ─▶ A hears of it, and reads
+//!   forced    B elects a leader in its epoch ─▶ A hears of it, and reads or copies
+//! ```
+//!
+//! These rules have no state of their own. The epoch in force is that of the promised term.
+
+use dynomite_protocol::home::{DatacenterId, Epoch};
+use dynomite_protocol::order::{EntryId, Term};
+
+use super::{admission, reading};
+use crate::group::Peer;
+use crate::interface::Protection;
+use crate::log::Log;
+use crate::remote::Channel;
+use crate::view::View;
+
+pub(crate) fn in_force(view: &View) -> Epoch {
+    view.election.promised().epoch()
+}
+
+fn last_elected(view: &View) -> EntryId {
+    view.life.log().map(Log::last_elected).unwrap_or_default()
+}
+
+/// The epoch of the desired state, if it names this datacenter.
+pub(crate) fn claim(view: &View) -> Option<Epoch> {
+    Some(view.home()?.epoch()).filter(|it| it.home == view.remotes.own())
+}
+
+/// The epoch in which this replica may lead; `None` makes it a reader.
+pub(crate) fn mandate(view: &View) -> Option<Epoch> {
+    let (known, own) = (in_force(view), view.remotes.own());
+    let Some(desired) = view.home() else {
+        return Some(known);
+    };
+    if desired.is_forced() && claim(view) >= Some(known) {
+        return claim(view);
+    }
+    if !known.is_named() {
+        // Data that has never had a home begins at epoch 1, so that it deposes no other home.
+        let is_first = claim(view).is_some_and(|it| it.number == 1 || view.life.log().is_some());
+        return is_first.then_some(Epoch {
+            number: 1,
+            home: own,
+        });
+    }
+    // A vote in its own epoch does not show that this replica has the last writes of the former home.
+    let last = last_elected(view).term;
+    let continues = !last.epoch().is_named()
+        || last.epoch() == known
+        || last.epoch().home == own && last.heir().is_none()
+        || !view.protections.has(Protection::Seal);
+    inheritance(view).or((known.home == own && continues).then_some(known))
+}
+
+/// The epoch that begins because the log ends with a committed seal for this datacenter. The former home
+/// cannot take a seal back, so the heir takes over even if its desired state has moved on.
+fn inheritance(view: &View) -> Option<Epoch> {
+    let (seal, known, home) = (last_elected(view), in_force(view), view.remotes.own());
+    let number = seal.term.epoch().number + 1;
+    let inherits = seal.term.heir() == Some(home)
+        && seal.number <= view.life.log()?.committed()
+        && view.home()?.epoch().number >= number
+        && (known == seal.term.epoch() || known.home == home);
+    inherits.then(|| claim(view).unwrap_or(Epoch { number, home }).max(known))
+}
+
+/// Whether this replica has inherited, and a majority shows that no leader was elected after the seal.
+pub(crate) fn awaits_first_leader(view: &View) -> bool {
+    let sealed = last_elected(view).term.epoch();
+    let has_not_voted = |peer: &Peer| {
+        peer.with_log()
+            .is_some_and(|(it, _)| it.promised.epoch() == sealed)
+    };
+    inheritance(view).is_some() && in_force(view) == sealed && view.group.is_majority(has_not_voted)
+}
+
+/// Whether the log ends with a seal that this replica has not inherited. No effect may follow it.
+pub(crate) fn is_sealed(view: &View) -> bool {
+    view.home().is_some() && mandate(view).is_some_and(|it| sealed_for(view, it).is_some())
+}
+
+fn sealed_for(view: &View, epoch: Epoch) -> Option<DatacenterId> {
+    // A new history has lost the seal, and only the promise remembers it.
+    let last = Some(last_elected(view).term).filter(|it| it.is_elected());
+    let last = last.unwrap_or(view.election.promised());
+    last.heir()
+        .filter(|_| last.epoch() == epoch && view.protections.has(Protection::Heir))
+}
+
+/// The datacenter that asks for a handover.
+fn applicant(view: &View) -> Option<DatacenterId> {
+    let known = in_force(view);
+    let asked = view.remotes.channels().filter_map(Channel::asked_epoch);
+    Some(asked.filter(|it| it.number > known.number).max()?.home)
+}
+
+/// The counter for a candidacy above the `highest` promise; `None` if this replica may not campaign.
+pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
+    if view.home().is_none() {
+        return Some(highest.next_counter(highest.epoch(), None));
+    }
+    let epoch = mandate(view).filter(|it| *it >= highest.epoch())?;
+    // A leader with an heir repairs no follower, so a majority must rest at this replica's last entry.
+    let own = view.life.log()?.position();
+    let rests = |peer: &Peer| {
+        peer.with_log().is_some_and(|(it, at)| {
+            it.is_active() && it.leads().is_none() && at.entry() == own.entry()
+        })
+    };
+    let may_seal =
+        own.term.epoch() == epoch && view.role.leader().is_none() && view.group.is_majority(rests);
+    let heir = sealed_for(view, epoch).or(applicant(view).filter(|_| may_seal));
+    Some(highest.next_counter(epoch, heir))
+}
+
+/// Whether the leader must be elected again, because its term has the wrong epoch or heir.
+pub(crate) fn needs_new_term(view: &View) -> bool {
+    view.role.elected_leader().is_some_and(|leader| {
+        let term = leader.term();
+        let heir_is_wrong = match term.heir() {
+            Some(_) => view.home().is_none(),
+            None => applicant(view).is_some(),
+        };
+        (heir_is_wrong || mandate(view) > Some(term.epoch()))
+            && view.election.may_campaign()
+            && view.is_followed_by_majority()
+    })
+}
+
+/// A reader enters an epoch of its own datacenter only once its desired state has reached that epoch. Desired states are
+/// saved and never go back, so [`has_nothing_to_forget`] can tell by the desired state.
+pub(crate) fn may_enter(view: &View, epoch: Epoch) -> bool {
+    let (known, own) = (in_force(view), view.remotes.own());
+    epoch.home != own
+        || known.home == own
+        || !known.is_named()
+        || view
+            .home()
+            .is_none_or(|desired| desired.epoch().number >= epoch.number)
+}
+
+/// Whether no earlier start of this reader can have voted or confirmed in an epoch to come.
+pub(crate) fn has_nothing_to_forget(view: &View) -> bool {
+    let known = in_force(view);
+    known.home != view.remotes.own()
+        && view.home().is_some_and(|desired| {
+            desired.epoch().number <= known.number || !view.protections.has(Protection::Admission)
+        })
+}
+
+/// Whether this replica may follow a leader of its own datacenter in this term.
+pub(crate) fn may_follow(view: &View, term: Term) -> bool {
+    let epoch = term.epoch();
+    mandate(view).is_some()
+        || epoch.home == view.remotes.own() && epoch >= in_force(view) && may_enter(view, epoch)
+}
+
+/// A later epoch that another replica knows.
+pub(crate) fn news(view: &View) -> Option<Epoch> {
+    let (known, named) = (in_force(view), view.home()?.epoch());
+    // Two first homes have unrelated data, and a person must choose.
+    let counts = |epoch: &Epoch| {
+        epoch.number > 1
+            || !known.is_named() && (*epoch == named || named.number > 1 && mandate(view).is_none())
+    };
+
+    let heard = view
+        .group
+        .states()
+        .chain(view.remotes.states())
+        .map(|it| it.promised.epoch());
+    heard
+        .filter(|it| *it > known && may_enter(view, *it))
+        .filter(counts)
+        .max()
+}
+
+/// Whether this reader could lead all datacenters as soon as the home has stopped.
+pub(crate) fn is_ready_to_inherit(view: &View) -> bool {
+    view.role.reader().is_some()
+        && claim(view).is_some_and(|it| it.number > in_force(view).number)
+        && view.lag.is_in_sync(view.now)
+        && !reading::misses_datacenter(view)
+        && view.may_lead()
+        && view.is_fit()
+}
+
+/// The home stops for good when it is asked, so a datacenter asks only if it could elect a leader now.
+pub(crate) fn request(view: &View) -> Option<Epoch> {
+    let is_ready = |peer: &Peer| peer.heard().is_some_and(|it| it.state.may_inherit());
+    claim(view).filter(|_| {
+        is_ready_to_inherit(view)
+            && view.group.is_majority(is_ready)
+            && admission::are_enough(view, is_ready)
+    })
+}
+
+/// Whether the first entry of this term begins an epoch without a seal. A home that promotes itself only goes on.
+pub(crate) fn is_fork(view: &View, term: Term) -> bool {
+    let last = last_elected(view).term;
+    let was_home = last.epoch().home == view.remotes.own() && last.heir().is_none();
+    view.home()
+        .is_some_and(|it| it.is_forced() && it.epoch() == term.epoch())
+        && last.epoch() != term.epoch()
+        && !was_home
+        && inheritance(view).is_none()
+}

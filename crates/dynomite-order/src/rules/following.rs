@@ -1,0 +1,114 @@
+//! Which leader a replica follows, and when it cannot catch up and needs a full copy.
+
+use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
+
+use super::{epoch, reading};
+use crate::follower::Gap;
+use crate::interface::{PeerId, Protection};
+use crate::leader::Leader;
+use crate::log::Log;
+use crate::message::Status;
+use crate::view::View;
+
+/// How this replica stands to a leader that it hears.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    /// It can follow.
+    Joinable,
+    /// It must follow, and the logs cannot be joined.
+    TooFar,
+    /// The logs cannot be joined, and nothing says which one counts.
+    Apart,
+    /// That leader will step down.
+    Superseded,
+}
+
+/// The best leader that this replica can follow, and what separates it from the other leaders.
+pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, Gap) {
+    let joined = view.role.follower().filter(|it| it.has_joined());
+    let rank = |(term, elected, _): (Term, EntryId, PeerId)| (term.counter, elected, term);
+    let (mut best, mut too_far, mut apart) = (None, false, false);
+    for peer in view.group.peers() {
+        let Some(status) = peer.heard().filter(|_| peer.clock_shift().is_some()) else {
+            continue;
+        };
+        let leads = status
+            .state
+            .leads()
+            .filter(|term| epoch::may_follow(view, *term));
+        let (Some(term), Some(at)) = (leads, &status.position) else {
+            continue;
+        };
+        // A status is older than the entries that followed it.
+        let relation = if joined.is_some_and(|it| it.follows(peer.id(), term)) {
+            Relation::Joinable
+        } else {
+            relation(view, log, status, term, at)
+        };
+        too_far |= relation == Relation::TooFar;
+        apart |= relation == Relation::Apart;
+        let found = (term, at.elected, peer.id());
+        if relation == Relation::Joinable && best.is_none_or(|best| rank(found) > rank(best)) {
+            best = Some(found);
+        }
+    }
+    let best = best.filter(|(term, ..)| view.may_follow() && (term.is_elected() || !too_far));
+    // Beside a majority, only the other side needs a copy.
+    let apart = apart && !view.has_quorum();
+    let gap = if too_far && best.is_none() && !view.is_followed_by_majority() {
+        Gap::TooFar { apart }
+    } else if apart {
+        Gap::Apart
+    } else {
+        Gap::None
+    };
+    (best.map(|(term, _, peer)| (peer, term)), gap)
+}
+
+fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosition) -> Relation {
+    let own = log.position();
+    let is_related = at.history == own.history
+        || own.history == 0
+        || own.committed == LogIndex::ZERO && term.is_elected() && at.elected > own.elected;
+    let leads = view.role.leader().map(Leader::term);
+    let outranks = if term.is_elected() {
+        term >= view.election.promised()
+            || !view.protections.has(Protection::Promise) && leads.is_none()
+    } else {
+        // An unelected leader with this position has all entries that this replica confirmed.
+        let rank = |at: &OrderPosition, term: Term| (at.elected, at.history != 0, term);
+        let is_better = |ours: Term| !ours.is_elected() && rank(at, term) > rank(&own, ours);
+        at.elected >= own.elected && leads.is_none_or(is_better)
+    };
+    let has_common = common_entry(view, leader).is_some();
+    let majority = leader.state.has_majority();
+    // A leader from before the first election joins any log that still has all its entries.
+    let will_join = at.history == 0
+        && own.history != 0
+        && leader.first == LogIndex::ZERO
+        && log.first() == LogIndex::ZERO;
+    if has_common && outranks && (is_related || majority) {
+        Relation::Joinable
+    } else if at.history == own.history && !outranks || has_common && is_related || will_join {
+        Relation::Superseded
+    } else if majority || at.history == own.history && own.history != 0 && log.unconfirmed() == 0 {
+        Relation::TooFar
+    } else {
+        Relation::Apart
+    }
+}
+
+/// The last entry that the own log shares with a leader's, if this replica can go on from there.
+pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
+    let (log, term) = (view.life.log()?, leader.state.leads()?);
+    let common = log.common_with(leader.first, &leader.terms, term)?;
+    // Every history begins at entry 0, each with other data.
+    let is_same = leader.position?.history == log.history() || log.committed() == LogIndex::ZERO;
+    (is_same && view.lag.is_repairable_in(term)).then_some(common)
+}
+
+/// Whether neither the leader's log nor a backlog continues the own log.
+pub(crate) fn needs_copy(view: &View) -> bool {
+    let has_hope = |log| view.backfill.has_hope(view.group, log);
+    reading::needs_copy(view) || view.lag.is_too_far() && !view.life.log().is_some_and(has_hope)
+}

@@ -1,0 +1,118 @@
+//! Raft's leadership transfer: when a leader hands over, and to which follower. The successor still needs an ordinary election.
+
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
+
+use super::{epoch, slowness};
+use crate::group::Peer;
+use crate::interface::{Bottleneck, NodeId};
+use crate::leader::Leader;
+use crate::limits::{ALONE, HAND_BACK, TICK};
+use crate::store::StorePhase;
+use crate::view::View;
+
+/// A follower that could lead. The lowest is the best.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Successor {
+    has_other_base: bool,
+    is_not_favoured: bool,
+    preference: u64,
+    /// Whether a handover is due if this follower is preferred.
+    is_due: bool,
+    id: NodeId,
+}
+
+fn best_successor(view: &View, leader: &Leader) -> Option<Successor> {
+    let base = view.life.log()?.base();
+    let candidates = view.group.voters().filter_map(|peer| {
+        let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
+        let is_calm = follower.age() >= HAND_BACK && !state.keeps_leader && !view.keeps_leader();
+        // An older store may not know the effects of this store, so it leads at once.
+        let is_older = state.store_rank() < view.health.rank && follower.confirmed().is_some();
+        let is_asked = view.yields() && !state.yields() && follower.confirmed().is_some();
+        state.can_lead().then_some(Successor {
+            has_other_base: at.base != base,
+            is_not_favoured: !leader.favours(state.id),
+            preference: state.preference,
+            is_due: (is_calm || is_older || is_asked) && at.base == base && !state.store.busy,
+            id: state.id,
+        })
+    });
+    candidates.min()
+}
+
+/// The incarnation of the follower that would lead best.
+pub(crate) fn successor(view: &View) -> Option<NodeId> {
+    Some(best_successor(view, view.role.leader()?)?.id)
+}
+
+/// The follower for which a slow leader resigns now, and the part in which the leader is slower.
+pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
+    let leader = view
+        .role
+        .leader()
+        .filter(|it| !it.is_resigning() && view.is_followed_by_majority())?;
+    let (base, reading) = (view.life.log()?.base(), view.pace.reading()?);
+    let candidates = view.group.voters().filter_map(|peer| {
+        let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
+        let part = slowness::beside(view, reading, peer)?;
+        // The handover would interrupt a copy or a move, or go to a replica that was slow itself.
+        let is_costly = view.keeps_leader() || state.keeps_leader || state.is_slow();
+        let is_due = follower.confirmed().is_some()
+            && at.base == base
+            && state.store_rank() <= view.health.rank
+            && !state.store.busy
+            && view.pace.allows_handover(view.now.since_start, is_costly);
+        is_due.then_some((state, part))
+    });
+    let (state, part) = candidates.min_by_key(|(state, _)| state.preference)?;
+    Some((state.id, part))
+}
+
+/// Whether a new leader executes nothing yet, because a replica with an older store is about to
+/// join it and take over.
+pub(crate) fn awaits_older_store(view: &View, leader: &Leader) -> bool {
+    let mut voters = view.group.voters().filter_map(Peer::with_log);
+    leader.age() < ALONE
+        && voters.any(|(it, _)| it.can_lead() && it.store_rank() < view.health.rank)
+}
+
+fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
+    let counts = |peer: &&Peer| peer.follows(leader.term()) && peer.counts(view.history());
+    view.group.peers().filter(counts).count() >= view.group.majority()
+}
+
+/// Whether the leader stops executing requests now.
+pub(crate) fn is_due(view: &View) -> bool {
+    let Some(leader) = view.role.leader().filter(|it| !it.is_resigning()) else {
+        return false;
+    };
+    // A store may work unseen. Its request stalls the next leader too, so a new leader waits until
+    // the request has timed out.
+    let silent = view.health.silent_ticks;
+    let had_time = TICK * leader.age().saturating_sub(silent).max(silent) >= view.config.timeout;
+    // Without this store no successor could commit either, and undoing a large write may cost a copy.
+    let is_needed = view.health.has_heavy_work
+        && TICK * silent < ENDLESS_SCRIPT
+        && !has_majority_of_followers(view, leader);
+    let is_unfit =
+        !view.is_fit() && (had_time && !is_needed || !view.health.is_stuck) || !view.group.votes();
+    let yields = best_successor(view, leader)
+        .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
+    yields
+        || epoch::needs_new_term(view)
+        || !view.config.serves
+        || view.health.declines && view.phase == StorePhase::Leading
+}
+
+/// Whether a resigning leader steps down now: its followers have all entries, or will not get them.
+pub(crate) fn is_complete(view: &View) -> bool {
+    let Some(leader) = view.role.leader() else {
+        return false;
+    };
+    let is_drained = matches!(view.phase, StorePhase::Following | StorePhase::Attaching);
+    leader.ticks_resigning().is_some_and(|ticks| {
+        is_drained && leader.followers_have(view.group, view.life.last())
+            || ticks >= ALONE
+            || view.health.is_stuck
+    })
+}

@@ -1,0 +1,25 @@
+//! The decisions of a replica. Each is a function of the read-only [`View`](crate::view::View), and only
+//! [`Replica`](crate::Replica) carries it out.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `election` | when a replica votes, becomes a candidate, wins, and is deposed |
+//! | `admission` | when the votes and confirmations of a restarted replica count again |
+//! | `durability` | what the files of a durable ring say of themselves |
+//! | `announcement` | what its heartbeats say |
+//! | `following`, `reading` | whose entries it takes, in the home and outside |
+//! | `handover` | when a leader resigns |
+//! | `slowness` | when a replica is much slower than its peers |
+//! | `epoch` | which datacenter may elect a leader |
+//! | `resume` | whether a restarted node goes on from its files |
+
+pub(crate) mod admission;
+pub(crate) mod announcement;
+pub(crate) mod durability;
+pub(crate) mod election;
+pub(crate) mod epoch;
+pub(crate) mod following;
+pub(crate) mod handover;
+pub(crate) mod reading;
+pub(crate) mod resume;
+pub(crate) mod slowness;

@@ -1,0 +1,104 @@
+//! From which replica of the home a reader takes its entries, and when the reader needs a copy.
+
+use dynomite_protocol::order::{EntryId, LogIndex, Term};
+
+use super::epoch;
+use crate::interface::CallerId;
+use crate::remote::Channel;
+use crate::view::View;
+
+/// The replicas whose commits are those of the epoch in force. An heir also reads the epoch before its own,
+/// up to the seal.
+pub(crate) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> + use<'a> {
+    let (known, own) = (epoch::in_force(view), view.remotes.own());
+    view.remotes.channels().filter(move |channel| {
+        channel.peer().with_log().is_some_and(|(state, at)| {
+            let last = at.elected.term;
+            let is_valid = if known.home == own {
+                last.epoch() == known || last.heir() == Some(own)
+            } else {
+                last.epoch() == known && channel.datacenter() == known.home
+            };
+            is_valid
+                && state.is_active()
+                && at.committed > LogIndex::ZERO
+                && channel.peer().clock_shift().is_some()
+        })
+    })
+}
+
+/// The channel to the home's leader, and its term.
+pub(crate) fn leader(view: &View) -> Option<(CallerId, Term)> {
+    let serving = sources(view).filter(|it| it.serves());
+    serving
+        .filter_map(|it| Some((it.caller(), it.peer().heard()?.state.leads()?)))
+        .max_by_key(|(_, term)| *term)
+}
+
+pub(crate) fn hears_home(view: &View) -> bool {
+    sources(view).any(Channel::serves)
+}
+
+/// Whether the home hears a datacenter that this replica does not hear.
+pub(crate) fn misses_datacenter(view: &View) -> bool {
+    let heard = view.remotes.heard();
+    sources(view).any(|it| it.hears_others_than(heard))
+}
+
+/// The source to read from now. The leader saves a hop, but a reader that catches up stays with the backlog
+/// that it has found.
+pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
+    let (reader, log) = (view.role.reader()?, view.life.log()?);
+    let rank = |channel: &&Channel| {
+        let is_present = reader.source() == Some(channel.caller());
+        let leads = channel
+            .peer()
+            .heard()
+            .and_then(|it| it.state.leads())
+            .filter(|it| it.is_elected());
+        let has_more = channel
+            .position()
+            .is_some_and(|it| it.committed > log.committed());
+        let is_catching_up = is_present && !view.lag.is_in_sync(view.now);
+        (
+            channel.serves(),
+            channel.serves() || has_more,
+            is_catching_up,
+            leads,
+            is_present,
+        )
+    };
+    sources(view)
+        .filter(|it| reader.can_continue(it, log))
+        .max_by_key(rank)
+        .map(Channel::caller)
+}
+
+/// Whether a reader hears the home's leader, and no replica there has the rest of its data.
+pub(crate) fn needs_copy(view: &View) -> bool {
+    let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
+        return false;
+    };
+    sources(view)
+        .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
+        && (!sources(view).any(|it| reader.can_continue(it, log))
+            || sources(view)
+                .filter_map(Channel::position)
+                .all(|it| it.base != log.base()))
+}
+
+/// The entry after which the log has only entries that changed nothing and that the home lacks. A former
+/// home has such entries if it held an election after its seal. Without them it needs no copy.
+pub(crate) fn before_void_suffix(view: &View) -> Option<EntryId> {
+    let log = view
+        .life
+        .log()
+        .filter(|log| log.last_elected().term.epoch() < epoch::in_force(view))?;
+    sources(view).filter(|it| it.serves()).find_map(|channel| {
+        let status = channel.peer().heard()?;
+        let (at, term) = (status.position?, status.terms.last()?.term);
+        let common = log.common_with(LogIndex::ZERO, &status.terms, term)?;
+        let is_void = common.number < log.last() && !log.has_effects_after(common.number);
+        (is_void && at.history == log.history()).then_some(common)
+    })
+}

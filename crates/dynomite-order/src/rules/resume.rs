@@ -1,0 +1,119 @@
+//! A node on standby goes on from the applied position in its store, in place of a copy.
+//!
+//! ```text
+//!   Off ─ resume() ─▶ Reading ─ a valid position ─▶ CatchingUp ─ the node serves ─▶ Off
+//!                        └──────────────────────────────┴─▶ Refused: the node must copy
+//! ```
+
+use dynomite_protocol::order::Resumption;
+
+use super::{epoch, following};
+use crate::limits::{RESUME, TICK};
+use crate::state::{Admission, Refusal, Resume, Role};
+use crate::store::StorePhase;
+use crate::view::View;
+
+/// The history of entries that the store may still be loading. The other replicas wait for those as long as
+/// they would wait for an absent replica.
+pub(crate) fn history_of_files(view: &View) -> Option<u64> {
+    let Admission::Suspended(debt) = view.admission else {
+        return None;
+    };
+    let wait = view.config.desired.and_then(|it| it.wait);
+    let is_refused = match view.resume {
+        Resume::Refused(Refusal::Interrupted) => false,
+        // A durable ring tries again, unless a donor has all that the files have.
+        Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.is_durable(),
+        other => matches!(other, Resume::Refused(_)),
+    };
+    let may_resume = view.volume?.lineage() != 0
+        && view.life.log().is_none()
+        && !is_refused
+        && wait.is_none_or(|wait| TICK * view.election.ticks_without_majority() < wait);
+    may_resume.then_some(debt.history)
+}
+
+/// Whether the store is as good as a copy of a leader: it keeps up with one, or is ahead of one.
+fn has_caught_up(view: &View) -> bool {
+    let Some(own) = view.position() else {
+        return false;
+    };
+    let mut leaders = view
+        .group
+        .with_logs()
+        .filter(|(state, _)| state.leads().is_some())
+        .peekable();
+    match view.role {
+        // The log ends with the seal, and no leader can come before the heir's replicas serve.
+        Role::Waiting if epoch::awaits_first_leader(view) => view.phase == StorePhase::Following,
+        // A copy of that leader would destroy writes that only these files may still have.
+        Role::Waiting => {
+            // A majority without this replica has all committed writes, and could not fetch the others.
+            let others = view
+                .group
+                .voters()
+                .filter(|it| it.heard().is_some() && it.counts(own.history));
+            others.count() < view.group.majority()
+                && leaders.peek().is_some()
+                && leaders.all(|(_, at)| at.history == own.history && at.elected < own.elected)
+                && view.phase == StorePhase::Following
+        }
+        Role::Reader(reader) => own.level || reader.has_waited_for_home(),
+        _ => own.level,
+    }
+}
+
+/// The state after one more tick.
+pub(crate) fn tick(view: &View) -> Resume {
+    let Resume::CatchingUp {
+        from,
+        applied,
+        stalled,
+    } = view.resume
+    else {
+        return view.resume;
+    };
+    let is_stuck = following::needs_copy(view) || view.lag.is_apart();
+    let moves = view.applied != applied || view.is_busy() || has_caught_up(view);
+    if is_stuck
+        && view
+            .group
+            .with_logs()
+            .any(|(it, at)| it.leads().is_some() && at.history != view.history())
+    {
+        Resume::Refused(Refusal::OtherHistory)
+    } else if is_stuck {
+        Resume::Refused(Refusal::TooFar)
+    } else if stalled >= RESUME {
+        Resume::Refused(Refusal::NoLeader)
+    } else {
+        Resume::CatchingUp {
+            from,
+            applied: view.applied,
+            stalled: if moves { 0 } else { stalled + 1 },
+        }
+    }
+}
+
+pub(crate) fn report(view: &View) -> Option<Resumption> {
+    Some(match view.resume {
+        Resume::Off => return None,
+        Resume::Reading => Resumption::Running { done: 0, left: 0 },
+        Resume::Refused(why) => Resumption::Refused {
+            why: why.to_string(),
+        },
+        Resume::CatchingUp { from, .. } => {
+            let done = view.applied.since(from);
+            let own = view.position().unwrap_or_default();
+            let ahead = view.group.with_logs().map(|(_, at)| own.lags(at));
+            if has_caught_up(view) {
+                Resumption::CaughtUp { done }
+            } else {
+                Resumption::Running {
+                    done,
+                    left: ahead.max().unwrap_or(0),
+                }
+            }
+        }
+    })
+}

@@ -1,0 +1,55 @@
+//! When a replica is much slower than its peers. Each replica measures its own delays, and reads those of its
+//! peers in their heartbeats. A peer of an earlier release reports none, and so is never known to be quicker.
+
+use crate::group::Peer;
+use crate::interface::{Bottleneck, Delays};
+use crate::limits::NOTABLE_DELAY;
+use crate::pace::Reading;
+use crate::view::View;
+
+/// A replica is slow if one of its delays is so many times the longest delay of a peer.
+const MUCH_SLOWER: u32 = 5;
+/// It stays slow while a delay is so many times the peer's delay of the same kind. The handover has given
+/// the peers their load back, and with it longer delays.
+const STILL_SLOWER: u32 = 2;
+
+/// The part by which this replica is much slower than some peer that could lead.
+pub(crate) fn bottleneck(view: &View, reading: Reading) -> Option<Bottleneck> {
+    view.group
+        .voters()
+        .find_map(|peer| beside(view, reading, peer))
+}
+
+/// The same for one peer.
+pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottleneck> {
+    let theirs = peer.heard().filter(|it| it.state.can_lead())?.delays?;
+    let own = if view.role.leader().is_some() {
+        reading.unexplained
+    } else {
+        reading.delays
+    };
+    // Two replicas share their only round trip, so it says nothing about either.
+    let has_third = view.group.voters().filter_map(Peer::heard).count() > 1;
+    let parts = || {
+        Bottleneck::ALL
+            .into_iter()
+            .filter(|it| has_third || *it != Bottleneck::Network)
+    };
+    let longest = parts().map(|it| theirs.of(it)).max()?;
+    parts().find(|&part| {
+        let limit = match view.pace.bottleneck() {
+            Some(_) => theirs.of(part).saturating_mul(STILL_SLOWER),
+            None => longest.saturating_mul(MUCH_SLOWER),
+        };
+        own.of(part) >= limit.max(NOTABLE_DELAY)
+    })
+}
+
+/// The delays for the heartbeats. A replica that lags, or hears no majority, must not seem a quick successor.
+pub(crate) fn own_delays(view: &View) -> Option<Delays> {
+    let could_lead = view.is_in_sync() && view.group.is_majority(|it| it.heard().is_some());
+    view.pace
+        .reading()
+        .filter(|_| could_lead)
+        .map(|it| it.delays)
+}

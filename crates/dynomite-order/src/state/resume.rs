@@ -1,0 +1,54 @@
+//! How far a restarted node is on its way back from its own files. [`rules::resume`](crate::rules::resume) has the steps.
+
+use dynomite_protocol::order::LogIndex;
+
+/// Why a node cannot resume. The texts complete "it copies a replica, because".
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("its engine keeps no log on the volume")]
+    NoVolume,
+    #[error(
+        "its files have no position: the node led, or was inside a flush or a large write, when they were saved, or its store has rejected a write"
+    )]
+    NoPosition,
+    #[error(
+        "its files do not belong to its saved votes, those are damaged, or its store has rejected a write"
+    )]
+    OtherLineage,
+    #[error("the ring was restored or recovered while the node was away")]
+    OtherHistory,
+    #[error(
+        "no backlog continues its files: the node was away for too long (see spec.storage.backlogSize), or its last writes did not commit"
+    )]
+    TooFar,
+    #[error("no leader has sent it the writes that it lacks")]
+    NoLeader,
+    #[error("its store or the order has ended while it caught up")]
+    Interrupted,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Resume {
+    #[default]
+    Off,
+    Reading,
+    /// It began at the entry `from`, and has stood at `applied` for `stalled` ticks.
+    CatchingUp {
+        from: LogIndex,
+        applied: LogIndex,
+        stalled: u32,
+    },
+    Refused(Refusal),
+}
+
+impl Resume {
+    pub(crate) fn catches_up(self) -> bool {
+        matches!(self, Self::CatchingUp { .. })
+    }
+
+    pub(crate) fn interrupt(&mut self) {
+        if matches!(self, Self::Reading | Self::CatchingUp { .. }) {
+            *self = Self::Refused(Refusal::Interrupted);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The files of a durable ring, and the log with which a replica resumes from them.
+//!
+//! A power cut is a step of one replica, and a run has any number of them. So all replicas, or only some, lose
+//! their power in every state. A replica whose volume never returns takes no further step.
+//! [`Bounds::restarts`] limits only the volumes that come back empty, old or half-copied.
+
+use super::restart::Restart;
+use super::state::{
+    Admission, Bookmark, Bounds, Content, Entry, List, Replica, Role, Rule, State, Store, common,
+    writes,
+};
+
+/// What the bookmark says after a power cut.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Found {
+    /// The files have so many entries.
+    Exact(u8),
+    /// The store was inside a large write or a repair, and had got this far in its leader's log.
+    AtLeast(u8),
+    Term,
+}
+
+impl<const N: usize> State<N> {
+    /// Calls `offer` with each bookmark that a power cut can leave.
+    pub(super) fn power_cuts(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Found)) {
+        // That power cut leaves a half-copied volume.
+        if own.before_copy.is_some() {
+            return;
+        }
+        let its = &self.terms[usize::from(own.promised)];
+        match own.bookmark {
+            Bookmark::BeforeTerm => offer(Found::Exact(its.start)),
+            Bookmark::Term => offer(Found::Term),
+            Bookmark::Position => {}
+        }
+        if own.role == Role::Leader {
+            return;
+        }
+        for length in marked(bounds, &own.log)..=own.log.length() {
+            offer(Found::Exact(length));
+        }
+        if its.leaders > 0 && !its.is_closed && can_join(&own.log, &its.log) {
+            let floor = common(&own.log, &its.log);
+            let has_effects = |log: &[Entry]| writes(&log[floor..]).next().is_some();
+            if has_effects(&own.log) || has_effects(&its.log) {
+                (0..=its.log.length())
+                    .skip(floor)
+                    .for_each(|length| offer(Found::AtLeast(length)));
+            }
+        }
+    }
+
+    pub(super) fn resumed(&self, bounds: &Bounds, own: &Replica, found: Found) -> Replica {
+        let mut new = Replica {
+            role: Role::Follower,
+            bookmark: Bookmark::Position,
+            ..*own
+        };
+        match found {
+            Found::Exact(length) => new.log = own.log.prefix(length),
+            Found::Term if bounds.has(Rule::LeaderRank) => new.claim_term(bounds),
+            Found::Term => {
+                let led = &self.terms[usize::from(own.position(bounds).0)];
+                new.log = above_floor(&own.log, usize::from(led.start) + 1);
+            }
+            Found::AtLeast(_) if !bounds.has(Rule::Floor) => {
+                return self.restarted(bounds, own, Restart::Crash(0));
+            }
+            Found::AtLeast(length) => {
+                let next = self.terms[usize::from(own.promised)].log.prefix(length);
+                let floor = common(&own.log, &next);
+                let data = if next.len() > floor { next } else { own.log };
+                new.log = above_floor(&data, floor);
+                new.store = bounds.apply(Store::default(), &data);
+            }
+        }
+        if own.is_whole(bounds) {
+            new.pay();
+        } else if matches!(own.admission, Admission::Owes(_)) {
+            new.admission = self.restarted(bounds, own, Restart::Crash(0)).admission;
+        }
+        new
+    }
+
+    /// The files have a donor's data and bookmark, or the data from before the copy. Neither has the lineage
+    /// of the hard state, so the replica copies again.
+    pub(super) fn half_copied(&self, bounds: &Bounds, own: &Replica, donor: &Replica) -> Replica {
+        let mut new = self.restarted(bounds, own, Restart::Crash(0));
+        if !bounds.has(Rule::Lineage) && donor.bookmark == Bookmark::Term {
+            (new.log, new.store) = (donor.log, donor.store);
+            new.claim_term(bounds);
+        }
+        new
+    }
+}
+
+impl Replica {
+    fn is_whole(&self, bounds: &Bounds) -> bool {
+        self.is_admitted() || self.has_paid(bounds)
+    }
+
+    /// Ranks the log above all entries of its last term.
+    pub(super) fn claim_term(&mut self, bounds: &Bounds) {
+        self.log.push(Entry {
+            term: self.position(bounds).0,
+            content: Content::Unknown,
+        });
+    }
+
+    pub(super) fn awaits_files(&self, bounds: &Bounds) -> bool {
+        self.before_copy.is_some() && bounds.has(Rule::WrittenCopy)
+    }
+
+    /// A replica copies a log that it cannot join, and whole files may be told to copy at any time.
+    pub(super) fn may_copy(&self, bounds: &Bounds, donor: &Self) -> bool {
+        let is_ahead = self.is_whole(bounds) && self.position(bounds) > donor.position(bounds);
+        self.role == Role::Follower
+            && self.before_copy.is_none()
+            && self.log != donor.log
+            && (self.is_whole(bounds) || !can_join(&self.log, &donor.log))
+            && !(is_ahead && bounds.has(Rule::DonorPosition))
+    }
+
+    pub(super) fn begin_copy(&mut self, bounds: &Bounds) {
+        let mut written = List::default();
+        writes(&self.log).for_each(|id| written.push(id));
+        self.before_copy = Some(written);
+        if self.is_admitted() {
+            self.admission = Admission::Owes(self.position(bounds));
+        }
+    }
+
+    pub(super) fn write_copy(&mut self, bounds: &Bounds) {
+        self.before_copy = None;
+        if self.has_paid(bounds) {
+            self.pay();
+        }
+    }
+
+    pub(super) fn has_on_disk(&self, id: u8) -> bool {
+        match self.before_copy {
+            Some(written) => written.contains(&id),
+            None => writes(&self.log).any(|it| it == id),
+        }
+    }
+}
+
+/// Whether entries and a repair can turn one log into the other. Otherwise that takes a copy.
+pub(super) fn can_join(own: &[Entry], other: &[Entry]) -> bool {
+    let common = common(own, other);
+    let mut differing = own[common..].iter().chain(&other[common..]);
+    differing.all(|it| it.content != Content::Unknown)
+}
+
+/// The last entry that has moved a follower's bookmark for sure.
+fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
+    let moves = |pair: &[Entry]| match pair[1].content {
+        Content::Write(_) | Content::Unknown => true,
+        Content::Empty => pair[0].term != pair[1].term && bounds.has(Rule::MarkedStart),
+        Content::Read(_) => false,
+    };
+    let moving = log.windows(2).zip(2..).filter(|(pair, _)| moves(pair));
+    moving.last().map_or(1, |(_, number)| number)
+}
+
+/// The log of files with this data, whose writes after `floor` add nothing to their rank.
+fn above_floor(data: &[Entry], floor: usize) -> List<Entry> {
+    let mut log = List::default();
+    for entry in &data[..floor] {
+        log.push(*entry);
+    }
+    let further = writes(&data[floor..]).map(Content::Write);
+    for content in further.chain([Content::Unknown]) {
+        log.push(Entry { term: 0, content });
+    }
+    log
+}

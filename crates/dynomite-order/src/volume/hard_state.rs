@@ -1,0 +1,210 @@
+//! Raft's hard state: what a replica must remember after a restart, and whether that memory can be trusted.
+//!
+//! An old copy of a volume has an intact hard state that lacks later votes. So each save has a *serial*, the
+//! peers remember the highest serial that they have heard, and one of them must vouch for a hard state.
+
+use bytes::Bytes;
+use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+
+use crate::interface::NodeId;
+use crate::record;
+use crate::wire::fields;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct HardState {
+    pub promised: Term,
+    /// `None` if the replica may have forgotten votes before it wrote this hard state.
+    pub debt: Option<Debt>,
+    /// See `AppliedPosition::lineage`; 0 if no applied position is valid.
+    pub lineage: u64,
+}
+
+/// The highest serial that a replica has heard from a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PeerSerial {
+    /// A hash of the peer's rack.
+    pub rack: u64,
+    /// The start that has saved this serial; none if that start is over.
+    pub start: NodeId,
+    pub serial: u64,
+}
+
+/// So many peers fit into the one sector that a host writes.
+const MOST_PEERS: usize = 16;
+
+/// Format 2 of the file adds the peers, which earlier releases ignore. Only a durable ring writes it.
+#[derive(Default)]
+struct Content {
+    own: (u64, HardState),
+    peers: Vec<PeerSerial>,
+}
+
+/// Whether the hard state that was found at the start is the newest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trust {
+    /// No peer that knew an earlier start has spoken.
+    Unchecked,
+    /// A peer knows no newer hard state. Another peer still may.
+    Vouched,
+    /// The replica's admission no longer rests on that hard state.
+    Settled,
+}
+
+/// The file of the hard state. One save is on its way at a time.
+#[derive(Debug, Clone)]
+pub(crate) struct HardStateFile {
+    saved: (u64, HardState),
+    saving: Option<(u64, HardState)>,
+    trust: Trust,
+    /// The serial that was found at the start, and the highest serial that any earlier start has had.
+    found: u64,
+    highest: u64,
+    peers: Vec<PeerSerial>,
+    /// Why an equal hard state is saved again.
+    has_new_peers: bool,
+    has_new_data: bool,
+}
+
+impl HardStateFile {
+    /// A missing or damaged file counts as the hard state of a replica that has forgotten everything.
+    pub(super) fn open(mut content: Bytes) -> Self {
+        let is_new = content.is_empty();
+        let saved: Option<Content> = record::unseal(&mut content);
+        if saved.is_none() && !is_new {
+            tracing::warn!(
+                "the saved votes are damaged: the node copies a replica, and awaits its admission"
+            );
+        }
+        let Content { own: saved, peers } = saved.unwrap_or_default();
+        let (found, hard_state) = saved;
+        let trust = if hard_state.debt.is_some() {
+            Trust::Unchecked
+        } else {
+            Trust::Settled
+        };
+        Self {
+            saved,
+            saving: None,
+            trust,
+            found,
+            highest: found,
+            peers,
+            has_new_peers: false,
+            has_new_data: false,
+        }
+    }
+
+    pub(crate) fn saved(&self) -> HardState {
+        self.saved.1
+    }
+
+    pub(crate) fn peers(&self) -> &[PeerSerial] {
+        &self.peers
+    }
+
+    /// The file gets the serials of these peers, and a new serial of its own if the volume `has_new_data`.
+    pub(super) fn note_peers(&mut self, mut peers: Vec<PeerSerial>, has_new_data: bool) {
+        peers.truncate(MOST_PEERS);
+        self.has_new_peers |= self.peers != peers;
+        self.has_new_data |= has_new_data;
+        self.peers = peers;
+    }
+
+    pub(crate) fn holds(&self, hard_state: HardState) -> bool {
+        !self.is_saving() && self.saved() == hard_state
+    }
+
+    pub(crate) fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    /// The serial that peers may remember; 0 until this start has saved one of its own.
+    pub(crate) fn serial(&self) -> u64 {
+        if self.saved.0 > self.found {
+            self.saved.0
+        } else {
+            0
+        }
+    }
+
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.trust != Trust::Unchecked
+    }
+
+    /// The replica was admitted without the help of the hard state.
+    pub(super) fn settle(&mut self) {
+        self.trust = Trust::Settled;
+    }
+
+    /// A peer has heard serials up to `known` from earlier starts. Returns whether that exposes the
+    /// hard state on which the admission rests.
+    pub(super) fn is_exposed_by(&mut self, known: u64) -> bool {
+        self.highest = self.highest.max(known);
+        if known == 0 || self.trust == Trust::Settled {
+            return false;
+        }
+        let is_old = known > self.found;
+        self.trust = if is_old {
+            Trust::Settled
+        } else {
+            Trust::Vouched
+        };
+        is_old
+    }
+
+    /// The bytes to write now, if the file must change.
+    pub(super) fn save(&mut self, hard_state: HardState) -> Option<Bytes> {
+        let needs_serial = self.is_trusted() && (self.saved.0 <= self.highest || self.has_new_data);
+        let has_changed = self.saved() != hard_state || needs_serial;
+        if self.is_saving() || !has_changed && !self.has_new_peers {
+            return None;
+        }
+        (self.has_new_peers, self.has_new_data) = (false, false);
+        let serial = match (self.is_trusted(), has_changed) {
+            // An old copy must not outgrow the memory of its peers by restarting.
+            (false, _) => self.found,
+            // Otherwise two peers would answer each other's serials for ever.
+            (true, false) => self.saved.0,
+            (true, true) => self.saved.0.max(self.highest).saturating_add(1),
+        };
+        let (own, peers) = (
+            *self.saving.insert((serial, hard_state)),
+            self.peers.clone(),
+        );
+        let pieces = if peers.is_empty() {
+            record::seal(&own)
+        } else {
+            record::seal(&Content { own, peers })
+        };
+        Some(pieces.concat().into())
+    }
+
+    pub(super) fn note_saved(&mut self) {
+        self.saved = self.saving.take().unwrap_or(self.saved);
+    }
+}
+
+/// The entries that a replica may have confirmed before it restarted or lost its store. Raft syncs such
+/// entries; here the replica must get them back before it counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Debt {
+    pub history: u64,
+    /// The last of them; `None` if it may be any entry up to the promised term.
+    pub up_to: Option<EntryId>,
+}
+
+impl From<OrderPosition> for Debt {
+    fn from(position: OrderPosition) -> Self {
+        Self {
+            history: position.history,
+            up_to: Some(position.elected),
+        }
+    }
+}
+
+fields! {
+    Debt { history up_to }
+    HardState { promised debt lineage }
+    PeerSerial { rack start serial }
+    Content { own } [later peers]
+}

@@ -1,0 +1,76 @@
+//! Finds and names the nodes and the links that do not enforce the recorded access yet.
+
+use crate::plan::{Pass, Step};
+use crate::reason;
+use crate::ring::Ring;
+use crate::ring::access::{AccessRecord, Following};
+use crate::wait::Notice;
+
+/// A few of many names.
+pub(super) fn some_of(names: &[String]) -> String {
+    const SHOWN: usize = 4;
+    match names.split_at_checked(SHOWN) {
+        Some((shown, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", shown.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
+}
+
+/// Whether every node that may serve follows the record. Names the others.
+pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
+    let (mut late, mut all_can) = (Vec::new(), true);
+    for node in pass.ring.all() {
+        match pass.ring.access.following(node) {
+            Following::Yes | Following::Away => {}
+            Following::NotYet => late.push(node),
+            Following::Cannot(why) => {
+                all_can = false;
+                let name = &node.name;
+                let message =
+                    format!("node {name} does not follow spec.access and spec.tls: {why}");
+                step.wait(Notice::asks_person(reason::ACCESS_NOT_ENFORCED, message).about(name));
+            }
+        }
+    }
+    let follow = all_can && late.is_empty();
+    // A silent node has a wait of its own, and matters here only if the next step needs it.
+    let is_needed =
+        record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
+    late.retain(|node| is_needed || node.report.is_ok());
+    if !late.is_empty() {
+        let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
+        let message = format!(
+            "passwords and certificates are on their way to {}",
+            some_of(&names)
+        );
+        step.wait(Notice::waits(reason::ACCESS_CHANGING, message));
+    }
+    follow
+}
+
+/// The links without TLS, each as `node to peer`.
+pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
+    let mut links = Vec::new();
+    for node in ring.all() {
+        match node.engine().map(|engine| &engine.access) {
+            Some(Some(facts)) => {
+                let peers = facts.clear_peers.iter();
+                links.extend(peers.map(|peer| format!("{} to {peer}", node.name)));
+            }
+            Some(None) => links.push(format!("{} to all peers", node.name)),
+            None => {}
+        }
+    }
+    links
+}
+
+pub(super) fn tell_clear_links(record: &AccessRecord, clear_links: &[String], step: &mut Step) {
+    if record.goal.peer_tls_required && !record.peer_tls_required {
+        let message = format!(
+            "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
+            some_of(clear_links)
+        );
+        step.wait(Notice::waits(reason::PEERS_IN_CLEAR, message));
+    }
+}

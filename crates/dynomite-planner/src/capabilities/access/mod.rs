@@ -1,0 +1,195 @@
+//! Access to a ring: passwords, users, TLS, the Secret for applications, the network policy.
+//!
+//! ```text
+//! `generated_secrets` ──▶ spec, observed sources ──▶ `goal`: the goal
+//!   ──▶ the record in `ring/access` ─┬─▶ desired documents ──▶ `enforcement`
+//!                                    ├─▶ `app_secret`
+//!                                    └─▶ `condition`
+//! ```
+//!
+//! Nodes and applications get only the values in the record, and this step advances the record.
+//! It also keeps the `network_policy`, and `writes` plans all its writes.
+//! `users` joins the files of users for the goal.
+//! `certificate` has the names that clients check. `links` gives access to other datacenters.
+
+mod app_secret;
+mod certificate;
+pub(crate) mod condition;
+mod enforcement;
+mod generated_secrets;
+mod goal;
+pub(crate) mod links;
+mod network_policy;
+mod users;
+mod writes;
+
+use std::collections::BTreeSet;
+
+use dynomite_protocol::acl::list_users;
+
+use crate::observed::AccessSources;
+use crate::plan::{Action, Content, Pass, Step};
+use crate::reason;
+use crate::ring::access::{
+    self, AccessProgress, AccessRecord, Binding, Goal, RECORD_ENTRY, RingAccess,
+};
+use crate::spec::{Cluster, SourceName};
+use crate::wait::Notice;
+use app_secret::publish;
+use certificate::check_host_name;
+use enforcement::nodes_follow;
+use goal::read_goal;
+use writes::write;
+
+pub use generated_secrets::password_of;
+
+/// Takes the ring one step towards the access that its spec asks for.
+pub(crate) fn access(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    let Some(sources) = &pass.observed.access else {
+        return step;
+    };
+    network_policy::keep(pass, sources, &mut step);
+    links::keep(pass, sources, &mut step);
+    if access::awaits_policy(pass.cluster, pass.observed) {
+        let message = format!(
+            "the ring does not serve until its {} exists: let the operator create it, or remove spec.networkPolicy",
+            pass.cluster.policy_source()
+        );
+        step.wait(Notice::waits(reason::POLICY_MISSING, message));
+    }
+    let coming = generated_secrets::generate(pass, sources, &mut step);
+    match &pass.ring.access {
+        RingAccess::Open => {}
+        RingAccess::Unknown(why) => {
+            step.wait(Notice::waits(reason::ACCESS_UNKNOWN, why.clone()));
+        }
+        RingAccess::Unrecorded => begin(pass, sources, &coming, &mut step),
+        RingAccess::Recorded(recorded) => advance(pass, sources, &recorded.0, &coming, &mut step),
+    }
+    step
+}
+
+/// Writes the Secret for applications of an open ring. Such a ring is as declared without it, so this
+/// is a step of its own.
+pub(crate) fn bind_open_ring(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    if let (Some(sources), RingAccess::Open) = (&pass.observed.access, &pass.ring.access) {
+        publish(pass.cluster, sources, &Binding::default(), &mut step);
+    }
+    step
+}
+
+fn write_record(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    record: &AccessRecord,
+    step: &mut Step,
+) {
+    let name = SourceName::secret(cluster.access_record());
+    let content = Content::Entries {
+        kind: "Opaque",
+        entries: [(RECORD_ENTRY.to_owned(), record.text())].into(),
+    };
+    let seen = sources.get(&name).ok().flatten();
+    let why = "access takes its next step";
+    write(cluster, step, (&name, seen), content, why);
+}
+
+/// Writes the first record.
+fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
+    let cluster = pass.cluster;
+    let overlap = goal::overlap_seconds(cluster, None);
+    let open = AccessRecord::open(sources.random[1].clone(), overlap);
+    if access::was_open(cluster, pass.observed) {
+        return write_record(cluster, sources, &open, step);
+    }
+    if let (goal, true) = read_goal(pass, sources, &Goal::default(), coming, step) {
+        write_record(cluster, sources, &open.at_goal(goal), step);
+    }
+}
+
+fn advance(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    record: &AccessRecord,
+    coming: &BTreeSet<SourceName>,
+    step: &mut Step,
+) {
+    let cluster = pass.cluster;
+    let (goal, _) = read_goal(pass, sources, &record.goal, coming, step);
+    let clear_links = enforcement::clear_links(pass.ring);
+    let progress = AccessProgress {
+        is_published: publish(cluster, sources, &record.published, step),
+        nodes_follow: nodes_follow(pass, record, step),
+        is_confirmed: !pass
+            .ring
+            .all()
+            .any(|node| pass.ring.access.may_be_outdated(node)),
+        links_have_tls: clear_links.is_empty(),
+    };
+    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let next = record.advanced(goal, overlap, progress, pass.now);
+    if next != *record {
+        write_record(cluster, sources, &next, step);
+        return tell_changes(cluster, record, &next, step);
+    }
+    if progress.nodes_follow {
+        enforcement::tell_clear_links(record, &clear_links, step);
+    }
+    step.wake_all(record.overlap_ends().filter(|end| pass.now < *end));
+    if let Some(end) = record.overlap_ends().max() {
+        let mut message = format!(
+            "until {end:.0} the ring also accepts what applications had before: they must read Secret {} again by then",
+            cluster.app_secret()
+        );
+        let users = list_users(record.users_in_overlap());
+        if !users.is_empty() {
+            message =
+                format!("{message}; these users still log in with an earlier password: {users}");
+        }
+        step.wait(Notice::informs(reason::ACCESS_OVERLAP, message));
+    }
+    check_host_name(cluster, sources, step);
+}
+
+/// Writes the Events for the new passwords and CAs that applications must learn.
+fn tell_changes(cluster: &Cluster, was: &AccessRecord, is: &AccessRecord, step: &mut Step) {
+    let (secret, overlap) = (cluster.app_secret(), is.overlap_seconds);
+    let why = "applications must follow";
+    if is.published.password.is_some() && is.published.password != was.published.password {
+        let message = format!(
+            "Secret {secret} gets a new password: applications must read it within {overlap} s"
+        );
+        step.act(Action::normal(reason::PASSWORD_CHANGED, message), why);
+    }
+    let users = is.goal.users.iter().filter(|(name, user)| {
+        was.goal
+            .users
+            .get(*name)
+            .is_some_and(|was| was.hashes != user.hashes)
+    });
+    let users: Vec<String> = users.map(|(name, _)| name.clone()).collect();
+    if !users.is_empty() {
+        let message = format!(
+            "the passwords of these users have changed: {}",
+            list_users(&users)
+        );
+        step.act(Action::normal(reason::PASSWORD_CHANGED, message), why);
+    }
+    let trusted = was.published.authorities.as_deref().unwrap_or_default();
+    if is
+        .published
+        .authorities
+        .iter()
+        .flatten()
+        .any(|ca| !trusted.contains(ca))
+    {
+        let message =
+            format!("Secret {secret} gets a new CA: applications must trust it within {overlap} s");
+        step.act(Action::normal(reason::CA_PUBLISHED, message), why);
+    }
+}
+
+#[cfg(test)]
+mod tests;

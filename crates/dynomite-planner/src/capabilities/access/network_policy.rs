@@ -1,0 +1,126 @@
+//! The `NetworkPolicy` of a ring's pods.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
+use dynomite_api::crd::NetworkPolicySettings;
+use serde_json::{Value, json};
+
+use super::writes::write;
+use crate::objects::mesh::Mesh;
+use crate::observed::{AccessSources, name_taken};
+use crate::plan::{Content, Pass, Step};
+use crate::wait::{Notice, Weight};
+use crate::{objects, reason};
+
+const PORT_DNS: u16 = 53;
+/// A policy applies to the port of the pod behind a Service, and `OpenShift` maps 53 to this port.
+const PORT_DNS_OPENSHIFT: u16 = 5353;
+
+/// Writes the policy, or deletes the one that the spec no longer wants.
+pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
+    let cluster = pass.cluster;
+    let name = cluster.policy_source();
+    let settings = cluster.spec.network_policy.as_ref().filter(|it| it.enabled);
+    match (settings, sources.get(&name)) {
+        (Some(_), Ok(Some(seen))) if !seen.is_ours(cluster) => {
+            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+        }
+        (Some(settings), Ok(seen)) => {
+            let content = Content::Spec(spec(pass, settings, &sources.operator_namespace));
+            let why = "it differs from the spec";
+            write(cluster, step, (&name, seen), content, why);
+        }
+        (Some(_), Err(why)) => {
+            let message = format!("spec.networkPolicy: {why}");
+            step.wait(Notice::asks_person(reason::ACCESS_INVALID, message));
+        }
+        (None, seen) => {
+            let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));
+            let why = "the spec wants none";
+            write(cluster, step, (&name, seen), Content::Nothing, why);
+        }
+    }
+}
+
+/// A rule; `None` without a party, because Kubernetes reads an empty list as everybody.
+fn rule(direction: &str, parties: &Value, ports: &[u16]) -> Option<Value> {
+    let ports: Vec<Value> = ports.iter().map(|port| port_of(*port, "TCP")).collect();
+    let has_party = parties.as_array().is_some_and(|list| !list.is_empty());
+    has_party.then(|| json!({direction: parties, "ports": ports}))
+}
+
+/// Without `peersFrom` the rule names no party: load balancers hide addresses, and mutual TLS guards the port.
+fn gateway_rule(direction: &str, settings: &NetworkPolicySettings, port: u16) -> Value {
+    rule(direction, &json!(settings.peers_from), &[port])
+        .unwrap_or_else(|| json!({"ports": [port_of(port, "TCP")]}))
+}
+
+fn namespace(name: &str) -> Value {
+    json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}}}])
+}
+
+fn port_of(port: u16, protocol: &str) -> Value {
+    json!({"port": port, "protocol": protocol})
+}
+
+fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &str) -> Value {
+    let cluster = pass.cluster;
+    let links = super::links::in_force(pass);
+    let pods = json!({"matchLabels": objects::selector(cluster, None)});
+    let ring = json!([{"podSelector": pods}]);
+    let operator = namespace(operator_namespace);
+    let mesh = cluster.spec.mesh.and_then(Mesh::of);
+    // The tunnel leads to every port of the pod, so it stays closed for peers and monitoring.
+    let with_tunnel = |ports: [u16; 2]| -> Vec<u16> {
+        ports
+            .into_iter()
+            .chain(mesh.and_then(Mesh::tunnel))
+            .collect()
+    };
+    let clients = settings.clients_from.as_ref();
+    let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
+    let ingress = [
+        rule("from", &ring, &[PORT_PEER, PORT_SECURE]),
+        // The operator reads the plain port for a datacenter that follows this one.
+        rule("from", &operator, &with_tunnel([PORT_SECURE, PORT_PLAIN])),
+        rule("from", &clients, &with_tunnel([PORT_CLIENT, PORT_PLAIN])),
+        rule(
+            "from",
+            &json!(settings.peers_from),
+            &[PORT_PEER, PORT_PLAIN],
+        ),
+        rule("from", &json!(settings.monitoring_from), &[PORT_PLAIN]),
+        (!links.is_empty()).then(|| gateway_rule("from", settings, PORT_SECURE)),
+    ];
+    let ingress: Vec<Value> = ingress.into_iter().flatten().collect();
+    let mut spec = json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress});
+    if let Some(further) = &settings.egress {
+        let dns = |port| [port_of(port, "UDP"), port_of(port, "TCP")];
+        let own = [
+            rule("to", &ring, &[PORT_PEER, PORT_SECURE]),
+            rule("to", &json!(settings.peers_from), &[PORT_PEER]),
+            Some(json!({"ports": dns(PORT_DNS)})),
+            Some(json!({"to": namespace("openshift-dns"), "ports": dns(PORT_DNS_OPENSHIFT)})),
+            mesh.map(Mesh::control_plane)
+                .and_then(|(name, ports)| rule("to", &namespace(name), ports)),
+        ];
+        let further = further.iter().map(|rule| json!(rule));
+        // Within one Kubernetes cluster, the policy sees the pod's port instead of the gateway's.
+        let ports: BTreeSet<u16> = links
+            .iter()
+            .flat_map(|link| [link.port, PORT_SECURE])
+            .collect();
+        let gateways = ports
+            .into_iter()
+            .map(|port| gateway_rule("to", settings, port));
+        spec["egress"] = own
+            .into_iter()
+            .flatten()
+            .chain(gateways)
+            .chain(further)
+            .collect();
+        spec["policyTypes"] = json!(["Ingress", "Egress"]);
+    }
+    spec
+}

@@ -1,0 +1,202 @@
+//! Joins the files of users. An unusable file holds up only the users that may be in it.
+//!
+//! A user goes or changes when its own file can be read or has left the spec, and no unusable file
+//! names the user. Every other user keeps its earlier line, and a message names it.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::contract::Hidden;
+use dynomite_protocol::acl::{DEFAULT_USER, is_like_password, list_users, parse_users, shown_user};
+use dynomite_protocol::limits::{MAX_USER_WORDS, MAX_USERS};
+
+use crate::observed::AccessSources;
+use crate::observed::sources::{entry, fits};
+use crate::ring::access::{UserLine, Users};
+use crate::spec::{Cluster, SourceName};
+
+/// The user `default` takes one of an engine's places.
+const MAX_FURTHER_USERS: usize = MAX_USERS - 1;
+
+/// The users of all files together.
+#[derive(Default)]
+pub(super) struct Joined {
+    pub(crate) users: Users,
+    /// The users that log in by their earlier line, because of a problem.
+    pub(super) kept: BTreeSet<String>,
+    pub(super) problems: Vec<String>,
+}
+
+struct File<'a> {
+    source: SourceName,
+    /// As in [`UserLine::file`].
+    id: String,
+    /// `None` if the object or its entry is missing, or cannot be read.
+    text: Option<&'a str>,
+    users: Result<Users, String>,
+}
+
+impl<'a> File<'a> {
+    fn read(sources: &'a AccessSources, source: SourceName, key: &str) -> Self {
+        let id = format!("{:?}/{}/{key}", source.kind, source.name);
+        let object = sources.existing(&source);
+        let text = object.as_ref().ok().and_then(|it| it.entries.get(key));
+        let users = object.and_then(|object| {
+            let users = entry(object, key).and_then(|text| parse(text, key, &id));
+            users.map_err(|why| format!("{source}: {why}"))
+        });
+        let text = text.map(Hidden::reveal);
+        Self {
+            source,
+            id,
+            text,
+            users,
+        }
+    }
+
+    fn is_origin_of(&self, user: &UserLine) -> bool {
+        user.file.as_ref() == Some(&self.id)
+    }
+
+    fn defines(&self, name: &str) -> bool {
+        self.users.as_ref().is_ok_and(|it| it.contains_key(name))
+    }
+
+    /// The earlier users that may be in this unusable file.
+    fn may_have<'u>(&self, files: &[Self], earlier: &'u Users) -> Vec<&'u String> {
+        // A broken line has no reliable place for the name, so every word counts.
+        let lines = self.text.unwrap_or_default().lines().map(str::trim_start);
+        let lines = lines.filter(|line| !line.starts_with('#'));
+        let words: BTreeSet<&str> = lines.flat_map(str::split_whitespace).collect();
+        // The spec may have a typo in the new name of a file.
+        let may_be_renamed =
+            self.text.is_none() && !earlier.values().any(|it| self.is_origin_of(it));
+        let may_have = |(name, user): &(&String, &UserLine)| {
+            let has_no_file = || {
+                !files
+                    .iter()
+                    .any(|it| it.is_origin_of(user) || it.defines(name))
+            };
+            self.is_origin_of(user)
+                || words.contains(name.as_str())
+                || (may_be_renamed || user.file.is_none()) && has_no_file()
+        };
+        earlier.iter().filter(may_have).map(|it| it.0).collect()
+    }
+}
+
+fn parse(text: &str, key: &str, id: &str) -> Result<Users, String> {
+    let mut users = Users::new();
+    for user in parse_users(text).map_err(|error| format!("{key}, {error}"))? {
+        if user.name == DEFAULT_USER {
+            return Err(format!(
+                "{key} has the user default, which is made from spec.access.passwordSecret: give that user another name"
+            ));
+        }
+        if user.passwords.is_empty() && !user.takes_any_password() && is_like_password(&user.name) {
+            return Err(format!(
+                "{key} has a user whose name looks like a password: begin each line with `user NAME on`, and put a space before `>`"
+            ));
+        }
+        let line = user.to_string();
+        // The written line has the rules that the file leaves unsaid, and engines have the same limit.
+        if line.split(' ').count() > MAX_USER_WORDS {
+            let name = shown_user(&user.name);
+            return Err(format!(
+                "the user {name} has too many rules: join some by patterns or categories"
+            ));
+        }
+        let hashes: BTreeSet<&String> = user.passwords.iter().collect();
+        let line = UserLine {
+            line: line.into(),
+            hashes: hashes.into_iter().map(Hidden::from).collect(),
+            file: Some(id.to_owned()),
+        };
+        users.insert(user.name, line);
+    }
+    Ok(users)
+}
+
+/// The users of the spec's files, with the `earlier` lines of those that a problem holds up.
+pub(super) fn read(cluster: &Cluster, sources: &AccessSources, earlier: &Users) -> Joined {
+    let files = cluster.user_sources();
+    let mut files: Vec<File<'_>> = files
+        .map(|(source, key)| File::read(sources, source, key))
+        .collect();
+    // Each round leaves out one more file: the file that has grown most.
+    loop {
+        let joined = join(&files, earlier);
+        let Err((why, size)) = check_limits(&joined.users) else {
+            return joined;
+        };
+        let usable = files.iter_mut().filter(|file| file.users.is_ok());
+        let Some(file) = usable.max_by_key(|file| {
+            let is: usize = file.users.iter().flat_map(Users::values).map(size).sum();
+            let was = earlier.values().filter(|user| file.is_origin_of(user));
+            is.saturating_sub(was.map(size).sum())
+        }) else {
+            return joined;
+        };
+        file.users = Err(format!("{}: {why}: remove some users", file.source));
+    }
+}
+
+/// How much of a limit a user takes.
+type Size = fn(&UserLine) -> usize;
+
+fn check_limits(users: &Users) -> Result<(), (String, Size)> {
+    if users.len() > MAX_FURTHER_USERS {
+        let why = format!("all files together may have at most {MAX_FURTHER_USERS} users");
+        return Err((why, |_| 1));
+    }
+    let bytes: Size = |user| user.line.reveal().len();
+    fits(users.values().map(bytes).sum(), "all users together").map_err(|why| (why, bytes))
+}
+
+fn join(files: &[File<'_>], earlier: &Users) -> Joined {
+    let mut joined = Joined::default();
+    let mut held_up = BTreeSet::new();
+    for (index, file) in files.iter().enumerate() {
+        let (why, names) = match &file.users {
+            Err(why) => (why.clone(), file.may_have(files, earlier)),
+            Ok(users) => {
+                let is_taken = |name: &&String| joined.users.contains_key(*name);
+                let twice: Vec<&String> = users.keys().filter(is_taken).collect();
+                joined.users.extend(users.clone());
+                if twice.is_empty() {
+                    continue;
+                }
+                let why = format!(
+                    "{}: keep one line for each user that is in an earlier file too: {}",
+                    file.source,
+                    list_users(twice.iter().copied())
+                );
+                (why, twice)
+            }
+        };
+        let logs_in = |name: &&String| earlier.get(*name).is_some_and(UserLine::is_on);
+        let kept: Vec<&String> = names.iter().copied().filter(logs_in).collect();
+        let mut sentences = vec![format!("spec.access.users[{index}]: {why}")];
+        if !kept.is_empty() {
+            let removal = "To remove the file's users, take it out of spec.access.users";
+            sentences.extend(file.text.is_none().then(|| removal.to_owned()));
+            sentences.push(format!(
+                "Until then, {}",
+                still_log_in(kept.iter().copied())
+            ));
+        }
+        joined.problems.push(sentences.join(". "));
+        joined.kept.extend(kept.into_iter().cloned());
+        held_up.extend(names);
+    }
+    for name in held_up {
+        joined.users.remove(name);
+        let line = earlier.get(name).cloned();
+        joined.users.extend(line.map(|line| (name.clone(), line)));
+    }
+    joined
+}
+
+pub(super) fn still_log_in<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let names = list_users(names);
+    format!("these users still log in with their earlier rights: {names}")
+}

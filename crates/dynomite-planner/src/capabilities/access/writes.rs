@@ -1,0 +1,56 @@
+//! Plans the writes to the objects that access is made from.
+
+use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
+use serde_json::Value;
+
+use crate::helpers::digest;
+use crate::objects;
+use crate::observed::SourceObject;
+use crate::plan::{AccessWrite, Action, AsSeen, Content, Step};
+use crate::spec::{Cluster, SourceName};
+
+/// Plans a write, unless the object has that content already.
+pub(super) fn write(
+    cluster: &Cluster,
+    step: &mut Step,
+    (name, seen): (&SourceName, Option<&SourceObject>),
+    content: Content,
+    why: &str,
+) {
+    let mut metadata = objects::owned(cluster, name.name.clone(), None);
+    let is_there = match (&content, seen) {
+        (Content::Entries { entries, .. }, Some(seen)) => seen.entries == *entries,
+        (Content::Spec(spec), _) => {
+            // Only the digest shows a field that the spec has lost.
+            let hash = objects::pairs([(ANNOTATION_APPLIED_HASH, &digest(spec))]);
+            metadata.annotations = Some(hash);
+            seen.is_some_and(|seen| {
+                seen.metadata.annotations == metadata.annotations && holds(spec, &seen.spec)
+            })
+        }
+        (Content::Nothing, None) => true,
+        _ => false,
+    };
+    if !is_there {
+        let write = AccessWrite {
+            name: name.clone(),
+            seen: seen.map(|seen| AsSeen::of(&seen.metadata)),
+            metadata,
+            content,
+        };
+        step.act(Action::WriteAccess(Box::new(write)), why);
+    }
+}
+
+/// Whether `seen` says all that `wanted` says. The API server adds defaults and drops what is empty.
+/// Unlike in the objects of `provision`, no list is shared: one more rule is one more open door.
+fn holds(wanted: &Value, seen: &Value) -> bool {
+    match wanted {
+        Value::Object(fields) => fields.iter().all(|(key, field)| holds(field, &seen[key])),
+        Value::Array(items) => {
+            let seen = seen.as_array().map_or(&[][..], Vec::as_slice);
+            items.len() == seen.len() && items.iter().zip(seen).all(|(a, b)| holds(a, b))
+        }
+        _ => wanted == seen,
+    }
+}

@@ -1,0 +1,271 @@
+//! The end of a backup: its manifest, the removal of failed attempts, its finalizer and its deletion.
+
+use std::fmt::Write as _;
+
+use dynomite_api::annotations::BACKUP_FINALIZER;
+use dynomite_api::contract::{BucketAction, BucketAnswer};
+use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
+use dynomite_snapshot::layout::BackupObject;
+use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, Snapshot};
+use dynomite_snapshot::sha256::Sha256;
+use dynomite_snapshot::task::{BucketTask, TaskError, TaskOutput};
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::progress::{fail, set_phase};
+use super::{BackupView, status_of};
+use crate::plan::bucket_tasks::TaskProgress;
+use crate::plan::{Action, Step};
+use crate::reason;
+use crate::ring::backup_store::{NoPlace, place_of};
+use crate::ring::hash_tag;
+use crate::turns::backups::{imported_directory, is_active};
+
+/// How long writing the manifest may fail. All data is stored by then, so refusals are retried too:
+/// credentials get replaced or corrected.
+pub(super) const MANIFEST_PATIENCE: SignedDuration = SignedDuration::from_mins(30);
+/// How long the removal of failed attempts is retried. Retention finds their objects later.
+const CLEANING_PATIENCE: SignedDuration = SignedDuration::from_mins(10);
+/// How long the bucket may delay a deletion. A namespace must remain deletable.
+const DELETION_PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+/// After this time, the status says that a deletion waits. Most deletions end sooner.
+const DELETION_NOTICE: SignedDuration = SignedDuration::from_secs(15);
+
+/// Writes the manifest once all tokens are done, and updates the status.
+pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
+    let now = view.now;
+    let manifest = match manifest(view, status) {
+        Ok(manifest) => manifest,
+        Err(why) => return fail(status, reason::MANIFEST_UNWRITABLE, &why, now),
+    };
+    let text = match manifest.write().map(String::from_utf8) {
+        Ok(Ok(text)) => text,
+        Ok(Err(_)) => return,
+        Err(why) => return fail(status, reason::MANIFEST_UNWRITABLE, &why.to_string(), now),
+    };
+    let place = match place_of(view.cluster, view.observed, status) {
+        Ok(place) => place,
+        // A missing Secret may come back.
+        Err(why @ NoPlace::Credentials(_)) => {
+            let phase = BackupPhase::Writing;
+            return set_phase(status, phase, why.reason(), &why.message(), now);
+        }
+        Err(why) => return fail(status, why.reason(), &why.message(), now),
+    };
+    let digest = Sha256::of(text.as_bytes());
+    let key = format!("{}{}", status.directory, BackupObject::Manifest);
+    // The manifest has the same bytes each time, so it may be written twice.
+    let put = BucketTask::Request(BucketAction::Put { key, text });
+    match view.order(&place, put, step) {
+        TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Done)) => {
+            status.manifest_digest = digest.to_string();
+            status.completed_at = Some(Time(now));
+            status.keys = manifest.keys();
+            status.cleaning = status.tokens.iter().any(|token| token.attempt > 0);
+            let mut message = format!("{} tokens, {} stored", status.tokens.len(), status.size);
+            for snapshot in &manifest.snapshots {
+                if let Some(doubt) = &snapshot.source.doubt {
+                    // Writing to a string does not fail.
+                    let _ = write!(message, "; token {}: {doubt}", snapshot.token);
+                }
+            }
+            set_phase(
+                status,
+                BackupPhase::Completed,
+                reason::COMPLETED,
+                &message,
+                now,
+            );
+        }
+        TaskProgress::Done(other) => {
+            let why = format!("the node answered something else: {other:?}");
+            fail(status, reason::UNEXPECTED_ANSWER, &why, now);
+        }
+        TaskProgress::Failing(error, lasted) if lasted > MANIFEST_PATIENCE => {
+            let (minutes, why) = (MANIFEST_PATIENCE.as_mins(), error.message);
+            let message = format!("the manifest could not be written for {minutes} min: {why}");
+            fail(status, reason::MANIFEST_UNWRITTEN, &message, now);
+        }
+        TaskProgress::Failing(TaskError { message, .. }, _) => {
+            set_phase(
+                status,
+                BackupPhase::Writing,
+                reason::MANIFEST_WAITS,
+                &message,
+                now,
+            );
+        }
+        // After a restart of the operator the last error stays in the status.
+        TaskProgress::Running if status.reason == reason::MANIFEST_WAITS => {}
+        TaskProgress::Running => set_phase(status, BackupPhase::Writing, "", "", now),
+    }
+}
+
+fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Manifest, String> {
+    let cluster = view.cluster;
+    let mut snapshots = Vec::new();
+    for token in &status.tokens {
+        let entry = token.entry.clone().unwrap_or_default();
+        let entry: Snapshot = serde_json::from_value(entry)
+            .map_err(|error| format!("the entry of token {}: {error}", token.token))?;
+        snapshots.push(entry);
+    }
+    snapshots.sort_by_key(|snapshot| snapshot.token);
+    let ends = snapshots.iter().map(|snapshot| snapshot.finished_at);
+    let begins = snapshots.iter().map(|snapshot| snapshot.started_at);
+    let started = status.started_at.as_ref().map(|at| at.0);
+    let first = begins.chain(started).min();
+    let tokens: Vec<_> = snapshots.iter().map(|snapshot| snapshot.token).collect();
+    Ok(Manifest {
+        format_version: snapshots
+            .first()
+            .map_or(FORMAT_VERSION, |it| it.format().manifest_version()),
+        backup: Backup {
+            id: status.id.clone(),
+            // A node's clock may be behind the operator's.
+            started_at: started.or(first).unwrap_or(view.now),
+            finished_at: ends.chain(started).max().unwrap_or(view.now),
+            operator_version: env!("CARGO_PKG_VERSION").to_owned(),
+        },
+        ring: RingShape {
+            cluster: cluster.id.name.clone(),
+            namespace: cluster.id.namespace.clone(),
+            uid: cluster.id.uid.clone(),
+            datacenter: cluster.spec.datacenter.clone(),
+            racks: cluster.racks.iter().map(|rack| rack.name.clone()).collect(),
+            nodes_per_rack: u32::try_from(tokens.len()).unwrap_or(u32::MAX),
+            tokens,
+            hash: hash_tag::hash(cluster).to_owned(),
+            hash_tag: view.ring.tokens.hash_tag.clone(),
+        },
+        snapshots,
+    })
+}
+
+/// Removes the objects in a backup's directory that its manifest does not name.
+pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
+    let ended = status.conditions.iter().filter(|c| c.status == "True");
+    let Some(since) = ended.map(|c| c.last_transition_time.0).max() else {
+        status.cleaning = false;
+        return;
+    };
+    let late = view.now.duration_since(since) > CLEANING_PATIENCE;
+    let mut keep = Vec::new();
+    // A failed backup keeps nothing: its manifest may have been written although the answer was lost.
+    if status.phase == Some(BackupPhase::Completed) {
+        let entries = status
+            .tokens
+            .iter()
+            .filter_map(|token| token.entry.as_ref());
+        let objects = entries.filter_map(|entry| entry["object"].as_str());
+        keep.extend(objects.map(|object| format!("{}{object}", status.directory)));
+        keep.push(format!("{}{}", status.directory, BackupObject::Manifest));
+    }
+    status.cleaning = remove(view, status, keep, step).is_err() && !late;
+}
+
+/// Clears the recorded place once the backup has ended and is cleaned up.
+pub(crate) fn settle(status: &mut DynomiteBackupStatus) {
+    if status.phase.is_some_and(BackupPhase::is_final) && !status.cleaning {
+        status.place.clear();
+    }
+}
+
+/// Deletes the objects of a backup, except for `keep`. An error says why that is not done yet.
+fn remove(
+    view: &BackupView<'_>,
+    status: &DynomiteBackupStatus,
+    keep: Vec<String>,
+    step: &mut Step,
+) -> Result<(), String> {
+    let place = place_of(view.cluster, view.observed, status).map_err(|why| why.message())?;
+    let directory = status.directory.clone();
+    match view.order(&place, BucketTask::Remove { directory, keep }, step) {
+        TaskProgress::Done(_) => Ok(()),
+        TaskProgress::Failing(error, _) => Err(error.message),
+        TaskProgress::Running => Err("the store has not answered".to_owned()),
+    }
+}
+
+/// Handles a deleted `DynomiteBackup`. Its objects go if the policy says so or the backup is
+/// incomplete. Then the finalizer goes.
+pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mut Step) {
+    let meta = &backup.metadata;
+    if !has_finalizer(backup) {
+        return;
+    }
+    let status = status_of(backup);
+    let begun = meta.deletion_timestamp.as_ref().map_or(view.now, |at| at.0);
+    let whole = status.phase == Some(BackupPhase::Completed);
+    let wanted = backup.spec.deletion_policy == BackupDeletionPolicy::Delete || !whole;
+    let mut problem = None;
+    // An imported backup does not own its objects.
+    if wanted && !status.directory.is_empty() && imported_directory(backup).is_none() {
+        problem = remove(view, &status, Vec::new(), step).err();
+    }
+    let late = view.now.duration_since(begun) > DELETION_PATIENCE;
+    if problem.is_some() && !late {
+        let message = format!(
+            "the backup is deleted, and waits up to {DELETION_PATIENCE:#} for its store to remove its objects"
+        );
+        if view.now.duration_since(begun) > DELETION_NOTICE && status.message != message {
+            let status = DynomiteBackupStatus { message, ..status };
+            step.write_backup(backup, status, "its deletion waits for the store");
+        }
+        return;
+    }
+    let name = meta.name.clone().unwrap_or_default();
+    if let Some(why) = problem {
+        let message = format!(
+            "backup {name} is deleted and its objects are not, at {}: {why}",
+            status.location
+        );
+        let event = Action::warning(reason::BACKUP_OBJECTS_LEFT, message);
+        step.act(event, "the objects of a backup could not be deleted");
+    }
+    let release = Action::SetBackupFinalizer {
+        name,
+        uid: meta.uid.clone().unwrap_or_default(),
+        present: false,
+    };
+    step.act(release, "nothing is left to do for the backup");
+}
+
+pub(super) fn needs_cleaning(backup: &DynomiteBackup) -> bool {
+    backup.status.as_ref().is_some_and(|status| status.cleaning)
+}
+
+pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
+    backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
+}
+
+/// Whether a backup needs the finalizer: only while its deletion has work in the store. Without an
+/// operator, a finalizer blocks the deletion of the CRD and of the namespace.
+pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
+    let goes_along = backup.spec.deletion_policy == BackupDeletionPolicy::Delete;
+    // An imported backup does not own its objects.
+    (goes_along || needs_cleaning(backup) || is_active(backup))
+        && imported_directory(backup).is_none()
+}
+
+/// Sets the finalizer of a backup, or takes it off.
+pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
+    let name = backup.name_any();
+    let present = needs_finalizer(backup);
+    // Another change would make this pass's status write conflict.
+    if has_finalizer(backup) == present || step.writes_backup(&name) {
+        return;
+    }
+    let set = Action::SetBackupFinalizer {
+        name,
+        uid: backup.metadata.uid.clone().unwrap_or_default(),
+        present,
+    };
+    let why = if present {
+        "its deletion has objects to remove"
+    } else {
+        "its deletion has nothing to wait for"
+    };
+    step.act(set, why);
+}

@@ -1,0 +1,186 @@
+//! The limits of a backup: how long it may take, and how many tokens are backed up at once. A
+//! blocked backup fails with its reason, and frees its place.
+
+use dynomite_api::Token;
+use dynomite_api::contract::BackupPlace;
+use dynomite_api::crd::{
+    BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackup, DynomiteBackupStatus,
+};
+use dynomite_snapshot::future_times::is_ahead;
+use jiff::{SignedDuration, Timestamp};
+
+use super::completion::MANIFEST_PATIENCE;
+use super::progress::fail;
+use super::{BackupView, Busy, snapshot};
+use crate::plan::bucket_tasks::Carrier;
+use crate::plan::{Step, wait_start};
+use crate::reason;
+use crate::ring::Node;
+use crate::turns::backups::imported_directory;
+
+/// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
+pub(super) const SHORT: SignedDuration = SignedDuration::from_mins(5);
+/// How long a backup waits for anything else.
+const LONG: SignedDuration = SignedDuration::from_hours(1);
+
+/// Reasons that only a change of the spec or of a Secret removes.
+pub(super) const MISCONFIGURED: [&str; 6] = [
+    "CredentialsMissing",
+    reason::CREDENTIALS_UNKNOWN,
+    "EncryptionKeyMissing",
+    reason::NO_STORES,
+    reason::NO_SUCH_STORE,
+    reason::UNNAMEABLE,
+];
+/// Reasons that a healthy ring has while it does other work.
+const BUSY: [&str; 4] = [
+    reason::NEVER_SERVED,
+    reason::RING_MOVING,
+    "StoreBusy",
+    reason::WARM_UP_FIRST,
+];
+/// How long a node may not report its snapshot before the next attempt begins.
+pub(super) const SILENCE: SignedDuration = SignedDuration::from_secs(60);
+/// How long a node may wait before it begins. Then the next node is tried.
+pub(super) const BEGIN: SignedDuration = SignedDuration::from_mins(10);
+/// How long a token may have no suitable node.
+pub(super) const NO_NODE: SignedDuration = SignedDuration::from_hours(1);
+/// How long a snapshot yields to copies and restarts. They may be stuck, so it begins afterwards.
+const YIELD: SignedDuration = SignedDuration::from_mins(30);
+/// How long a running snapshot may read no byte. A large store saves its file for a long time.
+pub(super) const STALL: SignedDuration = SignedDuration::from_hours(1);
+
+/// Notes since when a backup is blocked, and fails the backup after its time limit.
+pub(crate) fn enforce(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &mut DynomiteBackupStatus,
+) {
+    let limited = |(reason, message): (String, String)| {
+        Some((limit(view, backup, status, &reason)?, reason, message))
+    };
+    let Some((limit, reason, message)) = obstacle(status).and_then(limited) else {
+        status.waiting_since = None;
+        return;
+    };
+    let before = backup.status.as_ref().and_then(obstacle);
+    if before.is_some_and(|(before, _)| shortens_limit(&before, &reason)) {
+        status.waiting_since = None;
+    }
+    let since = wait_start(&mut status.waiting_since, view.now);
+    // The message is empty during the first attempt of a task, which may succeed.
+    if view.now.duration_since(since) > limit && !message.is_empty() {
+        let minutes = limit.as_mins();
+        let message = format!(
+            "gave up after {minutes} min: {message}. Correct this, then create another DynomiteBackup"
+        );
+        fail(status, &reason, &message, view.now);
+    }
+}
+
+/// Whether a new reason has the short limit and the previous reason had not. The clock restarts then,
+/// or one failed read of a Secret would end a long wait at once.
+pub(super) fn shortens_limit(before: &str, now: &str) -> bool {
+    MISCONFIGURED.contains(&now) && !MISCONFIGURED.contains(&before)
+}
+
+/// The reason and message of a backup's obstacle. Waiting in a queue does not count: the work ahead has
+/// its own limits.
+fn obstacle(status: &DynomiteBackupStatus) -> Option<(String, String)> {
+    let uploads = |token: &BackupTokenStatus| {
+        token.phase == BackupTokenPhase::Running && token.reason.is_empty()
+    };
+    if status.phase?.is_final() || status.tokens.iter().any(uploads) {
+        return None;
+    }
+    let blocks = |reason: &str| !matches!(reason, "" | reason::QUEUED | reason::RESTORE_RUNS);
+    if blocks(&status.reason) {
+        return Some((status.reason.clone(), status.message.clone()));
+    }
+    let blocked = status.tokens.iter().find(|token| blocks(&token.reason))?;
+    Some((blocked.reason.clone(), snapshot::given_up(blocked)))
+}
+
+fn limit(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &DynomiteBackupStatus,
+    reason: &str,
+) -> Option<SignedDuration> {
+    if imported_directory(backup).is_some() || BUSY.contains(&reason) {
+        return Some(LONG);
+    }
+    if view.underway.restore_waits_with(reason::BACKUP_RUNS) {
+        return Some(SHORT);
+    }
+    if status.phase == Some(BackupPhase::Writing) {
+        // The task times failed writes, so a restarted operator tries again first.
+        let mut nodes = view.ring.nodes.iter();
+        let is_tried = reason == reason::MANIFEST_WAITS && nodes.any(Node::answers);
+        return (!is_tried).then_some(MANIFEST_PATIENCE);
+    }
+    Some(if MISCONFIGURED.contains(&reason) {
+        SHORT
+    } else {
+        LONG
+    })
+}
+
+/// The reason and message of the work that goes before a token's snapshot, for at most [`YIELD`].
+pub(super) fn yields_to(
+    view: &BackupView<'_>,
+    token: Token,
+    since: Timestamp,
+) -> Option<(&'static str, String)> {
+    if view.now.duration_since(since) > YIELD {
+        return None;
+    }
+    if view.moving {
+        let message = "a node of the ring is being taken out: the snapshot begins afterwards";
+        return Some((reason::RING_MOVING, message.to_owned()));
+    }
+    let name = &view.ring.replicas(token).find(|it| it.warming_up())?.name;
+    let message = format!("node {name} copies the data of the token: it goes first");
+    Some((reason::WARM_UP_FIRST, message))
+}
+
+/// Assigns waiting tokens to nodes, within the limits.
+pub(super) fn assign(
+    view: &BackupView<'_>,
+    status: &mut DynomiteBackupStatus,
+    busy: &mut Busy,
+    step: &mut Step,
+    place: &BackupPlace,
+) {
+    let spec = view.cluster.spec.backup.as_ref();
+    let limit = spec.map_or(1, |spec| spec.parallelism as usize);
+    let running = |token: &&BackupTokenStatus| token.phase == BackupTokenPhase::Running;
+    for token in status.tokens.iter().filter(running) {
+        busy.nodes += 1;
+        busy.tokens.insert(token.token);
+        if let Some(carrier) = view.ring.node(&token.node).and_then(Carrier::of) {
+            carrier.hand_credentials(step, place);
+        }
+    }
+    for token in &mut status.tokens {
+        if token.phase != BackupTokenPhase::Waiting {
+            continue;
+        }
+        if let Some(at) = token.not_before.as_ref().map(|at| at.0)
+            && at > view.now
+            && !is_ahead(at, view.now)
+        {
+            step.wake(at);
+            continue;
+        }
+        if busy.tokens.contains(&token.token) || busy.nodes >= limit {
+            snapshot::wait(token, reason::QUEUED, "it waits for its turn");
+            token.unheard_since = None;
+            continue;
+        }
+        if snapshot::choose(view, token) {
+            busy.nodes += 1;
+            busy.tokens.insert(token.token);
+        }
+    }
+}

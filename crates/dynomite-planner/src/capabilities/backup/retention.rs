@@ -1,0 +1,257 @@
+//! Orders retention after each completed backup, and deletes the `DynomiteBackup`s of backups that are gone.
+//!
+//! [`dynomite_snapshot::retention`] decides which backups go, and deletes them from the bucket.
+//! Of the failed scheduled backups, the last few stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::annotations::LABEL_SCHEDULE;
+use dynomite_api::contract::{BackupPlace, BucketAction};
+use dynomite_api::crd::{
+    BackupPhase, DynomiteBackup, DynomiteBackupStatus, RetentionNotice, period,
+};
+use dynomite_snapshot::layout::{BackupId, Directory, Place};
+use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
+use dynomite_snapshot::task::{BucketTask, TaskOutput};
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+
+use super::damaged_backups::is_doubtful;
+use super::health::last_verified;
+use super::verification::is_verified_now;
+use super::{BackupView, status_of};
+use crate::observed::Seen;
+use crate::plan::bucket_tasks::TaskProgress;
+use crate::plan::{Action, Step};
+use crate::reason;
+use crate::ring::backup_store::{place, sidecar_without, url};
+use crate::spec::ObjectKind;
+use crate::turns::backups::{imported_directory, is_active};
+
+/// How many failed scheduled backups stay, so that people can read why they failed.
+const FAILED: usize = 3;
+
+/// How long retention is tried after a backup. It runs again after the next backup.
+const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+
+/// The newest completed backup of each store, if retention has not run for it. `backups` is sorted
+/// oldest first.
+fn wanted<'a>(backups: &[&'a DynomiteBackup]) -> Vec<&'a DynomiteBackup> {
+    let mut newest = BTreeMap::new();
+    for backup in backups {
+        let completed =
+            |status: &&DynomiteBackupStatus| status.phase == Some(BackupPhase::Completed);
+        // An import does not start retention.
+        if let Some(status) = backup.status.as_ref().filter(completed)
+            && imported_directory(backup).is_none()
+        {
+            newest.insert(&status.store, (*backup, status.retention_done));
+        }
+    }
+    let open = newest.into_values().filter(|(_, done)| !done);
+    open.map(|(backup, _)| backup).collect()
+}
+
+pub(super) fn is_wanted(backups: &[&DynomiteBackup]) -> bool {
+    !wanted(backups).is_empty()
+}
+
+/// Runs retention once for the newest backup of each store.
+pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &mut Step) {
+    for backup in wanted(backups) {
+        let mut status = status_of(backup);
+        let Some(since) = status.completed_at.as_ref().map(|at| at.0) else {
+            continue;
+        };
+        forget_failed(backups, backup, step);
+        advance(view, backups, &mut status, since, step);
+        if !status.retention_done {
+            step.poll(view.now);
+        }
+        if backup.status.as_ref() != Some(&status) {
+            step.write_backup(backup, status, "retention went on for this backup");
+        }
+    }
+}
+
+fn advance(
+    view: &BackupView<'_>,
+    backups: &[&DynomiteBackup],
+    status: &mut DynomiteBackupStatus,
+    since: Timestamp,
+    step: &mut Step,
+) {
+    let spec = view.cluster.spec.backup.as_ref();
+    let rules = spec.and_then(|spec| spec.retention.as_ref());
+    let policy = rules.map(|rules| Policy {
+        count: rules.count,
+        // An age that cannot be read keeps every backup.
+        age: rules
+            .age
+            .as_deref()
+            .map(|age| period(age).unwrap_or(SignedDuration::MAX)),
+    });
+    // An open restore may not have chosen its backup yet.
+    let restoring = view.underway.restore().is_some();
+    let place = place(view.cluster, view.observed, &status.store).ok();
+    let progress = place.filter(|_| !restoring).and_then(|place| {
+        let order = order(view, backups, &place, policy, since)?;
+        Some(view.order(&place, BucketTask::Retain(Box::new(order)), step))
+    });
+    let mut notice = status.retention.clone();
+    if let Seen::Unknown(why) = &view.observed.being_restored {
+        notice = Some(unfinished(why));
+    }
+    match progress {
+        Some(TaskProgress::Done(TaskOutput::Retained(report))) => {
+            conclude(report, backups, step);
+            notice = kept_by_bucket(report);
+            status.retention_done = true;
+        }
+        Some(TaskProgress::Failing(error, _)) if !error.is_transient() => {
+            notice.get_or_insert_with(|| unfinished(&error.message));
+        }
+        _ => {}
+    }
+    if !status.retention_done && view.now.duration_since(since) > PATIENCE {
+        status.retention_done = true;
+        let why = "the store could not be read, or a restore ran, for an hour";
+        notice = notice.or(policy.map(|_| unfinished(why)));
+    }
+    if let Some(new) = notice.as_ref().filter(|_| notice != status.retention) {
+        let message = format!("store {}: {}: {}", status.store, new.reason, new.message);
+        let event = Action::warning(reason::RETENTION_INCOMPLETE, message);
+        step.act(event, "retention did not free all space");
+    }
+    status.retention = notice;
+}
+
+/// All facts from Kubernetes that protect a backup. When a fact changes, the task starts over.
+fn order(
+    view: &BackupView<'_>,
+    backups: &[&DynomiteBackup],
+    place: &BackupPlace,
+    policy: Option<Policy>,
+    since: Timestamp,
+) -> Option<RetentionOrder> {
+    let id = &view.cluster.id;
+    let ring = Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).ok()?;
+    let directory = |id: &str| {
+        let (place, id) = (ring.clone(), BackupId::parse(id)?);
+        Some(Directory { place, id })
+    };
+    let select = |keep: &dyn Fn(&DynomiteBackup) -> bool| -> BTreeSet<Directory> {
+        let selected = backups.iter().filter(|backup| keep(backup));
+        selected
+            .filter_map(|backup| directory(&backup.status.as_ref()?.id))
+            .collect()
+    };
+    let proven = last_verified(backups).map(|backup| &backup.metadata.uid);
+    let mut in_use = select(&|backup| {
+        backup.spec.keep || proven == Some(&backup.metadata.uid) || is_verified_now(backup)
+    });
+    let under = ring.to_string();
+    let restored = view.observed.being_restored.known()?.iter();
+    in_use.extend(
+        restored.filter_map(|text| directory(text.strip_prefix(&under)?.trim_end_matches('/'))),
+    );
+    // A backup in another bucket is missing here, and is not gone. The location has no endpoint, so
+    // two stores may share it.
+    let location = url(place, &under);
+    let is_older = |status: &DynomiteBackupStatus| {
+        status.store == place.store
+            && status.location.starts_with(&location)
+            && status.completed_at.as_ref().is_some_and(|at| at.0 < since)
+    };
+    Some(RetentionOrder {
+        policy,
+        now: since,
+        in_use,
+        running: select(&is_active),
+        refuted: select(&is_doubtful),
+        recorded: select(&|backup| backup.status.as_ref().is_some_and(is_older)),
+        can_expire: sidecar_without(view.observed, BucketAction::FEATURE_EXPIRE).is_none(),
+        ring: ring.clone(),
+    })
+}
+
+fn conclude(report: &RetentionReport, backups: &[&DynomiteBackup], step: &mut Step) {
+    if let Some((newest, why)) = &report.waits_for {
+        let message = format!(
+            "no old backups are deleted while the newest, {}, is not a good one: {why}",
+            newest.id
+        );
+        let event = Action::warning(reason::RETENTION_WAITS, message);
+        step.act(event, "retention waits");
+    }
+    for directory in &report.gone {
+        forget(backups, directory, step);
+    }
+}
+
+fn unfinished(why: &str) -> RetentionNotice {
+    RetentionNotice {
+        reason: reason::NOT_DELETED.to_owned(),
+        message: format!("old backups stay: {why}. Retention runs again after the next backup"),
+    }
+}
+
+/// The notice for objects that the bucket keeps after their deletion.
+fn kept_by_bucket(report: &RetentionReport) -> Option<RetentionNotice> {
+    let (reason, message) = match report.locked.first() {
+        Some(key) => (reason::OBJECT_LOCKED, format!(
+            "the bucket refuses to delete {key}: it is locked, or the credentials may not delete. Retention runs again after the next backup; set retention.age above the lock's period"
+        )),
+        None if report.versions_kept => (reason::VERSIONS_KEPT, "the bucket keeps deleted backups as old versions, so no space was freed: give it a lifecycle rule that expires noncurrent versions".to_owned()),
+        None => return None,
+    };
+    Some(RetentionNotice {
+        reason: reason.to_owned(),
+        message,
+    })
+}
+
+/// Deletes the `DynomiteBackup` of a backup that is gone from the store.
+fn forget(backups: &[&DynomiteBackup], directory: &Directory, step: &mut Step) {
+    let text = directory.to_string();
+    let is = |backup: &&&DynomiteBackup| {
+        let status = backup.status.as_ref();
+        let leaving = backup.metadata.deletion_timestamp.is_some();
+        !leaving && status.is_some_and(|status| status.directory == text)
+    };
+    if let Some(backup) = backups.iter().find(is) {
+        remove_object(backup, "retention removes what it stored", step);
+    }
+}
+
+fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
+    let meta = &backup.metadata;
+    let delete = Action::Delete {
+        kind: ObjectKind::DynomiteBackup,
+        name: meta.name.clone().unwrap_or_default(),
+        uid: meta.uid.clone().unwrap_or_default(),
+        resource_version: None,
+    };
+    step.act_once(delete, why);
+}
+
+/// Deletes failed scheduled backups that are older than `completed`, except the last few. They have no
+/// objects in the store, so the task never finds them.
+fn forget_failed(backups: &[&DynomiteBackup], completed: &DynomiteBackup, step: &mut Step) {
+    let before = backups
+        .iter()
+        .take_while(|backup| backup.metadata.uid != completed.metadata.uid);
+    let failed: Vec<_> = before.filter(|backup| has_failed(backup)).collect();
+    let surplus = failed.len().saturating_sub(FAILED);
+    for backup in &failed[..surplus] {
+        remove_object(backup, "newer scheduled backups have ended since", step);
+    }
+}
+
+/// Whether a scheduled backup has failed and is cleaned up.
+fn has_failed(backup: &DynomiteBackup) -> bool {
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
+    let status = backup.status.as_ref();
+    let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
+    scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()
+}

@@ -1,0 +1,383 @@
+//! The snapshot of one token: the choice of its node, the request to that node, and retries.
+
+use dynomite_api::Token;
+use dynomite_api::contract::{BackupPlace, SnapshotOrder, SnapshotReport, SnapshotState};
+use dynomite_api::crd::{
+    BackupCompression, BackupSpec, BackupTokenPhase, BackupTokenStatus, DynomiteBackupStatus,
+};
+use dynomite_snapshot::layout::BackupObject;
+use dynomite_snapshot::manifest::Snapshot;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::limits::{BEGIN, NO_NODE, SILENCE, STALL, yields_to};
+use super::{BackupView, in_order};
+use crate::helpers::quantity;
+use crate::observed::Observed;
+use crate::plan::{bucket_tasks, wait_start};
+use crate::reason;
+use crate::ring::Node;
+use crate::ring::backup_store::{begun_in, place_with};
+use crate::spec::Cluster;
+use crate::turns::backups::is_active;
+
+/// How many attempts of a token may fail before the backup does.
+const FAILURES_MAX: u32 = 6;
+/// How often progress goes into the status. Each update costs a write.
+const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_secs(5);
+
+/// The status of a token before its first attempt.
+pub(super) fn waiting(token: Token) -> BackupTokenStatus {
+    BackupTokenStatus {
+        token,
+        phase: BackupTokenPhase::Waiting,
+        reason: String::new(),
+        message: String::new(),
+        node: String::new(),
+        pod_uid: String::new(),
+        attempt: 0,
+        failures: 0,
+        not_before: None,
+        started_at: None,
+        finished_at: None,
+        updated_at: None,
+        unheard_since: None,
+        bytes: 0,
+        stored_bytes: 0,
+        bytes_per_second: None,
+        entry: None,
+    }
+}
+
+pub(super) fn wait(token: &mut BackupTokenStatus, reason: &str, message: &str) {
+    reason.clone_into(&mut token.reason);
+    message.clone_into(&mut token.message);
+}
+
+/// The message of a backup that fails because of this token.
+pub(super) fn given_up(token: &BackupTokenStatus) -> String {
+    let node = if token.node.is_empty() {
+        String::new()
+    } else {
+        format!(" on node {}", token.node)
+    };
+    format!("token {}{node}: {}", token.token, token.message)
+}
+
+/// Whether an attempt has come further than a mistake in the spec would allow.
+pub(super) fn was_taken(token: &BackupTokenStatus) -> bool {
+    token.phase == BackupTokenPhase::Done || token.stored_bytes > 0 || token.failures > 0
+}
+
+/// Copies the node's report into the status. `begun` says whether the store has accepted any data of
+/// this backup.
+pub(super) fn follow(
+    view: &BackupView<'_>,
+    (backup, begun): (&str, bool),
+    token: &mut BackupTokenStatus,
+) {
+    if token.phase != BackupTokenPhase::Running {
+        return;
+    }
+    let node = view.ring.node(&token.node);
+    let Some(node) = node.filter(|n| n.pod_uid() == token.pod_uid && !n.terminating()) else {
+        let message = format!("node {} went away while it took the snapshot", token.node);
+        return again(
+            token,
+            reason::NODE_LOST,
+            &message,
+            SignedDuration::ZERO,
+            view.now,
+        );
+    };
+    let of_this =
+        |report: &&SnapshotReport| report.backup == backup && report.attempt == token.attempt;
+    let report = node.heard().and_then(|report| report.snapshot.as_ref());
+    let Some(report) = report.filter(of_this) else {
+        return unheard(node, token, view.now);
+    };
+    token.unheard_since = None;
+    heard(token, report, begun, view.now);
+}
+
+fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, now: Timestamp) {
+    let pause = bucket_tasks::transfer_pause(token.failures);
+    // A refusal after accepted data may pass: credentials get replaced during a backup, and the
+    // operator reads the new Secret some seconds later.
+    let begun = begun || report.stored_bytes > 0;
+    match &report.state {
+        SnapshotState::Running => {
+            wait(token, "", "");
+            progress(token, report, now);
+            let moved = token.updated_at.as_ref().or(token.started_at.as_ref());
+            if moved.is_some_and(|at| now.duration_since(at.0) > STALL) {
+                let message = format!("the snapshot made no progress for {} min", STALL.as_mins());
+                again(
+                    token,
+                    reason::NO_PROGRESS,
+                    &message,
+                    SignedDuration::ZERO,
+                    now,
+                );
+            }
+        }
+        SnapshotState::Waiting { reason, message } => {
+            wait(token, reason, message);
+            let asked = token.started_at.as_ref().map_or(now, |at| at.0);
+            // An older sidecar notices a changed Secret only with a new attempt.
+            let limit = if reason == "CredentialsMissing" {
+                SILENCE
+            } else {
+                BEGIN
+            };
+            if now.duration_since(asked) > limit {
+                again(token, reason, message, SignedDuration::ZERO, now);
+            }
+        }
+        SnapshotState::Done { entry } => match checked_entry(token, entry) {
+            Ok(entry) => done(token, entry),
+            Err(why) => again(token, reason::ENTRY_UNREADABLE, &why, pause, now),
+        },
+        SnapshotState::Failed {
+            reason,
+            message,
+            retry,
+        } if *retry || begun => again(token, reason, message, pause, now),
+        SnapshotState::Failed {
+            reason, message, ..
+        } => {
+            token.phase = BackupTokenPhase::Failed;
+            wait(token, reason, message);
+        }
+    }
+}
+
+/// Parses the manifest entry, and checks that it belongs to this token and attempt.
+fn checked_entry(token: &BackupTokenStatus, entry: &serde_json::Value) -> Result<Snapshot, String> {
+    let entry: Snapshot = serde_json::from_value(entry.clone())
+        .map_err(|error| format!("the node's entry for the manifest cannot be read: {error}"))?;
+    let is_ours = |object: BackupObject| {
+        matches!(object, BackupObject::Snapshot { token: of, attempt, .. }
+            if of.0 == token.token.0 && attempt == token.attempt)
+    };
+    let object = BackupObject::parse(&entry.object);
+    if entry.token.0 == token.token.0 && object.is_some_and(is_ours) {
+        return Ok(entry);
+    }
+    Err(format!(
+        "the node's entry for the manifest is of another snapshot, {}",
+        entry.object
+    ))
+}
+
+fn done(token: &mut BackupTokenStatus, entry: Snapshot) {
+    token.phase = BackupTokenPhase::Done;
+    wait(token, "", "");
+    (token.bytes, token.stored_bytes) = (entry.raw.bytes, entry.stored.bytes);
+    token.started_at = Some(Time(entry.started_at));
+    token.finished_at = Some(Time(entry.finished_at));
+    token.updated_at = None;
+    token.not_before = None;
+    let took = entry.finished_at.duration_since(entry.started_at);
+    token.bytes_per_second = rate(entry.raw.bytes, took);
+    token.entry = serde_json::to_value(entry).ok();
+}
+
+fn rate(bytes: u64, took: SignedDuration) -> Option<u64> {
+    let millis = u64::try_from(took.as_millis()).ok().filter(|ms| *ms > 0)?;
+    Some(bytes.saturating_mul(1000) / millis)
+}
+
+/// Records the node's progress, at most once per [`PROGRESS_PAUSE`].
+fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, now: Timestamp) {
+    let (before, at) = match &token.updated_at {
+        Some(at) => (token.bytes, at.0),
+        None => (0, report.started_at),
+    };
+    let since = now.duration_since(at);
+    if token.updated_at.is_some() && since < PROGRESS_PAUSE || report.bytes == token.bytes {
+        return;
+    }
+    token.bytes_per_second = rate(report.bytes.saturating_sub(before), since);
+    token.bytes = report.bytes;
+    token.stored_bytes = report.stored_bytes;
+    token.updated_at = Some(Time(now));
+}
+
+fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
+    let since = wait_start(&mut token.unheard_since, now);
+    if now.duration_since(since) > SILENCE {
+        let why = match &node.report {
+            Err(why) => why.clone(),
+            Ok(_) => "it says nothing of the snapshot".to_owned(),
+        };
+        let message = format!("node {}: {why}", node.name);
+        again(
+            token,
+            reason::NODE_SILENT,
+            &message,
+            SignedDuration::ZERO,
+            now,
+        );
+    }
+}
+
+/// Ends an attempt. The next attempt writes its own object.
+fn again(
+    token: &mut BackupTokenStatus,
+    reason: &str,
+    message: &str,
+    pause: SignedDuration,
+    now: Timestamp,
+) {
+    wait(token, reason, message);
+    token.failures = token.failures.saturating_add(1);
+    token.unheard_since = None;
+    if token.failures >= FAILURES_MAX {
+        token.phase = BackupTokenPhase::Failed;
+        token.message = format!("{message}; {FAILURES_MAX} attempts failed");
+        return;
+    }
+    token.phase = BackupTokenPhase::Waiting;
+    token.attempt = token.attempt.saturating_add(1);
+    (token.bytes, token.stored_bytes) = (0, 0);
+    (token.bytes_per_second, token.updated_at, token.started_at) = (None, None, None);
+    token.not_before = now.checked_add(pause).ok().map(Time);
+}
+
+/// Chooses the node for the snapshot. Returns whether a node was found.
+pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bool {
+    let group = view.ring.rescale.group_at(token.token);
+    let of_token = || view.ring.replicas(group);
+    let since = wait_start(&mut token.unheard_since, view.now);
+    if let Some((reason, message)) = yields_to(view, group, since) {
+        wait(token, reason, &message);
+        return false;
+    }
+    let racks = &view.cluster.racks;
+    let backup = view.cluster.spec.backup.as_ref();
+    let preferred = backup.and_then(|backup| backup.preferred_rack.as_deref());
+    let sync = &view.ring.sync;
+    let rank = |node: &&Node<'_>| {
+        let rack = racks
+            .iter()
+            .rev()
+            .position(|rack| rack.name == node.rack.name);
+        // A node that is cut off would wait in vain for the writes of its replicas.
+        let cut_off = sync.cut_off_from(&node.name).is_some()
+            || node.follows_home() && sync.is_poor_donor(&node.name);
+        // During a roll of the store, only an older store writes what the whole ring can restore.
+        let is_too_new = (node.release())
+            .is_some_and(|own| view.ring.releases().any(|it| it.reads(own).is_err()));
+        (
+            cut_off,
+            is_too_new,
+            preferred != Some(node.rack.name.as_str()),
+            rack,
+        )
+    };
+    let whole = |node: &&Node<'_>| node.ready() && sync.behind(&node.name).is_none();
+    let mut nodes: Vec<&Node<'_>> = of_token().filter(whole).collect();
+    nodes.sort_by_key(rank);
+    // Each failed attempt moves on to the next node.
+    let turn = token.failures as usize % nodes.len().max(1);
+    let Some(node) = nodes.get(turn) else {
+        let names: Vec<&str> = of_token().map(|node| node.name.as_str()).collect();
+        let message = format!(
+            "no node of the token serves with proven data that lacks nothing: see pods {}",
+            names.join(", ")
+        );
+        wait(token, reason::NO_NODE, &message);
+        if view.now.duration_since(since) > NO_NODE {
+            token.phase = BackupTokenPhase::Failed;
+        }
+        return false;
+    };
+    wait(token, "", "");
+    token.phase = BackupTokenPhase::Running;
+    (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
+    token.started_at = Some(Time(view.now));
+    (token.not_before, token.unheard_since, token.updated_at) = (None, None, None);
+    true
+}
+
+/// The snapshot order of a node, from the statuses of the backups.
+pub(crate) fn order(
+    cluster: &Cluster,
+    observed: &Observed,
+    node: &Node<'_>,
+) -> Option<SnapshotOrder> {
+    let spec = cluster.spec.backup.as_ref()?;
+    for backup in in_order(observed).into_iter().filter(|b| is_active(b)) {
+        let Some(status) = &backup.status else {
+            continue;
+        };
+        let ordered = |token: &&BackupTokenStatus| {
+            token.phase == BackupTokenPhase::Running
+                && token.node == node.name
+                && token.pod_uid == node.pod_uid()
+        };
+        let Some(token) = status.tokens.iter().find(ordered) else {
+            continue;
+        };
+        if status.cluster_uid == cluster.id.uid {
+            return order_of(cluster, spec, status, (&token.pod_uid, token.attempt));
+        }
+    }
+    None
+}
+
+/// The orders of ended snapshots that a node may still hold.
+pub(crate) fn earlier_orders(
+    cluster: &Cluster,
+    observed: &Observed,
+    node: &Node<'_>,
+) -> Vec<SnapshotOrder> {
+    let Some(spec) = cluster.spec.backup.as_ref() else {
+        return Vec::new();
+    };
+    let Some(report) = node.heard().and_then(|r| r.snapshot.as_ref()) else {
+        return Vec::new();
+    };
+    let statuses = observed.backups.values().filter_map(|b| b.status.as_ref());
+    let of_report = statuses.filter(|status| status.id == report.backup);
+    let work = (node.pod_uid(), report.attempt);
+    of_report
+        .filter_map(|status| order_of(cluster, spec, status, work))
+        .collect()
+}
+
+fn order_of(
+    cluster: &Cluster,
+    spec: &BackupSpec,
+    status: &DynomiteBackupStatus,
+    (pod_uid, attempt): (&str, u32),
+) -> Option<SnapshotOrder> {
+    // The id comes from the status, so that an unreadable Secret stops no snapshot.
+    let credentials = status.credentials.clone();
+    let now = place_with(cluster, &status.store, credentials.clone()).ok();
+    let place = match begun_in(cluster, status) {
+        Some(place) => BackupPlace {
+            credentials,
+            proxy: now.map_or(place.proxy, |now| now.proxy),
+            ..place
+        },
+        None => now?,
+    };
+    Some(SnapshotOrder {
+        pod_uid: pod_uid.to_owned(),
+        backup: status.id.clone(),
+        attempt,
+        place,
+        source: spec.source,
+        compress: spec.compression == BackupCompression::Zstd,
+        encryption_key: spec.encryption.as_ref().map(|with| with.key_id.clone()),
+        bytes_per_second: order_limit(cluster),
+    })
+}
+
+/// The bandwidth limit of a node, in bytes per second.
+pub(crate) fn order_limit(cluster: &Cluster) -> Option<u64> {
+    let limit = cluster.spec.backup.as_ref()?.bandwidth_limit.as_ref()?;
+    quantity::bytes(&limit.0).filter(|bytes| *bytes > 0)
+}

@@ -1,0 +1,76 @@
+//! A backup begins once its pods can open its store and its ring has served.
+//! It queues behind a restore.
+
+use dynomite_api::contract::BackupPlace;
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
+use dynomite_snapshot::layout::{BackupId, Directory, Place};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::progress::{count, postpone, set_phase};
+use super::{BackupView, snapshot, status_of};
+use crate::reason;
+use crate::ring::backup_store::{awaited_roll, named_or_first, url};
+use crate::turns::backups::suffix_of;
+use crate::turns::moves;
+
+/// Chooses the place of a backup and names its tokens.
+pub(super) fn begin(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &mut DynomiteBackupStatus,
+) -> Result<(), (&'static str, String)> {
+    let cluster = view.cluster;
+    let place = named_or_first(cluster, view.observed, backup.spec.store.as_deref())
+        .map_err(|why| (why.reason(), why.message()))?;
+    if view.ring.served_since.is_none() {
+        let message = "the ring has not served yet: there is nothing to back up";
+        return Err((reason::NEVER_SERVED, message.to_owned()));
+    }
+    if let Some(message) = awaited_roll(cluster, view.ring, &place.store) {
+        return Err((reason::RING_MOVING, message));
+    }
+    // A snapshot leaves foreign keys out, so it may begin while a range is copied.
+    if view.underway.changes_owners() {
+        return Err((reason::RESCALING, moves::AWAITS_MOVE.to_owned()));
+    }
+    let name = backup.metadata.name.as_deref().unwrap_or_default();
+    let unnameable =
+        |why: dynomite_snapshot::layout::LayoutError| (reason::UNNAMEABLE, why.to_string());
+    let id = &cluster.id;
+    let directory = Directory {
+        place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).map_err(unnameable)?,
+        id: BackupId::new(view.now, suffix_of(backup), name).map_err(unnameable)?,
+    };
+    status.cluster_uid.clone_from(&id.uid);
+    status.store.clone_from(&place.store);
+    status.credentials.clone_from(&place.credentials);
+    status.id = directory.id.to_string();
+    status.directory = directory.to_string();
+    status.location = url(&place, &status.directory);
+    let place = BackupPlace {
+        credentials: String::new(),
+        ..place.public()
+    };
+    // Structs and strings always serialise.
+    status.place = serde_json::to_string(&place).unwrap_or_default();
+    status.started_at = Some(Time(view.now));
+    let tokens = view.ring.rescale.ends(&view.ring.tokens);
+    status.tokens = tokens.into_iter().map(snapshot::waiting).collect();
+    count(status);
+    set_phase(status, BackupPhase::Running, "", "", view.now);
+    Ok(())
+}
+
+/// The status of a new backup that waits for a restore.
+pub(crate) fn queued_behind(
+    backup: &DynomiteBackup,
+    restore: &str,
+    now: Timestamp,
+) -> DynomiteBackupStatus {
+    let mut status = status_of(backup);
+    let why = format!("waits until DynomiteRestore {restore} has ended");
+    postpone(&mut status, reason::RESTORE_RUNS, &why, now);
+    status.waiting_since = None;
+    status
+}

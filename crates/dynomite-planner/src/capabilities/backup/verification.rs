@@ -1,0 +1,492 @@
+//! Verification: a completed backup is loaded into a scratch store, one token after the other, and compared with its manifest.
+//!
+//! ```text
+//!  wanted --> Running --pod--> manifest --> token --> token .. --> Verified
+//!                |  no pod for long, or not what the manifest says
+//!                +--------------------------------------------> Failed(why)
+//! ```
+//!
+//! A cluster has one scratch pod, so one backup is verified at a time. The pod is deleted unless a
+//! status needs it, so a crashed operator leaves no pod behind.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::contract::{
+    BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_NO_SUCH_OBJECT, RestorePart, TokenRange,
+};
+use dynomite_api::crd::{
+    BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
+    VerificationPhase, period, set_verified,
+};
+use dynomite_snapshot::fit::check_kind;
+use dynomite_snapshot::future_times::is_ahead;
+use dynomite_snapshot::manifest::{Manifest, Snapshot};
+use dynomite_snapshot::sha256::Sha256;
+use dynomite_snapshot::task::{BucketTask, FailureOrigin, TaskOutput};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
+use super::snapshot::order_limit;
+use super::{BackupView, status_of};
+use crate::objects::{Images, scratch};
+use crate::observed::{Scratch, Seen, pod_blockers, pod_status};
+use crate::plan::bucket_tasks::{Carrier, TaskProgress, order, read_manifest};
+use crate::plan::{Action, Step, wait_start};
+use crate::reason;
+use crate::ring::backup_store::{NoPlace, place};
+use crate::spec::Cluster;
+use crate::turns::backups;
+
+/// How long the scratch pod may be missing, or the bucket may fail.
+const MISSING: SignedDuration = SignedDuration::from_mins(30);
+/// How long one token may take: some hundred gigabytes.
+const LOADING: SignedDuration = SignedDuration::from_hours(8);
+
+/// The reason and message of a failed verification.
+struct Rejection(String, String);
+
+pub(super) fn is_verified_now(backup: &DynomiteBackup) -> bool {
+    let verification = verification_of(backup);
+    backup.metadata.deletion_timestamp.is_none()
+        && backup.spec.verify != Some(false)
+        && verification.is_some_and(|it| it.phase == VerificationPhase::Running)
+}
+
+pub(crate) fn verification_of(backup: &DynomiteBackup) -> Option<&BackupVerification> {
+    backup.status.as_ref()?.verification.as_ref()
+}
+
+/// The ended verification of a backup, with its end time.
+pub(super) fn verified(backup: &DynomiteBackup) -> Option<(Timestamp, &BackupVerification)> {
+    let verification = verification_of(backup)?;
+    let at = verification.finished_at.as_ref()?;
+    Some((at.0, verification))
+}
+
+fn is_completed(backup: &DynomiteBackup) -> bool {
+    backup.metadata.deletion_timestamp.is_none()
+        && backups::phase(backup) == Some(BackupPhase::Completed)
+}
+
+/// The next backup to verify. `all` is sorted oldest first.
+fn wanted<'a>(
+    cluster: &Cluster,
+    all: &[&'a DynomiteBackup],
+    now: Timestamp,
+) -> Option<&'a DynomiteBackup> {
+    let open = |backup: &DynomiteBackup| {
+        let status = backup.status.as_ref();
+        is_completed(backup)
+            && verification_of(backup).is_none()
+            && status.is_some_and(|status| status.cluster_uid == cluster.id.uid)
+    };
+    // A person may also ask for the backup of another ring that was found in the store.
+    let asked = |backup: &&DynomiteBackup| {
+        is_completed(backup)
+            && verification_of(backup).is_none()
+            && backup.spec.verify == Some(true)
+    };
+    if let Some(asked) = all.iter().copied().find(asked) {
+        return Some(asked);
+    }
+    let rule = cluster.spec.backup.as_ref()?.verify.as_ref()?;
+    let interval = rule.interval.as_deref().and_then(period);
+    // For each store: its newest backup, and the time of its last verification.
+    let mut newest: BTreeMap<&str, &'a DynomiteBackup> = BTreeMap::new();
+    let mut last: BTreeMap<&str, Timestamp> = BTreeMap::new();
+    for backup in all.iter().copied().filter(|backup| is_completed(backup)) {
+        let store = backup.status.as_ref().map_or("", |status| &status.store);
+        newest.insert(store, backup);
+        if let Some((at, _)) = verified(backup).filter(|(at, _)| !is_ahead(*at, now)) {
+            let slot = last.entry(store).or_insert(at);
+            *slot = at.max(*slot);
+        }
+    }
+    let due = |store: &str| {
+        let (Some(interval), Some(last)) = (interval, last.get(store)) else {
+            return true;
+        };
+        now.duration_since(*last) >= interval
+    };
+    newest.into_iter().find_map(|(store, backup)| {
+        let fine = open(backup) && backup.spec.verify.is_none() && due(store);
+        fine.then_some(backup)
+    })
+}
+
+/// Advances the running verification, or begins the next.
+pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut Step) {
+    let current = all.iter().copied().find(|backup| is_verified_now(backup));
+    end_scratch(view, current, step);
+    for backup in all.iter().copied() {
+        if backup.spec.verify == Some(false) && verification_of(backup).is_some() {
+            let mut status = status_of(backup);
+            status.verification = None;
+            status.conditions.retain(|c| c.type_ != CONDITION_VERIFIED);
+            write(backup, status, step);
+        }
+    }
+    if let Some(backup) = current {
+        step.poll(view.now);
+        let mut status = status_of(backup);
+        let Some(mut verification) = status.verification.take() else {
+            return;
+        };
+        let before = verification.clone();
+        let name = backup.metadata.name.as_deref().unwrap_or_default();
+        let event = match advance_one(view, backup, &status, &mut verification, step) {
+            Ok(()) => progress(&mut status, &mut verification, name, view.now),
+            Err(why) => Some(fail(&mut status, &mut verification, name, why, view.now)),
+        };
+        if verification != before {
+            status.verification = Some(verification);
+            if write(backup, status, step)
+                && let Some(event) = event
+            {
+                step.act(event, "a backup was loaded to prove it");
+            }
+        }
+    } else if let Some(backup) = wanted(view.cluster, all, view.now) {
+        let mut status = status_of(backup);
+        begin(&mut status, view.now);
+        write(backup, status, step);
+    }
+}
+
+fn begin(status: &mut DynomiteBackupStatus, now: Timestamp) {
+    status.verification = Some(BackupVerification {
+        phase: VerificationPhase::Running,
+        reason: String::new(),
+        message: String::new(),
+        started_at: Time(now),
+        updated_at: Time(now),
+        missing_since: None,
+        finished_at: None,
+        tokens: Vec::new(),
+        keys: 0,
+    });
+    let message = "a scratch store loads it";
+    set_verified(&mut status.conditions, None, ("", message), now);
+}
+
+/// Writes the status, unless this pass writes it already. A second write would conflict, so the next
+/// pass repeats it.
+fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step) -> bool {
+    let name = backup.metadata.name.as_deref().unwrap_or_default();
+    if step.writes_backup(name) {
+        return false;
+    }
+    step.write_backup(backup, status, "the verification of the backup went on");
+    true
+}
+
+/// Deletes the scratch pod, unless it belongs to the running verification.
+fn end_scratch(view: &BackupView<'_>, current: Option<&DynomiteBackup>, step: &mut Step) {
+    let Some(Scratch { pod, .. }) = &view.observed.scratch else {
+        return;
+    };
+    let is_of = |backup: &DynomiteBackup| {
+        let mut owners = pod.owner_references().iter();
+        owners.any(|owner| Some(&owner.uid) == backup.metadata.uid.as_ref())
+    };
+    let ended = pod_status::has_ended(pod);
+    if current.is_some_and(is_of) && !ended && pod.metadata.deletion_timestamp.is_none() {
+        return;
+    }
+    end(pod, step);
+}
+
+pub(crate) fn end(pod: &k8s_openapi::api::core::v1::Pod, step: &mut Step) {
+    if pod.metadata.deletion_grace_period_seconds == Some(0) {
+        return;
+    }
+    let end = Action::EndScratch {
+        name: pod.metadata.name.clone().unwrap_or_default(),
+        uid: pod.metadata.uid.clone().unwrap_or_default(),
+    };
+    step.act(end, "its work is over");
+}
+
+/// One pass of a verification. It succeeds when all tokens are loaded.
+fn advance_one(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &DynomiteBackupStatus,
+    verification: &mut BackupVerification,
+    step: &mut Step,
+) -> Result<(), Rejection> {
+    let place = match place(view.cluster, view.observed, &status.store) {
+        Ok(place) => place,
+        Err(why @ NoPlace::Credentials(_)) => {
+            if shortens_limit(&verification.reason, why.reason()) {
+                verification.missing_since = None;
+            }
+            waits(verification, why.reason(), why.message());
+            return missing(verification, view.now);
+        }
+        Err(why) => return Err(Rejection(why.reason().to_owned(), why.message())),
+    };
+    let Some(scratch) = ready_scratch(view, backup, status, verification, step) else {
+        return missing(verification, view.now);
+    };
+    verification.missing_since = None;
+    if view.now.duration_since(verification.updated_at.0) > LOADING {
+        let hours = LOADING.as_hours();
+        let message = format!(
+            "a token was not loaded within {hours} h: {}",
+            verification.message
+        );
+        return Err(Rejection(reason::TOOK_TOO_LONG.to_owned(), message));
+    }
+    scratch.hand_credentials(step, &place);
+    let carriers = std::slice::from_ref(&scratch);
+    let mut run = |task| order(view.observed, carriers, &place, task, view.now, step);
+    let manifest = match run(read_manifest(&status.directory)) {
+        TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Text { text })) => {
+            read(text, &status.manifest_digest)?
+        }
+        other => return wait_or_fail(verification, other, reason::READING, "its manifest"),
+    };
+    check_kind(manifest.store_kind(), view.cluster.store.kind)
+        .map_err(|misfit| Rejection(reason::DOES_NOT_FIT.to_owned(), misfit.to_string()))?;
+    let left = |snapshot: &&Snapshot| !verification.tokens.iter().any(|t| t.0 == snapshot.token.0);
+    let Some(next) = manifest.snapshots.iter().find(left) else {
+        verification.phase = VerificationPhase::Verified;
+        return Ok(());
+    };
+    let load = load(view, &scratch, status, &manifest, next);
+    let mut progress = run(BucketTask::Request(load));
+    match &mut progress {
+        TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Loaded { keys })) => {
+            verification.tokens.push(dynomite_api::Token(next.token.0));
+            verification.tokens.sort_unstable();
+            verification.keys = verification.keys.saturating_add(*keys);
+            verification.updated_at = Time(view.now);
+            waits(verification, "", String::new());
+            return Ok(());
+        }
+        // A load outlasts its requests, and has a limit of its own.
+        TaskProgress::Failing(error, lasted) if error.origin == FailureOrigin::NoAnswer => {
+            *lasted = SignedDuration::ZERO;
+        }
+        // Decryption fails in the same way for a changed object and for a wrong key.
+        TaskProgress::Failing(error, _)
+            if error.reason == FAILURE_DAMAGED && next.encryption.is_some() =>
+        {
+            reason::NOT_DECRYPTED.clone_into(&mut error.reason);
+        }
+        _ => {}
+    }
+    let object = format!("token {}", next.token);
+    wait_or_fail(verification, progress, reason::LOADING, &object)
+}
+
+/// Handles a task that has not brought `object`. Retries are limited, because other backups wait
+/// for the scratch pod.
+fn wait_or_fail(
+    verification: &mut BackupVerification,
+    progress: TaskProgress<'_>,
+    activity: &str,
+    object: &str,
+) -> Result<(), Rejection> {
+    let bad = |reason: &str, message| Err(Rejection(reason.to_owned(), message));
+    match progress {
+        TaskProgress::Running => waits(verification, activity, String::new()),
+        TaskProgress::Failing(error, lasted) => {
+            let limit = patience(&error.reason);
+            let message = format!("{object}: {}", error.message);
+            if lasted > limit {
+                let message = format!("gave up after {} min: {message}", limit.as_mins());
+                return bad(&error.reason, message);
+            } else if error.is_transient() {
+                waits(verification, activity, error.message);
+            } else if error.is_denial() {
+                waits(verification, &error.reason, message);
+            } else {
+                return bad(&error.reason, message);
+            }
+        }
+        TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Missing)) => {
+            return bad(FAILURE_NO_SUCH_OBJECT, format!("{object} is not there"));
+        }
+        TaskProgress::Done(other) => {
+            return bad(reason::UNEXPECTED_ANSWER, format!("{object}: {other:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn patience(reason: &str) -> SignedDuration {
+    if MISCONFIGURED.contains(&reason) {
+        SHORT
+    } else {
+        MISSING
+    }
+}
+
+fn load(
+    view: &BackupView<'_>,
+    scratch: &Carrier<'_>,
+    status: &DynomiteBackupStatus,
+    manifest: &Manifest,
+    snapshot: &Snapshot,
+) -> BucketAction {
+    let tokens = manifest.ring.tokens.iter();
+    BucketAction::Load {
+        pod_uid: scratch.pod_uid.to_owned(),
+        part: Box::new(RestorePart {
+            key: format!("{}{}", status.directory, snapshot.object),
+            // A parsed entry always serialises.
+            entry: serde_json::to_value(snapshot).ok(),
+            context: format!("{}/{}", manifest.ring.uid, manifest.backup.id),
+            owned: Some(TokenRange {
+                tokens: tokens.map(|token| dynomite_api::Token(token.0)).collect(),
+                own: dynomite_api::Token(snapshot.token.0),
+            }),
+            untagged: false,
+        }),
+        bytes_per_second: order_limit(view.cluster),
+    }
+}
+
+fn read(text: &str, digest: &str) -> Result<Manifest, Rejection> {
+    let found = Sha256::of(text.as_bytes()).to_string();
+    if found != digest {
+        let message = format!("the manifest has the SHA-256 {found}, and was written as {digest}");
+        return Err(Rejection(reason::MANIFEST_CHANGED.to_owned(), message));
+    }
+    let read = Manifest::read(text.as_bytes());
+    read.map_err(|why| Rejection(reason::MANIFEST_UNREADABLE.to_owned(), why.to_string()))
+}
+
+/// Records a wait. The last message stays until a new reason or message replaces it.
+fn waits(verification: &mut BackupVerification, reason: &str, message: String) {
+    if verification.reason != reason || !message.is_empty() {
+        reason.clone_into(&mut verification.reason);
+        verification.message = message;
+    }
+}
+
+/// Records that loading cannot begin, and fails after the time limit.
+fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), Rejection> {
+    let since = wait_start(&mut verification.missing_since, now);
+    let limit = patience(&verification.reason);
+    if now.duration_since(since) <= limit {
+        return Ok(());
+    }
+    let (reason, message) = (&verification.reason, &verification.message);
+    let message = format!(
+        "it could not be loaded for {} min: {message}",
+        limit.as_mins()
+    );
+    Err(Rejection(reason.clone(), message))
+}
+
+/// The scratch pod, if it answers. Creates the pod if it is missing.
+fn ready_scratch<'a>(
+    view: &BackupView<'a>,
+    backup: &DynomiteBackup,
+    status: &DynomiteBackupStatus,
+    verification: &mut BackupVerification,
+    step: &mut Step,
+) -> Option<Carrier<'a>> {
+    let Some(Scratch { pod, report }) = &view.observed.scratch else {
+        let rack = view.cluster.racks.last().map_or("", |rack| &rack.name);
+        let images = Images::of_rack(view.cluster, view.observed, rack);
+        let pod = scratch(view.cluster, &images, backup, largest(status));
+        step.act(
+            Action::MakeScratch(Box::new(pod)),
+            "a backup is to be verified",
+        );
+        let message = match &view.observed.replies.refused_pod {
+            Some((name, why)) if *name == view.cluster.scratch_pod() => {
+                format!("its pod was refused: {why}")
+            }
+            _ => "its pod is being made".to_owned(),
+        };
+        waits(verification, reason::SCRATCH_STARTS, message);
+        return None;
+    };
+    let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
+    let leaves = pod.metadata.deletion_timestamp.is_some();
+    match (report, address, pod.metadata.uid.as_deref()) {
+        (Seen::Known(report), Some(address), Some(pod_uid)) if !leaves => Some(Carrier {
+            name: pod.metadata.name.as_deref().unwrap_or_default(),
+            pod_uid,
+            address,
+            report,
+        }),
+        (report, ..) => {
+            let rack = view.cluster.racks.last();
+            let blocker =
+                rack.and_then(|rack| pod_blockers::of_pod(rack, pod, None, view.observed));
+            let blocker = blocker.or_else(|| pod_blockers::of_events(pod, None, view.observed));
+            let (reason, message) = match (blocker, report) {
+                (Some(blocker), _) => (blocker.reason, blocker.message),
+                (None, Seen::Unknown(why)) => (reason::SCRATCH_STARTS, format!("its pod: {why}")),
+                (None, Seen::Known(_)) => (
+                    reason::SCRATCH_STARTS,
+                    "its pod starts or leaves".to_owned(),
+                ),
+            };
+            waits(verification, reason, message);
+            None
+        }
+    }
+}
+
+/// The unpacked bytes of a backup's largest object, or of all objects if only their sum is known.
+fn largest(status: &DynomiteBackupStatus) -> u64 {
+    let entries = status
+        .tokens
+        .iter()
+        .filter_map(|token| token.entry.as_ref());
+    let bytes = entries.filter_map(|entry| entry["raw"]["bytes"].as_u64());
+    bytes.max().or(status.bytes).unwrap_or_default()
+}
+
+/// Completes the status of a successful verification, and returns its Event.
+fn progress(
+    status: &mut DynomiteBackupStatus,
+    verification: &mut BackupVerification,
+    name: &str,
+    now: Timestamp,
+) -> Option<Action> {
+    if verification.phase != VerificationPhase::Verified {
+        return None;
+    }
+    waits(verification, "", String::new());
+    verification.finished_at = Some(Time(now));
+    status.verified_at = Some(Time(now));
+    let (tokens, keys) = (verification.tokens.len(), verification.keys);
+    let compared = status.keys.map_or("", |_| ", as the manifest says");
+    let message = format!("a store has loaded {tokens} tokens with {keys} keys{compared}");
+    let conditions = &mut status.conditions;
+    set_verified(conditions, Some(true), (reason::LOADED, &message), now);
+    Some(Action::normal(
+        reason::BACKUP_VERIFIED,
+        format!("backup {name}: {message}"),
+    ))
+}
+
+fn fail(
+    status: &mut DynomiteBackupStatus,
+    verification: &mut BackupVerification,
+    name: &str,
+    Rejection(reason, message): Rejection,
+    now: Timestamp,
+) -> Action {
+    verification.phase = VerificationPhase::Failed;
+    verification.finished_at = Some(Time(now));
+    status.verified_at = None;
+    let conditions = &mut status.conditions;
+    set_verified(conditions, Some(false), (&reason, &message), now);
+    let event = Action::warning(
+        reason::BACKUP_NOT_VERIFIED,
+        format!("backup {name}: {reason}: {message}"),
+    );
+    waits(verification, &reason, message);
+    event
+}

@@ -1,0 +1,88 @@
+//! Lets the generated password and CA live as long as the ring's volumes.
+//!
+//! Their Secrets belong to the ring, and to the first volume claim of each rack. Kubernetes deletes
+//! a Secret with its last owner. So a ring that is created again on its volumes keeps its clients,
+//! and a ring that begins empty gets a new CA, by which linked datacenters recognise it.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+
+use crate::objects::metadata::controller;
+use crate::observed::ownership::is_of_predecessor;
+use crate::observed::{is_ours, owned_by};
+use crate::plan::{Action, AsSeen, Pass, Step};
+use crate::spec::{ObjectKind, SourceName};
+
+const CLAIM: &str = "PersistentVolumeClaim";
+
+/// Adds the owners that the Secrets lack.
+pub(crate) fn complete(pass: &Pass<'_>) -> Step {
+    let (cluster, observed) = (pass.cluster, pass.observed);
+    let ca = observed.secrets.get(&cluster.ca_secret());
+    let password = observed.access.as_ref().and_then(|sources| {
+        let name = SourceName::secret(cluster.password_secret());
+        Some(&sources.get(&name).ok()??.metadata)
+    });
+    let mut step = Step::default();
+    for secret in ca.into_iter().chain(password) {
+        if let Some(owners) = next_owners(pass, secret) {
+            let seen = AsSeen::of(secret);
+            let why = "generated credentials live as long as the volumes";
+            step.act(Action::SetSecretOwners { seen, owners }, why);
+        }
+    }
+    step
+}
+
+/// Whether a Secret's ring and volumes are deleted, so that Kubernetes is about to delete it too.
+pub(crate) fn is_left_over(pass: &Pass<'_>, secret: &ObjectMeta) -> bool {
+    let owners = owners(secret);
+    !owners.is_empty()
+        && owners.iter().all(|owner| owner.kind == CLAIM)
+        && !has_volume(pass, secret)
+}
+
+/// `None` if no owner is missing, or if the Secret is a person's own.
+fn next_owners(pass: &Pass<'_>, secret: &ObjectMeta) -> Option<Vec<OwnerReference>> {
+    let cluster = pass.cluster;
+    let is_inherited = has_volume(pass, secret)
+        && (is_ours(cluster, ObjectKind::Secret, secret) || is_of_predecessor(cluster, secret));
+    if !is_inherited && !owned_by(secret, &cluster.id.uid) {
+        return None;
+    }
+    let mut next = vec![controller(cluster)];
+    next.extend(claims(pass));
+    if next.iter().all(|owner| has_owner(secret, owner)) {
+        return None;
+    }
+    let is_foreign =
+        |owner: &&OwnerReference| owner.kind != CLAIM && owner.controller != Some(true);
+    next.extend(owners(secret).iter().filter(is_foreign).cloned());
+    Some(next)
+}
+
+fn claims(pass: &Pass<'_>) -> impl Iterator<Item = OwnerReference> {
+    let claims = pass.observed.claims.iter();
+    claims
+        .filter(|(name, claim)| name.ends_with("-0") && claim.metadata.deletion_timestamp.is_none())
+        .filter_map(|(name, claim)| {
+            Some(OwnerReference {
+                api_version: "v1".to_owned(),
+                kind: CLAIM.to_owned(),
+                name: name.clone(),
+                uid: claim.metadata.uid.clone()?,
+                ..OwnerReference::default()
+            })
+        })
+}
+
+fn has_volume(pass: &Pass<'_>, secret: &ObjectMeta) -> bool {
+    claims(pass).any(|claim| has_owner(secret, &claim))
+}
+
+fn has_owner(secret: &ObjectMeta, owner: &OwnerReference) -> bool {
+    owners(secret).iter().any(|it| it.uid == owner.uid)
+}
+
+fn owners(secret: &ObjectMeta) -> &[OwnerReference] {
+    secret.owner_references.as_deref().unwrap_or_default()
+}

@@ -1,0 +1,284 @@
+//! Deletes the racks that left the spec, once the declared racks have their data.
+
+use dynomite_api::contract::Peer;
+use kube::ResourceExt;
+
+use crate::capabilities::repair::renewal::tell_dropped;
+use crate::plan::{Action, Pass, Step, delete_seen};
+use crate::ring::Node;
+use crate::spec::ObjectKind;
+use crate::turns::racks::is_leaving;
+use crate::wait::Wait;
+use crate::{reason, safety};
+
+/// Deletes at most one rack in a pass. Its volumes stay, so that a removal by mistake can be
+/// undone.
+pub(crate) fn retire(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    let Some(set) = pass.underway.leaving_racks().first() else {
+        services(pass, &mut step);
+        return step;
+    };
+    let name = set.name_any();
+    if set.metadata.deletion_timestamp.is_some() {
+        step.wait(Wait::PodsLeaving { pods: vec![name] });
+        return step;
+    }
+    if pass.is_moving() || pass.underway.moves_range() {
+        return step;
+    }
+    if let Err(refusal) = safety::may_do_without(pass.cluster, pass.ring) {
+        step.wait(Wait::RackStays { set: name, refusal });
+        return step;
+    }
+    if let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false) {
+        let why = "its rack is no longer in the spec";
+        step.act(action, why);
+        let message = format!("StatefulSet {name} is deleted: {why}; its volumes stay");
+        step.act(Action::normal(reason::RACK_RETIRED, message), why);
+        let of_set = |node: &&Node<'_>| pass.cluster.rack_name(&node.rack.name) == name;
+        for node in pass.ring.leaving.iter().filter(of_set) {
+            if let Some(behind) = pass.ring.sync.behind(&node.name) {
+                tell_dropped(pass, node, behind, &mut step);
+            }
+        }
+    }
+    step
+}
+
+/// The Services of racks that are gone.
+fn services(pass: &Pass<'_>, step: &mut Step) {
+    for service in pass.observed.services.values() {
+        let meta = &service.metadata;
+        if is_leaving(pass.cluster, meta) && meta.deletion_timestamp.is_none() {
+            let why = "its rack is no longer in the spec";
+            step.delete(ObjectKind::Service, meta, false, why);
+        }
+    }
+}
+
+/// The running nodes of leaving racks. They get all writes, because clients may still read from
+/// them.
+pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
+    let leaving = pass.ring.leaving.iter();
+    leaving
+        .filter_map(|node| Some(node.as_peer(pass.cluster, Some(node.address()?))))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::Source;
+
+    use crate::fake_cluster::{self, FakeCluster, Life};
+    use crate::wait::Wait;
+
+    #[test]
+    fn a_removed_rack_goes_when_the_others_are_whole() {
+        let mut world = FakeCluster::settled(3, 2);
+        world.kill("ring-a-0");
+        world.edit(|spec| {
+            spec.racks.pop();
+            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        });
+        let first = world.pass();
+        assert!(!first.actions.iter().any(|p| p.action.disrupts()));
+        assert!(world.observed.stateful_sets.contains_key("ring-c"));
+        world.settle();
+        assert!(!world.observed.stateful_sets.contains_key("ring-c"));
+        assert!(!world.observed.services.contains_key("ring-c"));
+        // Its volumes stay, and so do its tokens.
+        assert!(world.observed.claims.contains_key("data-ring-c-0"));
+        let record = &world.observed.config_maps["ring-tokens"].data;
+        assert!(record.as_ref().expect("data")["tokens.json"].contains("ring-c-1"));
+    }
+
+    /// Replaces all racks of a ring that holds keys.
+    fn replace_all(from: usize, to: &[&str]) -> FakeCluster {
+        let mut world = FakeCluster::settled(from, 1);
+        for life in world.lives.values_mut() {
+            life.keys = 8;
+        }
+        world.tick();
+        let racks = to.iter().map(|name| serde_json::json!({ "name": name }));
+        let racks: serde_json::Value = racks.collect();
+        world.edit(|spec| {
+            spec.racks = serde_json::from_value(racks).expect("racks");
+            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        });
+        world
+    }
+
+    #[test]
+    fn racks_that_replace_all_others_copy_them_first() {
+        for (from, to) in [
+            (1, &["z"][..]),
+            (3, &["z"][..]),
+            (3, &["x", "y", "z"][..]),
+            (3, &["a"][..]),
+        ] {
+            let mut world = replace_all(from, to);
+            for _ in 0..60 {
+                let stalled = world.waits().into_iter().find(Wait::stalls);
+                assert_eq!(stalled, None, "{from} racks replaced by {to:?}");
+                world.pass();
+            }
+            let nodes: Vec<_> = world.observed.pods.keys().cloned().collect();
+            let expected: Vec<_> = to.iter().map(|rack| format!("ring-{rack}-0")).collect();
+            assert_eq!(nodes, expected);
+            for node in &nodes {
+                assert_eq!(world.lives[node].keys, 8, "{node} of {from} to {to:?}");
+            }
+        }
+    }
+
+    /// Three racks shrink to rack `a`. The nodes have these writes of the coordinator `of`.
+    fn only_a(of: &str, has: [Source; 3]) -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
+        let incarnation = format!("{}-engine", world.pod_uid(of));
+        for (life, source) in world.lives.values_mut().zip(has) {
+            life.received = Some([(incarnation.clone(), source)].into_iter().collect());
+        }
+        world.tick();
+        world.edit(|spec| {
+            spec.racks.truncate(1);
+            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        });
+        world
+    }
+
+    fn source(last: u64, missing: &[(u64, u64)], closed_seconds: Option<u64>) -> Source {
+        Source {
+            last,
+            missing: missing.to_vec(),
+            closed_seconds,
+        }
+    }
+
+    #[test]
+    fn a_rack_that_stays_copies_what_it_missed_before_the_others_go() {
+        let whole = || source(20, &[], None);
+        let mut world = only_a("ring-b-0", [source(20, &[(4, 7)], None), whole(), whole()]);
+        world.settle();
+        assert_eq!(world.uids().len(), 1);
+        let received = world.lives["ring-a-0"].received.clone();
+        let received = received.expect("it numbers");
+        assert!(received.sources().values().all(|s| s.missing.is_empty()));
+    }
+
+    #[test]
+    fn racks_stay_while_nobody_knows_what_they_have() {
+        type Trouble = fn(&mut FakeCluster) -> &mut Vec<String>;
+        let troubles: [Trouble; 2] = [|world| &mut world.mute, |world| &mut world.starting];
+        for trouble in troubles {
+            let whole = || source(20, &[], None);
+            let mut world = only_a("ring-b-0", [source(20, &[(4, 7)], None), whole(), whole()]);
+            let unknown = ["ring-b-0", "ring-c-0"].map(str::to_owned);
+            trouble(&mut world).extend(unknown);
+            world.tick();
+            for _ in 0..10 {
+                world.pass();
+            }
+            assert_eq!(world.uids().len(), 3);
+            let waits = world.waits();
+            let stays = waits.iter().find(|w| w.reason() == "OtherNodeUnknown");
+            let message = stays.expect("it is told").message();
+            assert!(message.ends_with("bring it back"), "{message}");
+            trouble(&mut world).clear();
+            world.settle();
+            assert_eq!(world.uids().len(), 1);
+            let received = world.lives["ring-a-0"].received.clone();
+            let received = received.expect("it numbers");
+            assert!(received.sources().values().all(|s| s.missing.is_empty()));
+        }
+    }
+
+    #[test]
+    fn racks_stay_while_a_partition_lasts() {
+        let has = || source(20, &[], None);
+        let mut world = only_a("ring-b-0", [source(9, &[], Some(8)), has(), has()]);
+        for _ in 0..10 {
+            world.pass();
+        }
+        assert_eq!(world.uids().len(), 3);
+        assert!(world.reasons().contains(&"OtherNodeCutOff"));
+    }
+
+    #[test]
+    fn an_event_reports_writes_that_only_a_retired_rack_had() {
+        let has = |gap| source(20, &[(gap, gap)], None);
+        let mut world = only_a("ring-b-0", [has(2), has(2), has(9)]);
+        let mut told = Vec::new();
+        for _ in 0..10 {
+            told.extend(fake_cluster::summary(&world.pass()));
+        }
+        assert_eq!(world.uids().len(), 1);
+        assert!(told.iter().any(|line| line == "Retire Event WritesDropped"));
+    }
+
+    #[test]
+    fn a_rack_stays_until_the_others_have_its_data_in_their_files() {
+        let mut world = replace_all(3, &["z"]);
+        world.unwritten.push("ring-z-0".to_owned());
+        for _ in 0..20 {
+            world.pass();
+        }
+        assert!(world.lives["ring-z-0"].proof.is_some());
+        assert_eq!(world.uids().len(), 4);
+        assert!(
+            world.reasons().contains(&"NotOnDisk"),
+            "{:?}",
+            world.reasons()
+        );
+        // The store loads its old, empty files.
+        world.crash_store("ring-z-0");
+        world.pass();
+        world.unwritten.clear();
+        world.settle();
+        assert_eq!(world.uids().len(), 1);
+        assert_eq!(world.lives["ring-z-0"].keys, 8);
+    }
+
+    #[test]
+    fn nodes_that_leave_know_those_that_come() {
+        let mut world = replace_all(3, &["z"]);
+        let before = world.lives["ring-a-0"].desired.clone();
+        world.slow.push("ring-z-0".to_owned());
+        for _ in 0..4 {
+            world.pass();
+        }
+        let life = &world.lives["ring-a-0"];
+        assert_ne!(life.desired, before);
+        let racks = |life: &Life| {
+            let peers = &life.desired.as_ref().expect("it has one").peers;
+            peers.iter().map(|p| p.rack.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(racks(life), ["b", "c", "z"]);
+    }
+
+    #[test]
+    fn until_it_is_gone_its_nodes_are_peers() {
+        let mut world = FakeCluster::settled(3, 1);
+        world.mute.push("ring-a-0".to_owned());
+        world.tick();
+        world.edit(|spec| {
+            spec.racks.pop();
+            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        });
+        world.pass();
+        world.pass();
+        let desired = world.lives["ring-b-0"]
+            .desired
+            .as_ref()
+            .expect("it has one");
+        assert_eq!(desired.cluster_generation, 2);
+        assert!(desired.peers.iter().any(|peer| peer.rack == "c"));
+        world.mute.clear();
+        world.settle();
+        let desired = world.lives["ring-b-0"]
+            .desired
+            .as_ref()
+            .expect("it has one");
+        assert!(!desired.peers.iter().any(|peer| peer.rack == "c"));
+    }
+}

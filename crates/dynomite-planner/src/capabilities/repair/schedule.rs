@@ -1,0 +1,399 @@
+//! Schedules the key-by-key comparison of a token's replicas.
+//!
+//! ```text
+//!  due: a replica is another incarnation, the interval has passed, or the last round left something
+//!    --nothing moves, all ready and in sync--> ordered (one token at a time) --finished--> withdrawn
+//! ```
+//!
+//! The round numbers come from the nodes' reports, so a restarted operator continues the current
+//! round.
+//!
+//! If no replica of a token has all writes, the token is compared before any of its nodes is
+//! renewed. A copy would lose the writes that the donor lacks.
+//!
+//! ```text
+//!  scattered writes --all of the token ready--> ordered --ended well, nothing missed since--> renewal
+//!                        ^                         |
+//!                        `--broken off, or left----+--ATTEMPTS came to nothing--> renewal, with a loss
+//! ```
+
+use std::collections::BTreeSet;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{CompareOrder, CompareReport, CompareRound, CompareTally, Donor};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::helpers::digest;
+use crate::plan::{NextComparison, Round};
+use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
+use crate::turns::Underway;
+
+/// How long the replicas of a token must run without a restart before they are compared.
+const CALM: SignedDuration = SignedDuration::from_secs(60);
+
+/// When a comparison that was broken off is tried again.
+pub(super) const AGAIN: SignedDuration = SignedDuration::from_mins(5);
+
+/// Reasons with which a change of the ring ends a round early. The round is retried, and other
+/// steps report the cause.
+const PASSING: [&str; 3] = ["Withdrawn", "ReplicaAway", "StoreAway"];
+
+/// How many comparisons may fail before a renewal. After that, nodes copy an incomplete replica
+/// rather than stay behind for ever.
+const ATTEMPTS: u32 = 6;
+
+/// The replicas of a token that can be compared, in the order in which their
+/// values count; the first leads.
+pub(super) struct Replicas<'r, 'a> {
+    pub(crate) token: Token,
+    pub(crate) nodes: Vec<&'r Node<'a>>,
+    pub(super) said: Vec<&'r CompareReport>,
+    /// A digest of the scattered writes, if they are the reason for the comparison.
+    pub(super) scattered: Option<String>,
+}
+
+pub(crate) fn next(
+    cluster: &Cluster,
+    underway: &Underway<'_>,
+    ring: &Ring<'_>,
+    now: Timestamp,
+) -> NextComparison {
+    if !is_quiet(cluster, underway, ring) {
+        return before_renewal(cluster, underway, ring, now);
+    }
+    let tokens = ring.tokens.by_ordinal.iter();
+    let all: Vec<Replicas<'_, '_>> = tokens.filter_map(|token| replicas(ring, *token)).collect();
+    choose(cluster, &all, now)
+}
+
+/// The running round, or else the round that is due first.
+pub(super) fn choose(
+    cluster: &Cluster,
+    all: &[Replicas<'_, '_>],
+    now: Timestamp,
+) -> NextComparison {
+    if let Some((of, number)) = all.iter().find_map(|of| Some((of, of.under_way()?))) {
+        return of.round(number);
+    }
+    let interval = SignedDuration::from_secs(i64::from(cluster.spec.compare.interval_seconds));
+    let due = all.iter().map(|of| (of.due(interval), of));
+    let Some((due, of)) = due.min_by_key(|(due, _)| *due) else {
+        return NextComparison::default();
+    };
+    if due > now {
+        return NextComparison {
+            due: Some(due),
+            ..NextComparison::default()
+        };
+    }
+    let led = of
+        .said
+        .iter()
+        .filter_map(|said| Some(said.last.as_ref()?.round));
+    let after = led.max().unwrap_or(0).saturating_add(1);
+    // Continue a round that only some nodes have received.
+    let ordered = of.said.iter().filter_map(|said| said.ordered);
+    of.round(ordered.fold(after, u64::max))
+}
+
+/// Whether a comparison may go on: nobody copies, leaves, or is behind, and no
+/// backup is taken. All of these go before it.
+fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool {
+    let sync = &ring.sync;
+    cluster.spec.compare.enabled
+        && cluster.racks.len() > 1
+        && ring.served_since.is_some()
+        && ring.leaving.is_empty()
+        && ring.rescale.is_swept()
+        && ring.nodes.iter().all(Node::ready)
+        // Without the home, replicas stop at different entries, and no repair can be written.
+        && ring.nodes.iter().all(|it| !it.follows_home() || it.reaches_home())
+        && sync.all_behind().next().is_none()
+        && sync.all_cut_off().next().is_none()
+        && underway.snapshots().is_empty()
+        && underway.restore_at_nodes().is_none()
+}
+
+/// The replicas of a token, if all of them support comparisons. Leaving replicas are included:
+/// their data counts until the others have it.
+pub(super) fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Replicas<'r, 'a>> {
+    let nodes: Vec<&Node<'a>> = ring.holders(token).collect();
+    let said = nodes
+        .iter()
+        .map(|node| node.comparison())
+        .collect::<Option<_>>()?;
+    Some(Replicas {
+        token,
+        nodes,
+        said,
+        scattered: None,
+    })
+}
+
+impl Replicas<'_, '_> {
+    /// The round that the leader has received and not ended.
+    fn under_way(&self) -> Option<u64> {
+        let leader = self.said.first()?;
+        let ordered = leader.ordered?;
+        let ended = |last: &CompareRound| last.round == ordered && last.finished_at.is_some();
+        (!leader.last.as_ref().is_some_and(ended)).then_some(ordered)
+    }
+
+    fn round(&self, number: u64) -> NextComparison {
+        let round = Round {
+            token: self.token,
+            number,
+            basis: self.basis(),
+        };
+        NextComparison {
+            round: Some(round),
+            ..NextComparison::default()
+        }
+    }
+
+    pub(super) fn last(&self) -> Option<&CompareRound> {
+        self.said.first()?.last.as_ref()
+    }
+
+    /// Identifies the replicas' incarnations, or, before a renewal, the scattered writes and the
+    /// attempt.
+    fn basis(&self) -> String {
+        if let Some(scattered) = &self.scattered {
+            return format!("{scattered} {}", self.attempt());
+        }
+        let of = self.nodes.iter().map(|node| {
+            (
+                node.pod_uid(),
+                node.heard().and_then(|report| report.proof.since),
+                node.engine().map(|engine| engine.incarnation.as_str()),
+                node.store().map(|store| store.run_id.as_str()),
+            )
+        });
+        digest(&of.collect::<Vec<_>>())
+    }
+
+    /// When the last of the replicas started or got its proof.
+    fn settled(&self) -> Timestamp {
+        let since = self.nodes.iter().filter_map(|node| {
+            let report = node.heard()?;
+            let engine = report.engine.as_ref().and_then(|engine| {
+                let up = SignedDuration::from_secs(i64::try_from(engine.uptime_seconds).ok()?);
+                report.at.checked_sub(up).ok()
+            });
+            report.proof.since.max(engine)
+        });
+        since.max().unwrap_or(Timestamp::UNIX_EPOCH)
+    }
+
+    fn due(&self, interval: SignedDuration) -> Timestamp {
+        if self.scattered.is_some() {
+            return self.due_before_renewal(interval);
+        }
+        let calm = interval.min(CALM);
+        let settled = after(self.settled(), calm);
+        let Some(last) = self.last() else {
+            return settled;
+        };
+        let ended = last.finished_at.unwrap_or(last.started_at);
+        let found = &last.found;
+        let pause = if last.broken.is_some() {
+            interval.min(AGAIN)
+        } else if found.more || (found.left > 0 && found.repaired > 0) {
+            calm
+        } else {
+            interval
+        };
+        let next = after(ended, pause);
+        if last.basis == self.basis() {
+            next
+        } else {
+            next.min(settled.max(after(ended, calm)))
+        }
+    }
+
+    /// Whether the replicas can be compared although nodes are behind: all serve and take writes,
+    /// and there is no partition, backup or restore.
+    fn are_at_rest(&self, underway: &Underway<'_>, ring: &Ring<'_>) -> bool {
+        let mut nodes = self.nodes.iter();
+        nodes.all(|node| node.ready() && !node.refuses_writes())
+            && ring.sync.all_cut_off().next().is_none()
+            && !underway.snapshots().contains(&self.token)
+            && underway.restore_at_nodes().is_none()
+    }
+
+    /// Whether a renewal may start: a comparison completed after the last missed write, or too many
+    /// attempts failed.
+    fn have_gone_first(&self) -> bool {
+        let last = self.last().filter(|last| is_whole(last));
+        let compared = last.and_then(attempt).map(|(scattered, _)| scattered);
+        let level = compared.is_some() && compared == self.scattered.as_deref();
+        level || self.attempt() > ATTEMPTS
+    }
+
+    /// The number of the next attempt before a renewal. The leader reports the count with its last
+    /// round, so the count survives a restart of the operator.
+    pub(super) fn attempt(&self) -> u32 {
+        let last = self.last();
+        let Some((last, (_, count))) = last.and_then(|last| Some((last, attempt(last)?))) else {
+            return 1;
+        };
+        // A round that reached its repair limit continues, and is no failed attempt.
+        let goes_on = last.broken.is_none() && last.found.more && last.found.repaired > 0;
+        let counts = last.finished_at.is_some() && !goes_on;
+        count.saturating_add(u32::from(counts))
+    }
+
+    /// When a round before a renewal is due: at once, or after a pause if the last round failed.
+    fn due_before_renewal(&self, interval: SignedDuration) -> Timestamp {
+        let Some(last) = self.last().filter(|last| attempt(last).is_some()) else {
+            return Timestamp::UNIX_EPOCH;
+        };
+        let pause = if last.broken.is_some() {
+            interval.min(AGAIN)
+        } else if last.found.more {
+            SignedDuration::ZERO
+        } else {
+            interval.min(CALM)
+        };
+        after(last.finished_at.unwrap_or(last.started_at), pause)
+    }
+}
+
+pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
+    at.checked_add(pause).unwrap_or(Timestamp::MAX)
+}
+
+/// The comparison order for a node.
+pub(crate) fn order(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    next: &NextComparison,
+    node: &Node<'_>,
+) -> Option<CompareOrder> {
+    let round = next.round.as_ref().filter(|r| r.token == node.token)?;
+    let replicas: Vec<Donor> = ring.holders(node.token).map(Node::as_donor).collect();
+    Some(CompareOrder {
+        pod_uid: node.pod_uid().to_owned(),
+        round: round.number,
+        basis: round.basis.clone(),
+        leader: replicas.first()?.name.clone(),
+        replicas,
+        repair: cluster.spec.compare.repair,
+        merge: None,
+    })
+}
+
+/// The last comparison that a node has led to its end.
+pub(crate) fn ended<'n>(node: &'n Node<'_>) -> Option<&'n CompareRound> {
+    let last = node.comparison()?.last.as_ref()?;
+    last.finished_at.is_some().then_some(last)
+}
+
+pub(crate) fn differing_keys(node: &Node<'_>) -> u64 {
+    node.comparison().map_or(0, |said| said.left)
+}
+
+pub(crate) fn failed<'n>(node: &'n Node<'_>) -> Option<&'n str> {
+    let broken = ended(node)?.broken.as_ref()?;
+    (!PASSING.contains(&broken.reason.as_str())).then_some(&broken.message)
+}
+
+/// Schedules comparisons for tokens with scattered writes. Their nodes stay behind until the
+/// comparison has ended, so it waits only for the state of its own token.
+fn before_renewal(
+    cluster: &Cluster,
+    underway: &Underway<'_>,
+    ring: &Ring<'_>,
+    now: Timestamp,
+) -> NextComparison {
+    let compare = &cluster.spec.compare;
+    if !compare.enabled || !compare.repair || ring.served_since.is_none() {
+        return NextComparison::default();
+    }
+    let knows_none = |node: &Node<'_>| node.report.is_ok() && node.comparison().is_none();
+    let mut first = BTreeSet::new();
+    let mut all = Vec::new();
+    for token in &ring.tokens.by_ordinal {
+        let Some(scattered) = scattered(ring, *token) else {
+            continue;
+        };
+        if ring.holders(*token).any(knows_none) {
+            continue;
+        }
+        let of = replicas(ring, *token).map(|of| Replicas {
+            scattered: Some(scattered),
+            ..of
+        });
+        if of.as_ref().is_some_and(Replicas::have_gone_first) {
+            continue;
+        }
+        first.insert(*token);
+        all.extend(of.filter(|of| of.are_at_rest(underway, ring)));
+    }
+    NextComparison {
+        first,
+        ..choose(cluster, &all, now)
+    }
+}
+
+/// A digest of a token's scattered writes, if any. Another missed write changes the digest; a
+/// renewal does not.
+fn scattered(ring: &Ring<'_>, token: Token) -> Option<String> {
+    let found = ring.sync.scattered(token)?;
+    let reference = ring.holders(token).find(|it| it.name == found.reference)?;
+    let since = reference.heard()?.proof.since;
+    Some(digest(&(&found.reference, since, found.lacks)))
+}
+
+/// The scattered writes and the attempt of a round before a renewal; `None` for any other round.
+fn attempt(round: &CompareRound) -> Option<(&str, u32)> {
+    let (scattered, attempt) = round.basis.split_once(' ')?;
+    Some((scattered, attempt.parse().ok()?))
+}
+
+/// Whether a round has seen all keys, and left none different.
+fn is_whole(round: &CompareRound) -> bool {
+    let found = &round.found;
+    round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
+}
+
+/// Whether a comparison of the token completed after the last missed write. Then a copy loses
+/// nothing that a majority had.
+pub(crate) fn has_gone_first(ring: &Ring<'_>, token: Token) -> bool {
+    let leader = ring.holders(token).next();
+    let last = leader.and_then(ended);
+    let compared = last.filter(|last| is_whole(last)).and_then(attempt);
+    compared.is_some_and(|(of, _)| scattered(ring, token).is_none_or(|now| now == of))
+}
+
+/// The end of a sentence on the keys that the last comparisons have skipped, if any.
+pub(crate) fn skipped_keys(ring: &Ring<'_>) -> Option<String> {
+    let sum = |count: fn(&CompareTally) -> u64| {
+        let rounds = ring.nodes.iter().filter_map(ended);
+        rounds
+            .map(|it| count(&it.found))
+            .fold(0, u64::saturating_add)
+    };
+    let (skipped, compared) = (sum(|it| it.skipped), sum(|it| it.compared));
+    let (changing, unreadable) = (sum(|it| it.changing), sum(|it| it.unreadable));
+    let others = skipped.saturating_sub(changing).saturating_sub(unreadable);
+    let causes = [
+        (changing, "being written"),
+        (
+            unreadable,
+            "with a long name, huge elements or an unreadable type",
+        ),
+        (
+            others,
+            "about to expire, or beyond the limits of an earlier sidecar",
+        ),
+    ];
+    let causes = causes.iter().filter(|(keys, _)| *keys > 0);
+    let causes: Vec<_> = causes
+        .map(|(keys, cause)| format!("{keys} {cause}"))
+        .collect();
+    let causes = causes.join("; ");
+    (skipped > 0)
+        .then(|| format!("; the last comparison skipped {skipped} of {compared} keys ({causes})"))
+}

@@ -1,0 +1,146 @@
+//! The causes of a replacement: a machine or volume that is lost for good, or the annotation
+//! `dynomite.io/replace`. A node that is only silent is not replaced: after a while a person is
+//! asked.
+
+use dynomite_api::annotations::ANNOTATION_REPLACE;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
+
+use crate::helpers::kubectl;
+use crate::observed::{KubernetesNode, pod_status};
+use crate::plan::{Pass, Step};
+use crate::ring::Node;
+use crate::safety::{self, Cause};
+use crate::turns::replacements;
+use crate::wait::Wait;
+
+/// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
+/// nodes may lag. Also how long a deleted pod may be overdue.
+pub(super) const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
+
+/// How long a node may be silent before a person is asked.
+pub(super) const SILENCE: SignedDuration = SignedDuration::from_mins(5);
+
+/// The Kubernetes node a pod ran on, if that is gone for good and nobody hears the pod.
+pub(super) fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
+    let pod = node.pod?;
+    let host = pod_status::host(pod)?;
+    let nodes = pass.observed.kubernetes_nodes.known()?;
+    if nodes.get(host).is_some_and(|seen| !seen.out_of_service) {
+        return None;
+    }
+    let age = age(pod, pass.now).unwrap_or_default();
+    let unheard = node.report.is_err() && !node.pod_ready();
+    (unheard && age >= HOST_GRACE).then(|| host.clone())
+}
+
+fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
+    let created = pod.metadata.creation_timestamp.as_ref()?.0;
+    Some(now.duration_since(created))
+}
+
+/// How a node's volume was lost, if it was.
+fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
+    let claim = node.claim?;
+    if claim.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    if pod_status::claim_phase(claim) == Some("Lost") {
+        return Some("its persistent volume is gone".to_owned());
+    }
+    let name = claim.metadata.name.as_ref()?;
+    let volume = pass.observed.volumes.get(name)?.known()?;
+    let nodes = pass.observed.kubernetes_nodes.known()?;
+    let reaches = |seen: &KubernetesNode| {
+        let mut hosts = volume.hosts.iter();
+        !seen.out_of_service
+            && hosts.any(|(label, value)| seen.host_labels.get(label) == Some(value))
+    };
+    let (_, host) = volume.hosts.first()?;
+    let lost = !nodes.is_empty() && !nodes.values().any(reaches);
+    lost.then(|| format!("its volume is on Kubernetes node {host}, which is gone"))
+}
+
+/// Whether a pod that is not scheduled waits for a claim that no controller will create, or
+/// whether a pod runs on a claim that is being deleted.
+fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
+    if !pass.cluster.has_volumes() {
+        return false;
+    }
+    if let Some(claim) = node.claim {
+        return claim.metadata.deletion_timestamp.is_some();
+    }
+    pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
+}
+
+pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
+    let request = replacements::request(node);
+    if request == Some(true) {
+        return Some(Cause::Asked { forced: true });
+    }
+    if let Some(how) = volume_loss(pass, node) {
+        return Some(Cause::VolumeLost { how });
+    }
+    if let Some(host) = lost_host(pass, node) {
+        return Some(Cause::HostGone { host });
+    }
+    if request.is_some() {
+        return Some(Cause::Asked { forced: false });
+    }
+    let pod = node.pod.filter(|_| !node.terminating())?;
+    claim_is_gone(pass, node, pod).then_some(Cause::ClaimGone)
+}
+
+/// The command by which a person has a node replaced.
+pub(super) fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
+    let value = format!(
+        "{}{}",
+        node.pod_uid(),
+        if forced { replacements::FORCE } else { "" }
+    );
+    let namespace = &pass.cluster.id.namespace;
+    kubectl::annotate("pod", &node.name, namespace, ANNOTATION_REPLACE, &value)
+}
+
+pub(super) fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
+    let Some(pod) = node.pod.filter(|_| node.report.is_err()) else {
+        return;
+    };
+    let host = pod_status::host(pod).cloned();
+    let (Some(host), Some(since)) = (host, not_ready_since(pod)) else {
+        return;
+    };
+    match since.checked_add(SILENCE) {
+        Ok(at) if at <= pass.now => step.wait(Wait::Silent {
+            node: node.name.clone(),
+            host,
+            command: if pass.ring.is_leaving(node) {
+                safety::do_without(pass.cluster, node)
+            } else {
+                command(pass, node, false)
+            },
+        }),
+        Ok(at) => step.wake(at),
+        Err(_) => {}
+    }
+}
+
+/// Whether a replica of a node is not ready, but may become ready without a loss.
+pub(super) fn replica_may_return(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    let stays_silent = |peer: &Node<'_>| {
+        let since = peer.pod.and_then(not_ready_since);
+        peer.report.is_err() && since.is_some_and(|since| pass.now.duration_since(since) >= SILENCE)
+    };
+    let is_lost = |peer: &Node<'_>| match cause(pass, peer) {
+        Some(Cause::HostGone { .. }) => !pass.cluster.has_volumes(),
+        Some(_) => true,
+        None => peer.store_is_broken() || stays_silent(peer),
+    };
+    let mut peers = pass.ring.replicas(node.token);
+    peers.any(|peer| peer.name != node.name && !peer.ready() && !is_lost(peer))
+}
+
+fn not_ready_since(pod: &Pod) -> Option<Timestamp> {
+    let ready = pod_status::condition(pod, "Ready").filter(|it| it.status != "True")?;
+    Some(ready.last_transition_time.as_ref()?.0)
+}

@@ -1,0 +1,119 @@
+//! Estimates whether the data fits into the stores and volumes of another size.
+//!
+//! It assumes that a group's data is spread evenly over its range. If that is wrong and a target
+//! fills up, the move is abandoned.
+
+use std::collections::BTreeMap;
+
+use dynomite_protocol::ring_map::Owners;
+use dynomite_protocol::token::Token;
+
+use super::goal::route;
+use crate::helpers::quantity;
+use crate::observed::pod_status;
+use crate::observed::trial::Obstacle;
+use crate::plan::Pass;
+use crate::ring::rescale::pieces::cut;
+use crate::ring::write_order;
+
+/// The part of `maxmemory` that the data may fill afterwards. The alert for full stores fires above it.
+const FILL_PERCENT: u64 = 90;
+/// A store keeps its old file until it has written the new file.
+const COPIES_ON_VOLUME: u64 = 2;
+
+pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Option<Obstacle> {
+    let Pass { cluster, ring, .. } = pass;
+    let used = |group: Token| {
+        ring.replicas(dynomite_api::Token(group.0))
+            .filter_map(|node| Some(node.store()?.used_memory_bytes))
+            .max()
+            .unwrap_or(0)
+    };
+    let used: BTreeMap<_, _> = present
+        .list()
+        .iter()
+        .map(|it| (it.group, used(it.group)))
+        .collect();
+    // On the way, a group may hold more than at the end.
+    let data = route(present, goal)
+        .map(|it| largest_share(present, &it, &used))
+        .max()?;
+    // A full ring must be able to grow.
+    if used.values().any(|it| *it >= data) {
+        return None;
+    }
+    let mut staying = ring
+        .nodes
+        .iter()
+        .filter(|node| goal.token_of(Token(node.token.0)).is_some());
+    staying.find_map(|node| {
+        let holds = format!(
+            "a node would hold about {} of data and buffers",
+            rounded(data)
+        );
+        let memory = node.store()?.max_memory_bytes;
+        let needed = data.saturating_mul(100) / FILL_PERCENT;
+        if memory != 0 && needed > memory {
+            let limit =
+                needed.saturating_mul(100) / u64::from(cluster.spec.store.memory_percent.max(1));
+            return Some(Obstacle::new(
+                format!(
+                    "{holds}, which is over {FILL_PERCENT} % of the maxmemory of node {}, {}Mi",
+                    node.name,
+                    memory >> 20
+                ),
+                format!(
+                    "Raise spec.store.resources.limits.memory to {}, or delete keys",
+                    rounded(limit)
+                ),
+            ));
+        }
+        let claim = node.claim.filter(|_| cluster.persistent())?;
+        let volume = &pod_status::claim_size(claim)?.0;
+        let backlog = write_order::desired_log(cluster, ring, node)
+            .backlog_bytes
+            .unwrap_or(0);
+        let needed = data
+            .saturating_mul(COPIES_ON_VOLUME)
+            .saturating_add(backlog);
+        (needed > quantity::bytes(volume)?).then(|| {
+            Obstacle::new(
+                format!(
+                    "{holds}, and need {} for its files, but the volume of node {} has {volume}",
+                    rounded(needed),
+                    node.name
+                ),
+                "Raise spec.storage.size, or delete keys",
+            )
+        })
+    })
+}
+
+/// The bytes of the fullest group of `later`, given the bytes that each present group has.
+fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, u64>) -> u64 {
+    let widths: BTreeMap<_, _> = cut(present, present)
+        .iter()
+        .map(|it| (it.from, it.width))
+        .collect();
+    let mut shares = BTreeMap::<Token, u128>::new();
+    for piece in cut(present, later) {
+        *shares.entry(piece.to).or_default() += u128::from(used[&piece.from])
+            * u128::from(piece.width)
+            / u128::from(widths[&piece.from]);
+    }
+    shares
+        .into_values()
+        .max()
+        .map_or(0, |it| it.try_into().unwrap_or(u64::MAX))
+}
+
+/// Rounds up to two digits, so that a message does not change with every write.
+fn rounded(bytes: u64) -> String {
+    let (amount, unit) = if bytes < 10 << 30 {
+        (bytes.div_ceil(1 << 20), "Mi")
+    } else {
+        (bytes.div_ceil(1 << 30), "Gi")
+    };
+    let step = 10_u64.pow(amount.max(10).ilog10() - 1);
+    format!("{}{unit}", amount.next_multiple_of(step))
+}

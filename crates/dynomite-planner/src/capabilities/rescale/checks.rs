@@ -1,0 +1,220 @@
+//! The checks before a change of size begins. A refusal leaves the ring as it is.
+//!
+//! ```text
+//! can this ring move keys? -> do all nodes answer? -> consent -> memory, volumes -> quota, placement
+//! ```
+//!
+//! The last two are estimates, so a person can skip them.
+
+use dynomite_api::contract::NodeDesired;
+use dynomite_api::crd::WriteOrder;
+use dynomite_protocol::ring_map::Owners;
+use dynomite_protocol::store::Ability;
+use jiff::SignedDuration;
+
+use super::capacity;
+use super::readiness::facts;
+use crate::helpers::{digest, quantity};
+use crate::observed::trial::{Growth, Obstacle};
+use crate::plan::{Action, Pass, Step};
+use crate::ring::rescale::hint_at_keys;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+use crate::{objects, reason};
+
+/// How long the result of a trial holds. Other pods take and free room meanwhile.
+const TRIAL_HOLDS: SignedDuration = SignedDuration::from_secs(30);
+const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the new size from it";
+
+/// Whether the ring may set out for `goal`. If not, the step says why.
+pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mut Step) -> bool {
+    let notice = unsupported(pass)
+        .map(|it| refusal(pass, reason::RESCALE_UNSUPPORTED, &it))
+        .or_else(|| unknown_node(pass))
+        .or_else(|| request_for_consent(pass, present, goal))
+        .or_else(|| lack_of_room(pass, present, goal, step));
+    notice.map(|it| step.wait(it)).is_none()
+}
+
+fn refusal(pass: &Pass<'_>, reason: &'static str, Obstacle { why, remedy }: &Obstacle) -> Notice {
+    let nodes = pass.cluster.spec.nodes_per_rack;
+    Notice::asks_person(
+        reason,
+        format!("the change to nodesPerRack {nodes} does not begin: {why}. {remedy}"),
+    )
+}
+
+pub(super) fn refusal_of_follower(pass: &Pass<'_>) -> Notice {
+    let obstacle = unsupported(pass).unwrap_or_else(|| linked(pass.cluster));
+    refusal(pass, reason::RESCALE_UNSUPPORTED, &obstacle)
+}
+
+fn linked(cluster: &Cluster) -> Obstacle {
+    Obstacle::new(
+        format!(
+            "the ring has a home, and must keep the same ring map as {}",
+            cluster.remote_list()
+        ),
+        "Set nodesPerRack back. To grow, detach the following rings, scale the home, and join them again, as docs/guides/datacenters.md shows",
+    )
+}
+
+fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
+    let spec = &pass.cluster.spec;
+    if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
+        let remedy = "Set nodesPerRack back. Give the nodes more room, or create a second ring";
+        return Some(Obstacle::new(missing.to_string(), remedy));
+    }
+    if spec.home.is_some() && !spec.remote_datacenters.is_empty() {
+        return Some(linked(pass.cluster));
+    }
+    if spec.consistency.order == Some(WriteOrder::Classical) {
+        let why = "a classical ring has no leaders that could move keys";
+        return Some(Obstacle::new(
+            why,
+            format!("Set spec.consistency.order to One. Or {BY_BACKUP}"),
+        ));
+    }
+    pass.ring.all().find_map(|node| {
+        let name = &node.name;
+        if !node.heard()?.has_feature(NodeDesired::FEATURE_RESCALE) {
+            let why = format!("the sidecar of node {name} is too old to move keys");
+            return Some(Obstacle::new(why, "Upgrade the ring's pods to the operator's image, as docs/guides/upgrade.md shows"));
+        }
+        (node.engine().is_some() && facts(node).is_none()).then(|| Obstacle::new(
+            format!("node {name} runs Netflix's engine or an outdated engine, which cannot move keys"),
+            format!("Run the engine of the operator's image by removing spec.dynomite.image. Or {BY_BACKUP}"),
+        ))
+    })
+}
+
+/// Nodes without a range do not count, so that a ring whose new pods never start can go back.
+fn unknown_node(pass: &Pass<'_>) -> Option<Notice> {
+    let node = pass.ring.nodes.iter().find(|node| {
+        let is_known = node.proven() && node.engine().is_some() && node.store().is_some();
+        pass.ring.rescale.token_of(node.token).is_some() && !is_known
+    })?;
+    let message = format!(
+        "the change of size is checked when node {} serves",
+        node.name
+    );
+    Some(Notice::waits(reason::CHECKING_SIZE, message))
+}
+
+/// A count of zero needs consent too: it misses rare jobs, and keys that a script does not declare.
+fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Option<Notice> {
+    let Cluster { id, spec, .. } = pass.cluster;
+    let has_consent = spec
+        .rescale
+        .as_ref()
+        .is_some_and(|it| it.allow_separate_keys);
+    if has_consent || present.list().len() > 1 || goal.list().len() == 1 {
+        return None;
+    }
+    let separable = || pass.ring.all().filter_map(facts).map(|it| &it.separable);
+    let count = match separable().map(|it| it.count).fold(0, u64::saturating_add) {
+        count @ ..100 => count.to_string(),
+        // An exact count would rewrite the status in every pass.
+        count => format!("at least {}", count - count % 10_u64.pow(count.ilog10())),
+    };
+    let rule = match &pass.ring.tokens.hash_tag {
+        Some(tag) => format!("unless their keys share a hash tag in {tag}"),
+        None => "if they have several keys. This ring has no hash tag that could keep keys together; only a new ring from a backup can get one".to_owned(),
+    };
+    let why = format!(
+        "on several nodes, transactions, scripts and commands such as RENAME can fail with CROSSSLOT {rule}. \
+         The engines have counted {count} such requests since they started, but cannot count keys that a script does not declare"
+    );
+    let example = separable().find(|it| it.count > 0).map(|it| {
+        format!(
+            " One of the requests was {}, and {}.",
+            it.example,
+            hint_at_keys(pass.cluster)
+        )
+    });
+    let remedy = format!(
+        r#"To go on, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
+        id.name,
+        id.namespace,
+        example.unwrap_or_default()
+    );
+    Some(refusal(
+        pass,
+        reason::KEYS_WOULD_SEPARATE,
+        &Obstacle { why, remedy },
+    ))
+}
+
+fn lack_of_room(
+    pass: &Pass<'_>,
+    present: &Owners,
+    goal: &Owners,
+    step: &mut Step,
+) -> Option<Notice> {
+    if pass.cluster.skips_checks() {
+        return None;
+    }
+    let refuse = |Obstacle { why, remedy }| {
+        let remedy = format!(
+            "{remedy}. To begin anyway, although a full store with an eviction policy loses keys: {}",
+            pass.cluster.skip_checks_command()
+        );
+        refusal(pass, reason::SIZE_DOES_NOT_FIT, &Obstacle { why, remedy })
+    };
+    if let Some(obstacle) = capacity::obstacle(pass, present, goal) {
+        return Some(refuse(obstacle));
+    }
+    let replies = &pass.observed.replies;
+    let growth = growth(pass, goal).filter(|_| replies.trials.is_some())?;
+    let last = replies
+        .growth
+        .as_ref()
+        .filter(|it| it.tried == digest(&growth));
+    let refused = last.and_then(|it| it.obstacle.clone()).map(refuse);
+    let expiry = last.and_then(|it| it.at.checked_add(TRIAL_HOLDS).ok());
+    if let Some(expiry) = expiry.filter(|it| *it > pass.now) {
+        step.wake(expiry);
+        return refused;
+    }
+    step.act(
+        Action::TryGrowth(Box::new(growth)),
+        "the ring grows only if all of them fit",
+    );
+    step.poll(pass.now);
+    let message =
+        "the new pods are tried against quotas, policies and the room on Kubernetes nodes";
+    refused.or_else(|| Some(Notice::waits(reason::CHECKING_SIZE, message.to_owned())))
+}
+
+/// `None` if the goal needs no new pods.
+fn growth(pass: &Pass<'_>, goal: &Owners) -> Option<Growth> {
+    let Pass {
+        cluster,
+        ring,
+        observed,
+        ..
+    } = pass;
+    let ordinals = ring.tokens.by_ordinal.len()..goal.list().len();
+    let first_nodes = || ring.nodes.iter().filter(|node| node.ordinal == 0);
+    let new_nodes = cluster
+        .racks
+        .iter()
+        .flat_map(|rack| ordinals.clone().map(|it| cluster.node_name(&rack.name, it)));
+    let needs_claim = |node: &String| {
+        cluster.has_volumes() && !observed.claims.contains_key(&Cluster::claim_name(node))
+    };
+    (!ordinals.is_empty()).then(|| Growth {
+        pods: first_nodes()
+            .filter_map(|node| objects::additional_pod(node.set?, ordinals.start))
+            .collect(),
+        claims: new_nodes.filter(needs_claim).count(),
+        claim_bytes: quantity::bytes(&cluster.storage.size.0).unwrap_or(0),
+        // A claim also names the default class, which the spec leaves out.
+        storage_class: first_nodes()
+            .find_map(|node| node.claim?.spec.as_ref()?.storage_class_name.clone()),
+        ordinals: ordinals.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,37 @@
+//! Keeps an engine that may know no ring map away from a rescaled ring.
+
+use crate::objects::Images;
+use crate::plan::{Pass, Step};
+use crate::reason;
+use crate::ring::Node;
+use crate::spec::DeclaredRack;
+use crate::wait::Notice;
+
+/// Whether a rack may get the engine of the spec: the sidecar's own, an engine that the ring has
+/// already, or an engine that a person vouches for. If not, the step says why.
+pub(crate) fn accepts_engine(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
+    let cluster = pass.cluster;
+    if pass.ring.tokens.groups.is_none() || cluster.skips_checks() {
+        return true;
+    }
+    let images = Images::of_rack(cluster, pass.observed, &rack.name);
+    let image = cluster
+        .spec
+        .dynomite
+        .image
+        .as_ref()
+        .unwrap_or(&images.engine);
+    let templates = pass.ring.all().filter_map(Node::template);
+    let mut engines = templates
+        .flat_map(|it| &it.containers)
+        .filter(|it| it.name == "dynomite");
+    if *image == images.sidecar || engines.any(|it| it.image.as_ref() == Some(image)) {
+        return true;
+    }
+    let message = format!(
+        "the ring has changed its size, and an engine that knows no ring map would look for keys on the wrong nodes. Set spec.dynomite.image back. If the engine of {image} is at least as new as the operator: `{}`",
+        cluster.skip_checks_command()
+    );
+    step.wait_once(Notice::waits(reason::IMAGES_NOT_CHECKED, message).into());
+    false
+}

@@ -1,0 +1,177 @@
+//! What must hold before a change of size goes on, and how it takes turns with other work.
+//!
+//! Repairs and recovery never wait for a move. Comparisons and rolls wait for the current move, and go
+//! before the next. A backup and a handover exclude each other. A restore or the removal
+//! of a rack ends a copy. A roll of the store goes first even while it waits for a maintenance window.
+
+use dynomite_api::crd::BackupPhase;
+use dynomite_protocol::rescale::RescaleFacts;
+use dynomite_protocol::ring_map::RingMap;
+use jiff::SignedDuration;
+use kube::ResourceExt;
+
+use crate::plan::{Action, Pass, Planned};
+use crate::reason;
+use crate::ring::handover::{Gap, have_all};
+use crate::ring::rescale::{Record, has_saved};
+use crate::ring::{Node, hash_tag};
+use crate::turns::maintenance;
+use crate::wait::{Notice, Wait};
+
+/// How long comparisons may delay a move. In a large ring, some comparison is always due.
+const COMPARISON_TURN: SignedDuration = SignedDuration::from_mins(10);
+
+pub(super) fn until(condition: &str) -> Notice {
+    Notice::waits(
+        reason::RESCALING,
+        format!("the change of size goes on when {condition}"),
+    )
+}
+
+pub(super) fn facts<'a>(node: &Node<'a>) -> Option<&'a RescaleFacts> {
+    node.engine()?.order.as_ref()?.rescale.as_deref()
+}
+
+/// The engine's report, if it refers to this map.
+pub(super) fn facts_under<'a>(node: &Node<'a>, map: &RingMap) -> Option<&'a RescaleFacts> {
+    facts(node).filter(|it| it.map.as_ref() == Some(map))
+}
+
+/// Each of these nodes routes by the map, and would do so after a restart.
+pub(super) fn have_map<'n, 'a: 'n>(
+    mut nodes: impl Iterator<Item = &'n Node<'a>>,
+    map: &RingMap,
+) -> Result<(), Notice> {
+    match nodes.find(|node| !has_saved(node, map) || facts_under(node, map).is_none()) {
+        Some(node) if facts(node).is_none() => Err(until(&format!("node {} is up", node.name))),
+        Some(node) => Err(until(&format!(
+            "node {} runs with the current ring map",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// All nodes serve in one order, and have their group's data in memory and on disk.
+pub(super) fn healthy(pass: &Pass<'_>) -> Result<(), Notice> {
+    no_rack_leaves(pass)?;
+    have_all(pass.cluster, pass.ring).map_err(|gap| {
+        until(&match gap {
+            Gap::NotReady(node) | Gap::InDoubt(node, _) => format!("node {} is ready", node.name),
+            Gap::Behind(node) | Gap::CutOff(node) => {
+                format!("node {} is in sync with its leader", node.name)
+            }
+            Gap::NotOnDisk(node) => format!("node {} has saved the data that it copied", node.name),
+            Gap::TooFew { required, .. } => format!("each token has {required} ready replicas"),
+        })
+    })?;
+    for node in &pass.ring.nodes {
+        if node.order().is_none() || !node.takes_part(pass.cluster) || !pass.ring.counts(node) {
+            return Err(until(&format!(
+                "node {} takes part in one order",
+                node.name
+            )));
+        }
+        let mut pending = node.heard().into_iter().flat_map(|it| &it.restart_required);
+        let places_keys = |name: &&String| {
+            matches!(
+                name.strip_prefix("dynomite."),
+                Some("hash" | hash_tag::SETTING)
+            )
+        };
+        if let Some(setting) = pending.find(places_keys) {
+            return Err(until(&format!(
+                "node {} has restarted with the new {setting}",
+                node.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn no_foreign_claim(pass: &Pass<'_>) -> Result<(), Notice> {
+    match pass.observed.foreign_claims.keys().next() {
+        Some(claim) => Err(until(&format!(
+            "PersistentVolumeClaim {claim} is deleted: a new node needs that name, and the claim holds data of another ring"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn no_rack_leaves(pass: &Pass<'_>) -> Result<(), Notice> {
+    match pass.underway.leaving_racks().first() {
+        Some(set) => Err(until(&format!(
+            "StatefulSet {} has left the ring",
+            set.name_any()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// No backup runs, and none begins in this pass.
+pub(super) fn no_backup(pass: &Pass<'_>) -> Result<(), Notice> {
+    let running = pass.underway.backup();
+    let beginning = pass.earlier.actions.iter().find_map(|it| match &it.action {
+        Action::WriteBackup { seen, status } if status.phase == Some(BackupPhase::Running) => {
+            Some(seen.name.clone())
+        }
+        _ => None,
+    });
+    match running.map(ResourceExt::name_any).or(beginning) {
+        Some(name) => Err(until(&format!("DynomiteBackup {name} has ended"))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn no_restore(pass: &Pass<'_>) -> Result<(), Notice> {
+    match pass.underway.restore() {
+        Some(it) => Err(until(&format!(
+            "DynomiteRestore {} has ended",
+            it.name_any()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// New groups would get the new store at once, and an older store cannot take all their keys or backups.
+pub(super) fn no_store_roll(pass: &Pass<'_>) -> Result<(), Notice> {
+    if pass.cluster.skips_checks() {
+        return Ok(());
+    }
+    if let Some(image) = pass.underway.store_upgrade() {
+        let advice = maintenance::advice(pass.cluster, pass.now);
+        return Err(until(&format!(
+            "the pending roll has given every store the image {image}: {advice}"
+        )));
+    }
+    let mut waits = pass.earlier.waits.iter();
+    if waits.any(|it| it.wait.reason() == reason::CHECKING_IMAGES) {
+        return Err(until("the changed images are checked"));
+    }
+    Ok(())
+}
+
+/// No other work is due, so a move or a new group may begin.
+pub(super) fn has_turn(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
+    use crate::plan::StepName::{AssignTokens, Provision, Resize, Roll};
+    no_restore(pass)?;
+    no_backup(pass)?;
+    no_store_roll(pass)?;
+    healthy(pass)?;
+    let goes_first = |it: &&Planned| {
+        let changes_objects = matches!(it.step, Provision | AssignTokens | Resize | Roll);
+        it.action.disrupts() || changes_objects && !matches!(it.action, Action::Event { .. })
+    };
+    if let Some(planned) = pass.earlier.actions.iter().find(goes_first) {
+        return Err(until(&format!("{} is up to date", planned.action.target())));
+    }
+    let mut waits = pass.earlier.waits.iter();
+    if pass.is_resizing() || waits.any(|it| matches!(it.wait, Wait::RevisionPending { .. })) {
+        return Err(until("the pods are up to date"));
+    }
+    let is_recent = |at| pass.now.duration_since(at).abs() < COMPARISON_TURN;
+    if pass.compared.is_running() && record.swept_at.is_some_and(is_recent) {
+        return Err(until("the comparison of replicas has ended"));
+    }
+    Ok(())
+}

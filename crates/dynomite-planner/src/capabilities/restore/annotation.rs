@@ -1,0 +1,159 @@
+//! Creates restores for the cluster's annotation.
+//!
+//! A repeated restore would destroy the writes since the first. So a restore begins only after the
+//! annotation is removed, and an annotation that is present has never been carried out.
+
+use dynomite_api::annotations::ANNOTATION_RESTORE;
+use dynomite_api::contract::without_url_secrets;
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec, RestoreFrom, RestorePhase};
+use dynomite_snapshot::layout::BackupId;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::interruption::is_given_up;
+use super::new_restore;
+use crate::observed::Observed;
+use crate::plan::{Action, Step};
+use crate::reason;
+use crate::spec::Cluster;
+use crate::turns::restores::{is_open, phase};
+
+/// How many characters of the value go into a name, beside the cluster's name and a number.
+const VALUE_MAX: usize = 150;
+
+/// How many characters of an invalid value an Event repeats. An Event has little room.
+const QUOTE_MAX: usize = 100;
+
+/// Creates the restore that the annotation asks for, then removes the annotation.
+pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut Step) {
+    let Some(value) = &cluster.restore_asked else {
+        return;
+    };
+    let event = match answer(cluster, observed, value) {
+        Ok(Response::Make(restore)) => {
+            step.act(Action::MakeRestore(restore), "the annotation asks for it");
+            return;
+        }
+        Ok(Response::There(name)) => Action::normal(
+            reason::RESTORE_REQUESTED,
+            format!("DynomiteRestore {name} is there, as the annotation asks"),
+        ),
+        Err(why) => {
+            let quoted: String = without_url_secrets(value).chars().take(QUOTE_MAX).collect();
+            let message = format!("annotation {ANNOTATION_RESTORE} is {quoted:?}: {why}");
+            Action::warning(reason::RESTORE_REFUSED, message)
+        }
+    };
+    step.answer(ANNOTATION_RESTORE, value, event);
+}
+
+pub(crate) enum Response {
+    Make(Box<DynomiteRestore>),
+    /// The name of an open restore that matches the request.
+    There(String),
+}
+
+/// Responds to a request to restore `value`. An error is the refusal.
+pub(crate) fn answer(
+    cluster: &Cluster,
+    observed: &Observed,
+    value: &str,
+) -> Result<Response, String> {
+    let (from, text) = read(observed, value)?;
+    let spec = DynomiteRestoreSpec {
+        cluster: cluster.id.name.clone(),
+        from,
+        ..DynomiteRestoreSpec::default()
+    };
+    let same: Vec<&DynomiteRestore> = observed
+        .restores
+        .values()
+        .filter(|restore| is_open(cluster, observed, restore) && wants(restore, &spec))
+        .collect();
+    if let Some(there) = same.iter().find(|restore| !goes_back(restore)) {
+        return Ok(Response::There(there.name_any()));
+    }
+    // A new restore could undo a person's decision to abort this restore.
+    if let Some(given_up) = same.first() {
+        let name = given_up.name_any();
+        return Err(format!(
+            "DynomiteRestore {name} of it is being given up; annotate again when that has ended"
+        ));
+    }
+    let name = free_name(cluster, observed, &text);
+    Ok(Response::Make(Box::new(new_restore(cluster, name, spec))))
+}
+
+/// Parses a value. Also returns the text for the restore's name.
+fn read(observed: &Observed, value: &str) -> Result<(RestoreFrom, String), String> {
+    let mut from = RestoreFrom::default();
+    let mut text = value.to_owned();
+    if value == "latest" {
+        from.latest = Some(true);
+    } else if observed.backups.contains_key(value) {
+        from.backup = Some(value.to_owned());
+    } else if BackupId::parse(value).is_some() {
+        from.id = Some(value.to_owned());
+    } else if let Some(at) = time(value) {
+        from.as_of = Some(Time(at));
+        text = at.strftime("%Y%m%dt%H%M%Sz").to_string();
+    } else {
+        return Err(
+            "it is no DynomiteBackup of this cluster, no directory of a backup, not latest and \
+                    no time such as 2026-11-20T00:00:00Z"
+                .to_owned(),
+        );
+    }
+    Ok((from, text))
+}
+
+/// A time in RFC 3339, cut to whole seconds as in Kubernetes objects. A date alone is rejected: its
+/// first and its last hour differ by a day of writes.
+fn time(value: &str) -> Option<Timestamp> {
+    let fine = |byte: u8| byte.is_ascii_digit() || b"TtZz+-:.".contains(&byte);
+    let plain = value.contains(':') && value.bytes().all(fine);
+    let at: Timestamp = plain.then(|| value.parse().ok())??;
+    Timestamp::from_second(at.as_second()).ok()
+}
+
+/// Whether a restore has this spec, apart from `abort`.
+fn wants(restore: &DynomiteRestore, spec: &DynomiteRestoreSpec) -> bool {
+    let wanted = DynomiteRestoreSpec {
+        abort: false,
+        ..restore.spec.clone()
+    };
+    wanted == *spec
+}
+
+/// Whether an open restore is expected to end without the new data.
+fn goes_back(restore: &DynomiteRestore) -> bool {
+    match phase(restore) {
+        RestorePhase::RollingBack => true,
+        // From the commit on there is no way back.
+        RestorePhase::Leveling => false,
+        _ => is_given_up(restore),
+    }
+}
+
+/// The name of a new restore. It counts the earlier restores of the value, so a request keeps its name
+/// until its restore has ended.
+fn free_name(cluster: &Cluster, observed: &Observed, text: &str) -> String {
+    let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let lower = text.chars().map(|c| c.to_ascii_lowercase());
+    let text: String = lower
+        .map(|c| if fine(c) { c } else { '-' })
+        .take(VALUE_MAX)
+        .collect();
+    let base = cluster.annotation_restore_stem(&text);
+    let taken = |number: usize| observed.restores.contains_key(&format!("{base}-{number}"));
+    let is_earlier = |name: &str| {
+        let number = name.strip_prefix(&base).and_then(|n| n.strip_prefix('-'));
+        number.is_some_and(|n| n.parse::<usize>().is_ok())
+    };
+    let mut number = observed.restores.keys().filter(|n| is_earlier(n)).count();
+    while taken(number) {
+        number += 1;
+    }
+    format!("{base}-{number}")
+}

@@ -1,0 +1,80 @@
+//! Decides when the restore for `spec.bootstrap` is created.
+//!
+//! A ring that begins with a backup takes the backup's hash tag.
+//!
+//! Only a node can read the manifest, so the pods exist before the tag is known. Engines read the
+//! tag at their start: `roll` replaces their pods, which have no data yet.
+
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec};
+
+use super::source::NoSource;
+use super::{RestoreView, new_restore};
+use crate::objects;
+use crate::observed::Observed;
+use crate::plan::{Object, Step};
+use crate::ring::{Node, Ring, hash_tag, home};
+use crate::spec::Cluster;
+
+/// The restore to create for `spec.bootstrap`. The ring owns it. After a failure it stays until a
+/// person deletes it, and is then created again. A ring that was copied without its data also begins
+/// with it.
+pub(crate) fn first(
+    cluster: &Cluster,
+    observed: &Observed,
+    ring: &Ring<'_>,
+    is_blank: impl FnOnce() -> bool,
+) -> Option<DynomiteRestore> {
+    let wish = cluster.spec.bootstrap.as_ref()?.restore_from.as_ref()?;
+    let name = cluster.bootstrap_restore()?;
+    if ring.serves() || cluster.deleting || observed.restores.contains_key(&name) {
+        return None;
+    }
+    let may_begin = |token: &_| home::data::may_begin(cluster, ring, *token);
+    if !ring.tokens.by_ordinal.iter().all(may_begin) || ring.served_since.is_some() && !is_blank() {
+        return None;
+    }
+    let spec = DynomiteRestoreSpec {
+        cluster: cluster.id.name.clone(),
+        store: wish.store.clone(),
+        from: wish.from.clone(),
+        source_cluster: wish.source_cluster.clone(),
+        remove_expiry: wish.remove_expiry,
+        ..DynomiteRestoreSpec::default()
+    };
+    Some(new_restore(cluster, name, spec))
+}
+
+/// Records the tag, and waits until the engines run with it.
+pub(super) fn take_hash_tag(
+    view: &RestoreView<'_>,
+    tag: Option<&str>,
+    step: &mut Step,
+) -> Result<(), NoSource> {
+    let (cluster, ring) = (view.cluster, view.ring);
+    let is_open = cluster.begins_with_backup() && ring.served_since.is_none();
+    if !is_open || hash_tag::declared(cluster).is_some() {
+        return Ok(());
+    }
+    if ring.tokens.hash_tag.as_deref() != tag {
+        let record = objects::token_record(cluster, view.observed, ring, None, tag);
+        step.apply(Object::ConfigMap(record), "it takes the backup's hash tag");
+        let message = "the ring takes the hash tag of the backup";
+        return Err(NoSource::TakesHashTag(message.to_owned()));
+    }
+    // A node reports this name while its engine runs with another tag.
+    let setting = format!("dynomite.{}", hash_tag::SETTING);
+    // A silent node is not waited for: it gets no clients while its engine has another tag.
+    let lags = |node: &&Node<'_>| {
+        node.heard().is_some_and(|report| {
+            let restarts = report.restart_required.contains(&setting);
+            restarts || tag.is_some() && !(view.holds_desired)(node)
+        })
+    };
+    match ring.nodes.iter().find(lags) {
+        Some(node) => Err(NoSource::TakesHashTag(format!(
+            "node {} does not run with the hash tag of the backup yet",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,207 @@
+//! A restore after its commit: all nodes get the new data.
+
+use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
+use dynomite_api::contract::{Awaiting, NodePhase, NodeReport};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
+use kube::ResourceExt;
+
+use super::interruption::is_given_up;
+use super::loading::follow;
+use super::node_data::{Data, data, may_be_old};
+use super::scope::{concerned, concerns};
+use super::token_state::{Stateful, TokenState, all_are};
+use super::{Phases, RestoreView, count, limits};
+use crate::helpers::kubectl;
+use crate::reason;
+use crate::ring::Node;
+use crate::turns::restore_mark::uid;
+
+/// Replicas copy the loaded nodes. The restore is complete when no node has old data.
+pub(super) fn level(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+) {
+    for index in 0..status.tokens.len() {
+        let mut token = status.tokens[index].clone();
+        let is = |wanted| {
+            let mut nodes = view.ring.replicas(token.token);
+            nodes.any(|node| data(status, node) == wanted)
+        };
+        if is(Data::New) {
+            if token.state() != TokenState::Loaded {
+                token.enter(TokenState::Loaded);
+                token.message.clear();
+            }
+        } else if token.state() != TokenState::Loaded || !is(Data::Unknown) {
+            // An unreachable node may still have the data.
+            bring_back(view, restore, &mut token);
+        }
+        status.tokens[index] = token;
+    }
+    count(status);
+    let behind = nodes_behind(view, restore, status);
+    let mut copies = view.ring.nodes.iter().filter_map(Node::warm_up);
+    // A large ring copies for hours. A copy that stands still fails by its own time limit.
+    let goes_well = copies.any(|copy| copy.attempt <= 1);
+    if goes_well {
+        status.waiting_since = None;
+    }
+    let late = !goes_well && limits::has_passed(&mut status.waiting_since, limits::NODES, view.now);
+    if late && !behind.is_empty() && end_late(view, restore, status, &behind.join("; ")) {
+        return;
+    }
+    let lost = status
+        .tokens
+        .iter()
+        .filter(|token| token.state() == TokenState::Lost);
+    let lost: Vec<&str> = lost.map(|token| token.message.as_str()).collect();
+    if !lost.is_empty() {
+        let message = lost.join("; ");
+        return status.set_phase(
+            RestorePhase::Leveling,
+            reason::DATA_LOST,
+            &message,
+            view.now,
+        );
+    }
+    if behind.is_empty() {
+        let message = format!("every node has the data of {}", status.backup);
+        return status.complete(reason::COMPLETED, &message, view.now);
+    }
+    let mut message = format!("these have yet to copy it: {}", behind.join("; "));
+    if late && !all_are(status, TokenState::Loaded) {
+        message.push_str(". The backup could not be loaded again: see status.tokens, or end the restore with spec.abort");
+    } else if late {
+        message = format!("{message}. {}", limits::remedy(view));
+    }
+    status.set_phase(RestorePhase::Leveling, "", &message, view.now);
+}
+
+/// Ends a restore that has waited too long for copies, unless a node may still serve the old data.
+/// Returns whether it has ended.
+fn end_late(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+    behind: &str,
+) -> bool {
+    if concerned(view, restore, status).any(|node| may_be_old(status, node)) {
+        return false;
+    }
+    if all_are(status, TokenState::Loaded) {
+        let message = format!(
+            "every token has the data of {}. These serve once they have copied it: {behind}",
+            status.backup
+        );
+        status.complete(reason::COPIES_PENDING, &message, view.now);
+        return true;
+    }
+    let gives_up = is_given_up(restore);
+    if gives_up {
+        let message = format!(
+            "it was given up after a token had lost the restored data: {behind}. The volumes of these \
+             nodes may hold the old data: create another DynomiteRestore"
+        );
+        status.fail(reason::DATA_LOST, &message, view.now);
+    }
+    gives_up
+}
+
+/// Handles a token that has lost its new data. If the token has served, a second load would silently
+/// undo the writes of clients, so a person decides. Otherwise it is loaded again.
+fn bring_back(view: &RestoreView<'_>, restore: &DynomiteRestore, token: &mut RestoreTokenStatus) {
+    let word = format!("{}-{}", token.token, token.attempt + 1);
+    match token.state() {
+        TokenState::Loaded if view.ring.served_since.is_none() => load_again(view, token),
+        TokenState::Loaded | TokenState::Lost if !is_approved(restore, &word) => {
+            lost(view, restore, token, &word);
+        }
+        TokenState::Loaded | TokenState::Lost => load_again(view, token),
+        _ => {
+            if follow(view, uid(restore), token, u32::MAX).is_err() {
+                load_again(view, token);
+            }
+        }
+    }
+}
+
+/// Whether a person has approved this attempt in the annotation.
+fn is_approved(restore: &DynomiteRestore, word: &str) -> bool {
+    let value = restore.annotations().get(ANNOTATION_LOAD_AGAIN);
+    value.is_some_and(|value| value.split(',').any(|one| one.trim() == word))
+}
+
+fn lost(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    token: &mut RestoreTokenStatus,
+    word: &str,
+) {
+    token.enter(TokenState::Lost);
+    let heir = view.ring.node(&token.node);
+    if let Some(heir) = heir.filter(|node| !node.pod_uid().is_empty()) {
+        heir.pod_uid().clone_into(&mut token.pod_uid);
+    }
+    let namespace = &view.cluster.id.namespace;
+    let (pod, uid) = (&token.node, &token.pod_uid);
+    let name = restore.metadata.name.as_deref().unwrap_or_default();
+    let accept = kubectl::annotate("pod", pod, namespace, ANNOTATION_ACCEPT_LOSS, uid);
+    let load = kubectl::annotate("dynr", name, namespace, ANNOTATION_LOAD_AGAIN, word);
+    token.message = format!(
+        "token {} has served the new data and lost it before another node had copied it: accept \
+         what the volume of its node has, and lose what it lacks ({accept}), or load the backup \
+         again, and lose what was written since ({load})",
+        token.token,
+    );
+}
+
+/// Loads a token again, on its node or on the next node that answers.
+fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
+    let nodes = || view.ring.replicas(token.token).filter(|it| it.answers());
+    let kept = nodes().find(|node| node.name == token.node);
+    let Some(node) = kept.or_else(|| nodes().next()) else {
+        return;
+    };
+    (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
+    token.attempt += 1;
+    token.not_before = None;
+    token.waiting_since = None;
+    token.enter(TokenState::Waiting);
+    "its data was lost before others had copied it".clone_into(&mut token.message);
+}
+
+/// The nodes that have old data, may have it, or have none yet.
+fn nodes_behind(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> Vec<String> {
+    let served = view.ring.served_since.is_some();
+    let behind = |node: &Node<'_>| {
+        let why = match (data(status, node), &node.report) {
+            (Data::Old, _) => "it has the data of before".to_owned(),
+            (Data::Unknown, Err(why)) => format!("it does not answer: {why}"),
+            (Data::Unknown, Ok(_)) => "it has just started".to_owned(),
+            // A later pod starts without a proof.
+            (Data::None, Err(_)) => return None,
+            (Data::New, _) if !served || node.proven() => return None,
+            // The node's own message would ask for a replica that is not missing.
+            (Data::None, Ok(report)) if awaits_donor(report) => {
+                "it waits to copy the restored data from a replica".to_owned()
+            }
+            (Data::New | Data::None, _) => node.lacks(),
+        };
+        Some(format!("node {} ({why})", node.name))
+    };
+    // A leaving node counts only if it may still serve old data.
+    let leaving = view.ring.leaving.iter();
+    let leaving = leaving.filter(|node| may_be_old(status, node));
+    let all = view.ring.nodes.iter().chain(leaving);
+    let all = all.filter(|node| concerns(restore, status, node));
+    all.filter_map(behind).collect()
+}
+
+fn awaits_donor(report: &NodeReport) -> bool {
+    report.awaiting == Some(Awaiting::DonorOrGrant) && report.phase == NodePhase::Starting
+}

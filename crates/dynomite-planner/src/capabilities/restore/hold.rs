@@ -1,0 +1,153 @@
+//! Holds the ring before the load: waits until no node serves, writes or copies.
+
+use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
+use jiff::SignedDuration;
+
+use super::node_data::{Data, data, proof_now};
+use super::scope::concerned;
+use super::token_state::{Stateful, TokenState};
+use super::{Phases, RestoreView, rollback, staging};
+use crate::plan::wait_start;
+use crate::reason;
+use crate::ring::Node;
+
+/// How long the ring may take to come to rest: once for the hold, and again for the commit.
+pub(super) const HOLD_PATIENCE: SignedDuration = SignedDuration::from_mins(3);
+
+/// Waits until no node serves or changes data, then records the proof of every node.
+pub(super) fn hold(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+) {
+    if !staging::still_staged(view, restore, status) {
+        return status.set_phase(
+            RestorePhase::Staging,
+            reason::NODE_LOST,
+            &lost(status),
+            view.now,
+        );
+    }
+    let active_nodes = active_nodes(view, restore, status);
+    if active_nodes.is_empty() {
+        for token in &mut status.tokens {
+            // Failures while staging do not count for the load.
+            token.failures = 0;
+            let loader = view.ring.node(&token.node);
+            token.last_copy = loader.is_some_and(|it| rollback::has_last_copy(view.ring, it));
+        }
+        let nodes = concerned(view, restore, status);
+        status.nodes = nodes.filter_map(proof_now).collect();
+        return status.set_phase(RestorePhase::Loading, "", "", view.now);
+    }
+    let since = wait_start(&mut status.held_at, view.now);
+    let message = format!("waits until these are at rest: {}", in_words(&active_nodes));
+    if view.now.duration_since(since) > HOLD_PATIENCE {
+        let message = format!(
+            "these did not come to rest: {}; the ring goes on with its data. Bring them back, and \
+             create another DynomiteRestore. If a machine is gone for good, delete its pods with \
+             --force first, which loses data that only their memory has",
+            in_words(&active_nodes)
+        );
+        return status.fail(reason::NOT_AT_REST, &message, view.now);
+    }
+    status.set_phase(
+        RestorePhase::Holding,
+        reason::NOT_AT_REST,
+        &message,
+        view.now,
+    );
+}
+
+fn lost(status: &DynomiteRestoreStatus) -> String {
+    let lost = status
+        .tokens
+        .iter()
+        .filter(|token| token.state() != TokenState::Staged);
+    let names: Vec<&str> = lost.map(|token| token.node.as_str()).collect();
+    format!(
+        "these nodes have lost their staged data: {}",
+        names.join(", ")
+    )
+}
+
+/// The nodes that may still serve, write or copy, each with the reason.
+pub(super) fn active_nodes<'v>(
+    view: &'v RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> Vec<(&'v str, String)> {
+    let all = concerned(view, restore, status);
+    all.filter_map(|node| Some((node.name.as_str(), activity(view, status, node)?)))
+        .collect()
+}
+
+pub(super) fn in_words(active_nodes: &[(&str, String)]) -> String {
+    let nodes = active_nodes
+        .iter()
+        .map(|(name, why)| format!("node {name} ({why})"));
+    nodes.collect::<Vec<_>>().join("; ")
+}
+
+fn activity(
+    view: &RestoreView<'_>,
+    status: &DynomiteRestoreStatus,
+    node: &Node<'_>,
+) -> Option<String> {
+    if node.pod.is_none() || (node.address().is_none() && node.report.is_err()) {
+        // A later pod starts without a proof.
+        return None;
+    }
+    let loads = status.phase == Some(RestorePhase::Loading);
+    let report = match &node.report {
+        // The pod was at rest when the load began. A terminating pod gets no new orders, and its
+        // successor has no proof.
+        Err(_) if loads && node.terminating() => return None,
+        Err(why) => return Some(format!("it does not answer: {why}")),
+        Ok(_) if node.terminating() => return Some("it leaves".to_owned()),
+        Ok(report) => *report,
+    };
+    if !(view.holds_desired)(node) {
+        return Some("it has not got its new document yet".to_owned());
+    }
+    if node.warming_up() {
+        return Some("it copies".to_owned());
+    }
+    if data(status, node) == Data::Unknown {
+        return Some("it has just started, and has not checked its data yet".to_owned());
+    }
+    // The engine of an unproven node cannot reach its store, in any state.
+    let rests = report.phase == NodePhase::Held && stands_by(report);
+    (node.has_proof() && !rests).then(|| format!("it is {:?}", report.phase))
+}
+
+fn stands_by(report: &NodeReport) -> bool {
+    let engine = report.engine.as_ref();
+    engine.is_none_or(|engine| engine.state == EngineState::Standby)
+}
+
+pub(super) fn stays_out(
+    view: &RestoreView<'_>,
+    status: &DynomiteRestoreStatus,
+    phase: RestorePhase,
+    node: &Node<'_>,
+) -> bool {
+    let mut tokens = status.tokens.iter();
+    let token = tokens.find(|token| token.token == node.token);
+    match phase {
+        RestorePhase::Holding | RestorePhase::Loading => true,
+        // A ring that has never served copies while it is held. A token that has lost its new data
+        // waits for it.
+        RestorePhase::Leveling => {
+            view.ring.served_since.is_none()
+                || token.is_some_and(|t| t.state() != TokenState::Loaded)
+        }
+        RestorePhase::RollingBack => token.is_some_and(|token| {
+            let back = rollback::reverts(view.ring, status, token)
+                && token.state() != TokenState::Reverted;
+            back && data(status, node) != Data::Old
+        }),
+        _ => false,
+    }
+}

@@ -1,0 +1,178 @@
+//! The life of a `DynomiteRestore`: its next status, from its last status and the reports of nodes.
+//!
+//! ```text
+//!  Pending -> Checking -> Staging -> Holding -> Loading ==> Leveling -> Completed
+//!     |          |           |          |          |    commit
+//!     |          |           |          |          +--> RollingBack -> RolledBack
+//!     +----------+-----------+----------+--> Failed(why), or Aborted: nothing was touched
+//! ```
+//!
+//! The status is written before nodes act on it, so a restarted operator gives the same orders.
+//! `node_data` says which nodes have old and which have new data. After the commit, nodes with old data
+//! copy the restored nodes. A roll-back is the reverse.
+//!
+//! Read the phases in this order: `queue`, `checks`, `staging`,
+//! `hold`, `loading`, then `copies` or `rollback`.
+//! `terms` turns the status into orders. `annotation`, `bootstrap` and `refresh` create restores.
+
+pub(crate) mod annotation;
+mod bootstrap;
+mod checks;
+mod copies;
+mod files;
+mod final_message;
+mod hold;
+mod interruption;
+mod limits;
+mod loading;
+mod node_data;
+mod phases;
+mod queue;
+mod refresh;
+mod rollback;
+mod scope;
+mod source;
+mod staging;
+mod terms;
+mod token_state;
+
+use dynomite_api::Token;
+use dynomite_api::crd::{
+    DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, RESTORE_FINALIZER, RestorePhase,
+    RestoreTokenStatus,
+};
+use dynomite_protocol::store::Ability;
+use jiff::Timestamp;
+use kube::ResourceExt;
+
+use crate::objects::metadata;
+use crate::observed::Observed;
+use crate::plan::Step;
+use crate::plan::bucket_tasks::Carrier;
+use crate::reason;
+use crate::ring::{Node, Ring, backup_store};
+use crate::spec::Cluster;
+use crate::turns::Underway;
+use crate::turns::restores::phase;
+use checks::{begin, check};
+use interruption::{AbortEffect, abort_effect};
+use token_state::{Stateful, TokenState};
+
+pub(crate) use annotation::on_annotation;
+pub(crate) use bootstrap::first;
+pub(crate) use interruption::{abort, close, left_behind};
+pub(crate) use limits::waits_for_person;
+pub(crate) use phases::Phases;
+pub(crate) use queue::{done_before, queued};
+pub(crate) use refresh::{refresh, refresh_status};
+pub(crate) use terms::{Terms, left_held, terms};
+
+pub(crate) struct RestoreView<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) observed: &'a Observed,
+    pub(crate) ring: &'a Ring<'a>,
+    pub(crate) underway: &'a Underway<'a>,
+    pub(crate) now: Timestamp,
+    /// Whether a node holds its current desired document.
+    pub(crate) holds_desired: &'a dyn Fn(&Node<'_>) -> bool,
+    /// Whether it is certain that no node has a token's data.
+    pub(crate) is_lost: &'a dyn Fn(Token) -> bool,
+}
+
+impl<'a> RestoreView<'a> {
+    /// The node that was chosen to load a token, while it has the same pod.
+    fn chosen_node(&self, token: &RestoreTokenStatus) -> Option<&'a Node<'a>> {
+        self.ring.nodes.iter().find(|node| chosen_is(token, node))
+    }
+}
+
+/// A restore that the cluster owns.
+fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> DynomiteRestore {
+    let mut restore = DynomiteRestore::new(&name, spec);
+    restore.metadata = metadata::owned(cluster, name, None);
+    restore
+}
+
+pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
+    let mut finalizers = restore.finalizers().iter();
+    finalizers.any(|it| it == RESTORE_FINALIZER)
+}
+
+/// The status of the active restore after this pass.
+pub(crate) fn advance(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    step: &mut Step,
+) -> DynomiteRestoreStatus {
+    let mut status = restore.status.clone().unwrap_or_default();
+    let phase = phase(restore);
+    let effect = abort_effect(restore);
+    if effect == Some(AbortEffect::EndsAtOnce) {
+        abort(&mut status, view.now);
+        return status;
+    }
+    match phase {
+        RestorePhase::Pending => begin(view, restore, &mut status, step),
+        RestorePhase::Checking => check(view, restore, &mut status, step),
+        RestorePhase::Staging => staging::stage(view, restore, &mut status),
+        RestorePhase::Holding => hold::hold(view, restore, &mut status),
+        RestorePhase::Loading if effect == Some(AbortEffect::RollsBack) => {
+            let why = "a person has given it up";
+            loading::begin_roll_back(&mut status, reason::ABORTED, why, view.now);
+        }
+        RestorePhase::Loading => loading::load(view, restore, &mut status),
+        RestorePhase::Leveling => copies::level(view, restore, &mut status),
+        RestorePhase::RollingBack => rollback::roll_back(view, restore, &mut status),
+        RestorePhase::Completed
+        | RestorePhase::Failed
+        | RestorePhase::Aborted
+        | RestorePhase::RolledBack => {}
+    }
+    if !view.cluster.store.kind.has(Ability::KeyCount) {
+        // The nodes' numbers are no counts.
+        status.keys = None;
+        for token in &mut status.tokens {
+            (token.keys, token.expired_keys) = (None, None);
+        }
+    }
+    if (RestorePhase::Staging..=RestorePhase::RollingBack).contains(&phase) {
+        hand_credentials(view, &status, step);
+        final_message::explain(view, restore, &mut status);
+    }
+    status
+}
+
+/// Hands the store's credentials to the loading nodes. Missing credentials stop nothing here: staged
+/// data needs no bucket.
+fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step: &mut Step) {
+    let Ok(place) = backup_store::place(view.cluster, view.observed, &status.store) else {
+        return;
+    };
+    let nodes = view.ring.nodes.iter();
+    let loaders = nodes.filter(|node| chosen(status, node).is_some());
+    for carrier in loaders.filter_map(Carrier::of) {
+        carrier.hand_credentials(step, &place);
+    }
+}
+
+fn chosen_is(token: &RestoreTokenStatus, node: &Node<'_>) -> bool {
+    !token.pod_uid.is_empty() && token.node == node.name && token.pod_uid == node.pod_uid()
+}
+
+fn chosen<'s>(
+    status: &'s DynomiteRestoreStatus,
+    node: &Node<'_>,
+) -> Option<&'s RestoreTokenStatus> {
+    status.tokens.iter().find(|token| chosen_is(token, node))
+}
+
+fn count(status: &mut DynomiteRestoreStatus) {
+    let loaded = status
+        .tokens
+        .iter()
+        .filter(|token| token.state() == TokenState::Loaded);
+    status.progress = format!("{}/{}", loaded.count(), status.tokens.len());
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

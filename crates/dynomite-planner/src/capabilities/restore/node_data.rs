@@ -1,0 +1,98 @@
+//! Which data a node has during a restore: old, new, none, or unknown.
+//!
+//! Before the first load, the status records the proof of every node, and copies stop. The record
+//! and the node's report decide:
+//!
+//! | the node                    | its proof                  | data                  |
+//! |-----------------------------|----------------------------|-----------------------|
+//! | is gone, or goes silently   |                            | none                  |
+//! | cannot be asked             |                            | unknown               |
+//! | answers                     | none, and remembers none   | none                  |
+//! | answers                     | is recorded                | old                   |
+//! | answers                     | only remembered            | unknown               |
+//! | answers                     | by a load                  | new                   |
+//! | answers                     | by a copy or a permission  | of those that count:  |
+//! |                             |                            | old, from the commit on new |
+//!
+//! A restarted sidecar only remembers its proof until it has checked its store. A recorded proof always
+//! means old data, even then. The commit records all nodes that have not loaded once more, and a node
+//! that has rolled back is recorded too.
+
+use dynomite_api::contract::{NodeReport, ProofKind};
+use dynomite_api::crd::{DynomiteRestoreStatus, RestoreNodeStatus};
+use jiff::Timestamp;
+
+use crate::ring::Node;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Data {
+    Old,
+    New,
+    /// No valid data. The node's next proof shows which data it gets.
+    None,
+    /// Old or new data. The node is no donor, and its data does not count as lost.
+    Unknown,
+}
+
+pub(super) fn data(status: &DynomiteRestoreStatus, node: &Node<'_>) -> Data {
+    let is_written = proof_now(node).is_some_and(|proof| status.nodes.contains(&proof));
+    let report = node.heard();
+    let committed = status.committed_at.is_some();
+    judge(report, node.may_be_proven(), is_written, committed)
+}
+
+pub(super) fn may_be_old(status: &DynomiteRestoreStatus, node: &Node<'_>) -> bool {
+    matches!(data(status, node), Data::Old | Data::Unknown)
+}
+
+/// The table above. `runs` says whether an unreachable node may have data at all.
+pub(super) fn judge(
+    report: Option<&NodeReport>,
+    runs: bool,
+    is_written: bool,
+    committed: bool,
+) -> Data {
+    let Some(report) = report else {
+        return if runs { Data::Unknown } else { Data::None };
+    };
+    if since(report).is_none() {
+        return Data::None;
+    }
+    match report.proof.kind {
+        _ if is_written => Data::Old,
+        ProofKind::Unproven => Data::Unknown,
+        ProofKind::Restored => Data::New,
+        _ if committed => Data::New,
+        _ => Data::Old,
+    }
+}
+
+/// The start of a node's current or remembered proof.
+pub(super) fn since(report: &NodeReport) -> Option<Timestamp> {
+    report.proof.since.or(report.proof.remembered)
+}
+
+/// A node's current or remembered proof.
+pub(super) fn proof_now(node: &Node<'_>) -> Option<RestoreNodeStatus> {
+    let since = since(node.heard()?)?;
+    Some(RestoreNodeStatus {
+        node: node.name.clone(),
+        pod_uid: node.pod_uid().to_owned(),
+        proof_since: since.to_string(),
+    })
+}
+
+/// Records a node's current proof as a proof of old data.
+pub(super) fn record_as_old(status: &mut DynomiteRestoreStatus, node: &Node<'_>) {
+    if let Some(proof) = proof_now(node) {
+        status.nodes.retain(|known| known.node != proof.node);
+        status.nodes.push(proof);
+    }
+}
+
+/// The start of the recorded proof of a pod's old data.
+pub(super) fn written(status: &DynomiteRestoreStatus, node: &Node<'_>) -> Option<Timestamp> {
+    let of_pod =
+        |known: &&RestoreNodeStatus| known.node == node.name && known.pod_uid == node.pod_uid();
+    status.nodes.iter().find(of_pod)?.proof_since.parse().ok()
+}

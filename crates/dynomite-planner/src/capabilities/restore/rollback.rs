@@ -1,0 +1,216 @@
+//! The roll-back of a restore: which nodes save their data before they load a backup, and their
+//! return to that data.
+
+use dynomite_api::contract::{FINDING_FILES_SPOILT, RestoreGoal, RestoreState};
+use dynomite_api::crd::{
+    CONDITION_FINISHED, DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus,
+};
+
+use super::loading::follow;
+use super::node_data::{Data, data, may_be_old, record_as_old};
+use super::staging::report_of;
+use super::token_state::{Stateful, TokenState};
+use super::{Phases, RestoreView, chosen_is, count, limits};
+use crate::reason;
+use crate::ring::{Node, Ring};
+use crate::turns::restore_mark::uid;
+
+/// Nodes with new data return to the old data: they copy an untouched replica, or load their own saved
+/// data.
+pub(super) fn roll_back(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+) {
+    let id = uid(restore).to_owned();
+    let (mut open, mut lost) = (Vec::new(), Vec::new());
+    for index in 0..status.tokens.len() {
+        let mut token = status.tokens[index].clone();
+        if reverts(view.ring, status, &token) {
+            go_back(view, &id, status, &mut token);
+            if token.state() == TokenState::Failed {
+                lost.push(token.message.clone());
+            } else if token.state() != TokenState::Reverted {
+                let why = match token.message.as_str() {
+                    "" => String::new(),
+                    said => format!(" ({said})"),
+                };
+                open.push(format!(
+                    "token {} goes back on node {}{why}",
+                    token.token, token.node
+                ));
+            }
+        } else {
+            // A node that is unreachable, or has not got the order to stop, may still load.
+            let may_be_new = |node: &&Node<'_>| match data(status, node) {
+                Data::New => node.token == token.token,
+                Data::Unknown => chosen_is(&token, node),
+                Data::Old | Data::None => {
+                    chosen_is(&token, node) && node.report.is_ok() && !(view.holds_desired)(node)
+                }
+            };
+            if let Some(node) = view.ring.nodes.iter().find(may_be_new) {
+                open.push(format!(
+                    "node {} has the new data, or may get it",
+                    node.name
+                ));
+            }
+            let mut holders = view.ring.holders(token.token);
+            if !holders.any(|node| may_be_old(status, node)) {
+                lost.push(format!(
+                    "no node of token {} has kept its data",
+                    token.token
+                ));
+            }
+        }
+        status.tokens[index] = token;
+    }
+    count(status);
+    let reason = status.reason.clone();
+    // The conditions keep the cause of the roll-back, while the message also shows its progress.
+    let mut conditions = status.conditions.iter();
+    let finished = conditions.find(|condition| condition.type_ == CONDITION_FINISHED);
+    let why = finished
+        .map_or(&status.reason, |condition| &condition.message)
+        .clone();
+    if open.is_empty() {
+        let (reason, message) = if status.nodes.is_empty() && view.ring.served_since.is_none() {
+            let message = format!(
+                "{why}; the ring had no data before and has none now: correct this, then delete the \
+                 DynomiteRestore and create it again. The operator creates a bootstrap restore again"
+            );
+            (&*reason, message)
+        } else if lost.is_empty() {
+            let message = format!("the ring has the data that it had before: {why}");
+            (&*reason, message)
+        } else {
+            let message = format!(
+                "{why}; what could not be taken back: {}; accept what a node's volume has, then \
+                 restore it by another DynomiteRestore",
+                lost.join("; ")
+            );
+            (reason::DATA_LOST, message)
+        };
+        return status.end(RestorePhase::RolledBack, reason, &message, view.now);
+    }
+    let mut message = format!("{why}; goes back: {}", open.join(", "));
+    if limits::has_passed(&mut status.waiting_since, limits::NODES, view.now) {
+        message = format!("{message}. {}", limits::remedy(view));
+    }
+    status.message = message;
+}
+
+/// Returns the node of a token to its saved data, unless the node was not touched.
+fn go_back(
+    view: &RestoreView<'_>,
+    restore: &str,
+    status: &mut DynomiteRestoreStatus,
+    token: &mut RestoreTokenStatus,
+) {
+    inherit(view, token);
+    let Some(node) = view.chosen_node(token) else {
+        return;
+    };
+    if data(status, node) == Data::Old {
+        // A node without the order to stop may be about to load.
+        if (view.holds_desired)(node) {
+            token.enter(TokenState::Reverted);
+        }
+        return;
+    }
+    if matches!(token.state(), TokenState::Reverted | TokenState::Failed) {
+        return;
+    }
+    let said = report_of(view, restore, token).map(|report| &report.state);
+    if let Some(RestoreState::Failed {
+        touched: false,
+        retry: false,
+        ..
+    }) = said
+    {
+        // The node has neither saved nor loaded anything, so its volume has the old data.
+        token.enter(TokenState::Reverted);
+        return;
+    }
+    if let Err(why) = follow(view, restore, token, u32::MAX) {
+        token.message = why;
+    }
+    if token.state() == TokenState::Reverted {
+        record_as_old(status, node);
+    }
+}
+
+/// A replacement pod has the volume of the chosen pod, with the saved data.
+fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
+    let heir = view.ring.node(&token.node).filter(|node| node.answers());
+    if let Some(heir) = heir.filter(|node| node.pod_uid() != token.pod_uid) {
+        heir.pod_uid().clone_into(&mut token.pod_uid);
+        token.attempt += 1;
+        token.waiting_since = None;
+        token.not_before = None;
+        token.enter(TokenState::Waiting);
+    }
+}
+
+/// Whether a node saves its data before it loads. A staging node gets the forecast, so that it can
+/// check for room.
+pub(super) fn saves(
+    view: &RestoreView<'_>,
+    status: &DynomiteRestoreStatus,
+    token: &RestoreTokenStatus,
+    node: &Node<'_>,
+    goal: RestoreGoal,
+) -> bool {
+    let served = view.ring.served_since.is_some();
+    if goal != RestoreGoal::Stage {
+        return served && reverts(view.ring, status, token);
+    }
+    let mut others = view.ring.peers_of(node);
+    served && node.may_be_proven() && !others.any(Node::may_be_proven)
+        || has_last_copy(view.ring, node)
+}
+
+/// Whether the node of a token rolls back to its saved data, because no replica had the data when the
+/// restore began.
+pub(super) fn reverts(
+    ring: &Ring<'_>,
+    status: &DynomiteRestoreStatus,
+    token: &RestoreTokenStatus,
+) -> bool {
+    let had = |name: &str| status.nodes.iter().any(|known| known.node == name);
+    let others = ring.holders(token.token);
+    let kept_elsewhere = others
+        .filter(|node| node.name != token.node)
+        .any(|node| had(&node.name));
+    (had(&token.node) || token.last_copy) && !kept_elsewhere
+}
+
+/// How many keys a node may have. While its store is down or loads, its files may hold any number.
+pub(super) fn most_keys(node: &Node<'_>) -> u64 {
+    let is_counted = node.store().is_some_and(|store| !store.loading);
+    // Files that no store can load are moved aside instead.
+    let has_files = node.heard().is_none_or(|report| {
+        report.proof.before
+            && report
+                .findings
+                .iter()
+                .all(|it| it.reason != FINDING_FILES_SPOILT)
+    });
+    if has_files && !is_counted {
+        u64::MAX
+    } else {
+        node.keys()
+    }
+}
+
+/// Whether a node without a proof may have keys of its token, and no other node is known to have any.
+pub(super) fn has_last_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    // Keys that the node has never served may be half of a copy.
+    let has_copy =
+        |other: &Node<'_>| other.name != node.name && other.keys() > 0 && other.has_proven_files();
+    ring.served_since.is_some()
+        && most_keys(node) > 0
+        && !ring
+            .holders(node.token)
+            .any(|other| other.may_be_proven() || has_copy(other))
+}

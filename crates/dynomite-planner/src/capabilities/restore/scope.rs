@@ -1,0 +1,200 @@
+//! The properties of the ring that a backup must fit, and the tokens that a restore is limited to.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::Token;
+use dynomite_api::contract::StoreFacts;
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus};
+use dynomite_protocol::token::Token as FitToken;
+use dynomite_snapshot::fit::{Room, TargetRing};
+use dynomite_snapshot::manifest::RingShape;
+use dynomite_snapshot::rdb::Version;
+
+use super::RestoreView;
+use super::source::NoSource;
+use crate::helpers::quantity;
+use crate::observed::pod_status;
+use crate::reason;
+use crate::ring::{Node, hash_tag, write_order};
+
+/// A smaller volume size is a typo, and works only where the provisioner ignores sizes.
+const VOLUME_MIN: u64 = 1 << 20;
+
+/// The properties of the ring that the data must fit.
+pub(super) fn wish(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+) -> Result<TargetRing, NoSource> {
+    let cluster = view.cluster;
+    let shape = RingShape {
+        cluster: String::new(),
+        namespace: String::new(),
+        uid: String::new(),
+        datacenter: String::new(),
+        racks: Vec::new(),
+        nodes_per_rack: 0,
+        tokens: Vec::new(),
+        hash: hash_tag::hash(cluster).to_owned(),
+        hash_tag: view.ring.tokens.hash_tag.clone(),
+    };
+    let placement = shape
+        .placement()
+        .map_err(|flaw| NoSource::never(reason::PLACEMENT_UNKNOWN, flaw.to_string()))?;
+    let only = scope(view, restore)?;
+    let stores = || view.ring.nodes.iter().filter_map(Node::store);
+    let reads = stores().map(reads).reduce(read_by_both);
+    // If no store starts, for example with damaged files everywhere, the load itself is the test.
+    let hopeless = |node: &Node<'_>| node.store_is_broken() || node.address().is_none();
+    let nodes = &view.ring.nodes;
+    let none_starts = nodes.iter().all(hopeless) && nodes.iter().any(Node::store_is_broken);
+    if reads.is_none() && !none_starts {
+        let why = "no store of the ring has said its version yet";
+        return Err(NoSource::Pending(why.to_owned()));
+    }
+    let limits = stores().map(|store| store.max_memory_bytes);
+    let memory = limits.filter(|limit| *limit > 0).min();
+    // A provisioner may give more than the spec asks for.
+    let capacities = nodes
+        .iter()
+        .filter_map(|node| pod_status::claim_capacity(node.claim?));
+    let sizes = capacities.chain([&cluster.spec.storage.size]);
+    let size = sizes.filter_map(|size| quantity::bytes(&size.0)).max();
+    let disk = size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN);
+    // The default backlog gives way to the data.
+    let disk =
+        disk.map(|size| size.saturating_sub(write_order::declared_backlog(cluster).unwrap_or(0)));
+    let tokens = view.ring.rescale.ends(&view.ring.tokens);
+    Ok(TargetRing {
+        store_kind: cluster.store.kind,
+        tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
+        placement,
+        // Sidecars of rings with a declared tag may be too old to place keys again.
+        takes_untagged: hash_tag::declared(cluster).is_none(),
+        reads,
+        stores: stores().map(StoreFacts::release).collect(),
+        only: only.iter().map(|token| FitToken(token.0)).collect(),
+        memory: memory.map_or(Room::Unlimited, Room::Bytes),
+        disk: disk.map_or(Room::Unlimited, Room::Bytes),
+        key_ids: view.observed.encryption_keys.clone(),
+    })
+}
+
+/// The ends of the ranges to restore; empty for all ranges.
+fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<Token>, NoSource> {
+    let spec = &restore.spec;
+    let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
+    for name in &spec.nodes {
+        let Some(node) = view.ring.node(name) else {
+            let why = format!(
+                "spec.nodes names {name:?}, which is no node of the ring: name pods of it, as \
+                 status.racks of the DynomiteCluster has them"
+            );
+            return Err(NoSource::never(reason::NO_SUCH_NODE, why));
+        };
+        tokens.insert(node.token);
+    }
+    if !tokens.is_empty() && view.ring.served_since.is_none() {
+        let why = "spec.tokens and spec.nodes take back a part of a ring that has data, and this \
+                   ring has never served: leave them out";
+        return Err(NoSource::never(reason::NEVER_SERVED, why.to_owned()));
+    }
+    let end = |id| {
+        view.ring.rescale.token_of(id).ok_or_else(|| {
+let why = format!("token {id} owns no keys: name a token from status.ranges of the DynomiteCluster, or one of its nodes");
+NoSource::never(reason::DOES_NOT_FIT, why)
+})
+    };
+    tokens.into_iter().map(end).collect()
+}
+
+/// The newest format that a store is known to read. If it reads less, it refuses the data and the ring
+/// rolls back.
+fn reads(store: &StoreFacts) -> Version {
+    store.release().format()
+}
+
+/// The newest format that both stores read. Their vendors differ while a ring changes its store.
+fn read_by_both(one: Version, other: Version) -> Version {
+    if one.covers(other) {
+        other
+    } else if other.covers(one) {
+        one
+    } else {
+        Version::COMMON
+    }
+}
+
+/// Whether a restore replaces the data of a node. It may be limited to some tokens, and it leaves
+/// out the nodes that have no range.
+pub(super) fn concerns(
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+    node: &Node<'_>,
+) -> bool {
+    let spec = &restore.spec;
+    if status.tokens.is_empty() {
+        return spec.tokens.is_empty() && spec.nodes.is_empty();
+    }
+    status.tokens.iter().any(|token| token.token == node.token)
+}
+
+/// The declared and leaving nodes with data that a restore replaces.
+pub(super) fn concerned<'v>(
+    view: &RestoreView<'v>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> impl Iterator<Item = &'v Node<'v>> {
+    view.ring
+        .all()
+        .filter(|node| concerns(restore, status, node))
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::StoreMake;
+
+    use super::*;
+
+    #[test]
+    fn each_store_version_has_its_rdb_format() {
+        let (redis, valkey) = (Some(StoreMake::Redis), Some(StoreMake::Valkey));
+        let table = [
+            (redis, "6.2.14", Version::Redis(9)),
+            (redis, "7.0.15", Version::Redis(10)),
+            (redis, "7.2.4", Version::Redis(11)),
+            (redis, "7.4.1", Version::Redis(12)),
+            (redis, "8.0.1", Version::Redis(12)),
+            (redis, "8.6.2", Version::Redis(13)),
+            (redis, "9.0.0", Version::Redis(14)),
+            (redis, "", Version::Redis(9)),
+            (valkey, "7.2.5", Version::Redis(11)),
+            (valkey, "8.1.3", Version::Redis(11)),
+            (valkey, "9.0.0", Version::Valkey(80)),
+            (None, "7.4.1", Version::Redis(12)),
+            (None, "8.0.1", Version::Redis(11)),
+            (None, "9.0.0", Version::Valkey(80)),
+            (None, "", Version::Redis(9)),
+        ];
+        for (make, version, expected) in table {
+            let store = StoreFacts {
+                make,
+                version: version.to_owned(),
+                ..StoreFacts::default()
+            };
+            assert_eq!(reads(&store), expected, "{make:?} {version}");
+        }
+    }
+
+    #[test]
+    fn a_ring_reads_what_all_of_its_stores_read() {
+        let table = [
+            (Version::Redis(10), Version::Redis(12), Version::Redis(10)),
+            (Version::Valkey(80), Version::Redis(11), Version::Redis(11)),
+            (Version::Valkey(80), Version::Redis(12), Version::Redis(11)),
+        ];
+        for (one, other, expected) in table {
+            assert_eq!(read_by_both(one, other), expected);
+            assert_eq!(read_by_both(other, one), expected);
+        }
+    }
+}

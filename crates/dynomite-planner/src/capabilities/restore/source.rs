@@ -1,0 +1,241 @@
+//! The parts that each token loads. The snapshot crate's task chooses the backup for a time, an id
+//! or `latest`, and its `fit` judges it.
+
+use dynomite_api::Token;
+use dynomite_api::contract::{BackupPlace, RestorePart, TokenRange};
+use dynomite_api::crd::{DynomiteRestore, RestoreFileStatus};
+use dynomite_protocol::token::Token as FitToken;
+use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, check_kind, fits};
+use dynomite_snapshot::task::{
+    BackupChoice, BackupSearch, BucketTask, Choice, FailureOrigin, TaskOutput,
+};
+use jiff::Timestamp;
+
+use super::bootstrap::take_hash_tag;
+use super::checks::named;
+use super::limits::DENIED;
+use super::scope::wish;
+use super::{RestoreView, files};
+use crate::capabilities::backup::damaged_backups::known_damage;
+use crate::plan::Step;
+use crate::plan::bucket_tasks::{TaskProgress, carriers, order};
+use crate::reason;
+use crate::ring::backup_store::{NoPlace, Pinned, place, rings_prefix, store_of};
+use crate::turns::maintenance;
+
+/// How many skipped backups the status names.
+const SKIPPED: usize = 10;
+
+/// The data to restore, and the parts that each token loads.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Source {
+    pub(crate) place: BackupPlace,
+    /// The name of the backup's directory, or a name for the files.
+    pub(crate) id: String,
+    /// The prefix of the backup's keys; empty for files without a manifest.
+    pub(crate) directory: String,
+    pub(crate) files: Vec<RestoreFileStatus>,
+    /// The time of the data, if known. It has no later writes.
+    pub(crate) as_of: Option<Timestamp>,
+    pub(crate) loads: Vec<TokenLoad>,
+    /// Keys outside of database 0.
+    pub(crate) unreachable: u64,
+    /// Newer backups that are damaged or incomplete.
+    pub(crate) skipped: Vec<String>,
+    /// The newest older backup with no known damage; empty if there is none.
+    pub(crate) older: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TokenLoad {
+    pub(crate) token: Token,
+    pub(crate) parts: Vec<RestorePart>,
+    pub(crate) keep: Option<TokenRange>,
+}
+
+impl Source {
+    /// Serialises the load of a token. With it, later passes need no bucket.
+    pub(crate) fn pin(&self, load: &TokenLoad) -> String {
+        let pinned = Pinned {
+            place: self.place.public(),
+            parts: load.parts.clone(),
+            keep: load.keep.clone(),
+        };
+        // Structs and strings always serialise.
+        serde_json::to_string(&pinned).unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoSource {
+    /// The search goes on. The text is its last error, or empty.
+    Pending(String),
+    /// The ring is changing to the backup's hash tag, with this message.
+    TakesHashTag(String),
+    /// Some stores cannot read the data, and a roll will replace them.
+    AwaitsRoll(String),
+    /// The search has failed, with this reason and message.
+    Never(String, String),
+}
+
+impl NoSource {
+    pub(super) fn never(reason: &str, message: String) -> Self {
+        Self::Never(reason.to_owned(), message)
+    }
+
+    pub(super) fn unexpected(output: &TaskOutput) -> Self {
+        let message = format!("the node answered something else: {output:?}");
+        Self::never(reason::UNEXPECTED_ANSWER, message)
+    }
+}
+
+impl From<NoPlace> for NoSource {
+    fn from(why: NoPlace) -> Self {
+        match why {
+            NoPlace::Credentials(_) => Self::Pending(why.message()),
+            _ => Self::never(why.reason(), why.message()),
+        }
+    }
+}
+
+/// Finds the data of a restore and checks it against the ring.
+pub(crate) fn source(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    step: &mut Step,
+) -> Result<Source, NoSource> {
+    let store = store_of(view.cluster, view.observed, restore)?;
+    let place = place(view.cluster, view.observed, &store)?;
+    if let Some(named) = files::FileSource::of(&restore.spec.from) {
+        return files::source(view, restore, place, &named, step);
+    }
+    let Choice {
+        directory,
+        manifest,
+        mut skipped,
+        older,
+    } = match &restore.spec.from.backup {
+        Some(name) => named(view, &place, name, step)?,
+        None => search(view, restore, &place, step)?,
+    };
+    skipped.truncate(SKIPPED);
+    // A ring must not take the hash tag of a backup that it cannot load.
+    check_kind(manifest.store_kind(), view.cluster.store.kind)
+        .map_err(|misfit| does_not_fit(view, &[misfit]))?;
+    take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
+    let wish = wish(view, restore)?;
+    let plan = fits(&manifest, &wish).map_err(|misfits| does_not_fit(view, &misfits))?;
+    let context = format!("{}/{}", manifest.ring.uid, manifest.backup.id);
+    let part = |part: &Part| {
+        let of = |snapshot: &&dynomite_snapshot::manifest::Snapshot| snapshot.object == part.object;
+        let entry = manifest.snapshots.iter().find(of);
+        RestorePart {
+            key: format!("{directory}{}", part.object),
+            entry: entry.and_then(|entry| serde_json::to_value(entry).ok()),
+            context: context.clone(),
+            owned: entry.map(|entry| range(entry.token, &manifest.ring.tokens)),
+            untagged: plan.adds_hash_tag,
+        }
+    };
+    let loads = plan.nodes.iter();
+    Ok(Source {
+        place,
+        id: manifest.backup.id.clone(),
+        as_of: Some(manifest.backup.finished_at),
+        loads: loads.map(|load| token_load(load, &wish, part)).collect(),
+        directory,
+        files: Vec::new(),
+        unreachable: plan.unreachable,
+        skipped,
+        older,
+    })
+}
+
+pub(super) fn does_not_fit(view: &RestoreView<'_>, misfits: &[Misfit]) -> NoSource {
+    let all: Vec<String> = misfits.iter().map(ToString::to_string).collect();
+    let all = all.join("; ");
+    let needs_other_store = |it| matches!(it, &Misfit::Format { .. } | &Misfit::Release { .. });
+    match view.underway.store_upgrade() {
+        Some(image) if misfits.iter().all(needs_other_store) => NoSource::AwaitsRoll(format!(
+            "waits for the pending roll that gives every store the image {image}: {}. At present, {all}",
+            maintenance::advice(view.cluster, view.now)
+        )),
+        _ => NoSource::never(reason::DOES_NOT_FIT, all),
+    }
+}
+
+/// The range that a token owns in a ring.
+pub(super) fn range(own: FitToken, ring: &[FitToken]) -> TokenRange {
+    let mut tokens: Vec<Token> = ring.iter().map(|token| Token(token.0)).collect();
+    tokens.sort_unstable();
+    TokenRange {
+        tokens,
+        own: Token(own.0),
+    }
+}
+
+pub(super) fn token_load(
+    load: &PlannedLoad,
+    wish: &TargetRing,
+    part: impl Fn(&Part) -> RestorePart,
+) -> TokenLoad {
+    TokenLoad {
+        token: Token(load.token.0),
+        parts: load.parts.iter().map(part).collect(),
+        keep: load.keep.is_some().then(|| range(load.token, &wish.tokens)),
+    }
+}
+
+/// Searches the store for the backup that an id, a time or `latest` means.
+fn search(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    place: &BackupPlace,
+    step: &mut Step,
+) -> Result<Choice, NoSource> {
+    let (id, from) = (&view.cluster.id, &restore.spec.from);
+    let source = restore.spec.source_cluster.as_ref();
+    let namespace = source.and_then(|source| source.namespace.as_ref());
+    let name = source.map_or(&id.name, |source| &source.name);
+    let mut under = rings_prefix(place, namespace.unwrap_or(&id.namespace), name);
+    if let Some(uid) = source.and_then(|source| source.uid.as_ref()) {
+        under = format!("{under}{uid}/");
+    }
+    let damaged = known_damage(view.observed).into_iter();
+    let search = BackupSearch {
+        prefix: place.prefix.clone(),
+        under,
+        own_uid: id.uid.clone(),
+        selector: match (&from.id, &from.as_of) {
+            (Some(name), _) => BackupChoice::Id(name.clone()),
+            (None, Some(at)) => BackupChoice::AsOf(at.0),
+            (None, None) => BackupChoice::Latest,
+        },
+        damaged: damaged.map(str::to_owned).collect(),
+    };
+    match run(view, place, BucketTask::Search(search), step)? {
+        TaskOutput::Chosen(choice) => Ok((**choice).clone()),
+        other => Err(NoSource::unexpected(other)),
+    }
+}
+
+/// Orders a task for a restore, and returns its output once it has succeeded.
+pub(super) fn run<'a>(
+    view: &RestoreView<'a>,
+    place: &BackupPlace,
+    task: BucketTask,
+    step: &mut Step,
+) -> Result<&'a TaskOutput, NoSource> {
+    let carriers = carriers(view.cluster, view.ring, place);
+    match order(view.observed, &carriers, place, task, view.now, step) {
+        TaskProgress::Done(output) => Ok(output),
+        TaskProgress::Running => Err(NoSource::Pending(String::new())),
+        TaskProgress::Failing(error, lasted) => Err(match error.origin {
+            FailureOrigin::Content => NoSource::Never(error.reason, error.message),
+            FailureOrigin::Refusal if !error.is_denial() || lasted >= DENIED => {
+                NoSource::never(reason::STORE_REFUSES, error.message)
+            }
+            _ => NoSource::Pending(error.message),
+        }),
+    }
+}

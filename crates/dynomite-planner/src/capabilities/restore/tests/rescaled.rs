@@ -1,0 +1,69 @@
+//! Restores into a ring whose ranges no longer end at its nodes' tokens.
+
+use super::*;
+use crate::capabilities::rescale::tests::with_an_emptied_group;
+
+/// The backup is from before the change of size.
+fn rescaled(nodes: &[&str]) -> FakeCluster {
+    let mut world = asked(2, 3);
+    let mut restore = world.observed.restores.remove(NAME).expect("it is there");
+    restore.spec.nodes = nodes.iter().map(ToString::to_string).collect();
+    let mut world = with_an_emptied_group(world);
+    world.observed.restores.insert(NAME.to_owned(), restore);
+    world
+}
+
+#[test]
+fn each_group_loads_its_present_range_and_an_emptied_group_loads_nothing() {
+    for (nodes, restored) in [(&[][..], "01"), (&["ring-a-0"], "0"), (&["ring-b-1"], "1")] {
+        let mut world = rescaled(nodes);
+        for _ in 0..40 {
+            world.pass();
+            for desired in world.lives.values().filter_map(|it| it.desired.as_ref()) {
+                let Some((order, wish)) = desired.restore.as_ref().zip(desired.rescale.as_ref())
+                else {
+                    continue;
+                };
+                let (keep, owners) = (
+                    order.keep.as_ref().expect("a range"),
+                    wish.map.owners.list(),
+                );
+                assert!(
+                    keep.tokens
+                        .iter()
+                        .map(|it| it.0)
+                        .eq(owners.iter().map(|it| it.token.0))
+                );
+                assert!(
+                    owners
+                        .iter()
+                        .any(|it| (it.token.0, it.group.0) == (keep.own.0, desired.node.token.0))
+                );
+            }
+        }
+        assert_eq!(
+            phase(&world),
+            RestorePhase::Completed,
+            "{}",
+            message(&world)
+        );
+        for (name, life) in &world.lives {
+            assert_eq!(
+                life.data == "new",
+                name.ends_with(|it| restored.contains(it)),
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_restore_of_an_emptied_node_is_refused() {
+    let mut world = rescaled(&["ring-a-2"]);
+    until(&mut world, RestorePhase::Failed);
+    assert!(
+        message(&world).contains("status.ranges"),
+        "{}",
+        message(&world)
+    );
+}

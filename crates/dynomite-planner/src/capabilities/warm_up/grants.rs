@@ -1,0 +1,135 @@
+//! Grants: when a node may begin empty, or serve its own data without a donor. A person gives a
+//! grant with the annotation `accept-loss`.
+
+use dynomite_api::Token;
+use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
+use dynomite_api::contract::{Awaiting, Grant, ProofKind};
+use dynomite_api::freshness::ended_empty;
+
+use super::{gate_is_open, recovery, serve_gate};
+use crate::plan::{Action, Pass, Step};
+use crate::ring::{Node, Ring, home, tokens};
+
+pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
+    permission(pass, node).or_else(|| recovery::grant(pass, node))
+}
+
+/// The grant that follows from a rule or from a person's annotation, whatever data the replicas
+/// have.
+fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
+    let pod_uid = node.pod_uid().to_owned();
+    if is_alone(pass, node) {
+        return Some(Grant::AcceptLocal { pod_uid });
+    }
+    // A node remembers a used grant only while it holds the grant. So the grant stays until the
+    // annotation is removed.
+    let has_used = || {
+        let proof = node.report.as_ref().map(|report| report.proof.kind);
+        proof == Ok(ProofKind::AcceptedLocal)
+    };
+    if accepted_by_person(node) && (!has_proven_peer(pass.ring, node) || has_used()) {
+        // A replica that was just permitted to serve must give that back first.
+        let other = recovery::permitted(pass.ring, node.token);
+        let is_free = other.is_none_or(|other| other.name == node.name);
+        return is_free.then_some(Grant::AcceptLocal { pod_uid });
+    }
+    if pass.ring.is_leaving(node) {
+        return None;
+    }
+    if pass.cluster.begins_with_backup()
+        || !home::data::may_begin(pass.cluster, pass.ring, node.token)
+    {
+        return None;
+    }
+    let has_record = tokens::has_record(pass.cluster, pass.observed);
+    let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
+    // The grant is withdrawn after its use, and before the ring begins without the node.
+    let over = node.poised()
+        || matches!(
+            serve_gate::readiness(pass),
+            serve_gate::Readiness::WithoutMissing
+        );
+    (never_served && !over).then_some(Grant::Bootstrap { pod_uid })
+}
+
+/// Whether the node has no replicas, and its files hold the ring's data. Only a person may accept
+/// an empty volume in a ring that has served. A leaving rack may have newer data, even without
+/// pods.
+fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    let was_empty = node.heard().is_some_and(ended_empty);
+    pass.cluster.racks.len() == 1
+        && pass.cluster.persistent()
+        && !pass.ring.home.is_followed_by(node.token)
+        && node.has_proven_files()
+        && (node.proven() || !home::data::would_spread_loss(pass.cluster, node, was_empty))
+        && pass.underway.leaving_racks().is_empty()
+        && recovery::undeclared_claims(pass, node.ordinal).is_empty()
+}
+
+fn has_proven_peer(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    ring.peers_of(node).any(Node::proven)
+}
+
+/// Whether no node of a token has a proof or may get one. A silent node, a store that loads its
+/// files and a node with a grant may still get one.
+pub(crate) fn is_lost(pass: &Pass<'_>, token: Token) -> bool {
+    !pass
+        .ring
+        .holders(token)
+        .any(|node| may_get_proof(pass, node))
+}
+
+/// Whether a node has a proof, or may get a proof without a donor.
+pub(crate) fn may_get_proof(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    let reads = node.heard().is_some_and(|report| {
+        let store = report.store.as_ref();
+        report.proof.remembered.is_some()
+            || store.map_or(!node.store_is_broken(), |store| store.loading)
+    });
+    reads && !node.cannot_start("store") || node.may_be_proven() || may_use_grant(pass, node)
+}
+
+/// Whether a node has a permission that it may still make use of.
+fn may_use_grant(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    let Ok(report) = node.report else {
+        return false;
+    };
+    match permission(pass, node) {
+        None => false,
+        // A bootstrap is for an empty store only.
+        Some(Grant::Bootstrap { .. }) => report.store.as_ref().is_none_or(|s| s.keys == 0),
+        Some(Grant::AcceptLocal { .. }) if is_alone(pass, node) => !node.store_is_broken(),
+        // A node uses an acceptance once, and then waits for a donor or a grant again.
+        Some(Grant::AcceptLocal { .. }) => report.awaiting != Some(Awaiting::DonorOrGrant),
+    }
+}
+
+/// Removes `accept-loss` annotations that have had their effect; a leftover would accept the next
+/// loss unasked. They stay until the ring serves, and during a restore, when a proof may be about
+/// the old data.
+pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
+    if !gate_is_open(pass) || pass.underway.restore().is_some() {
+        return;
+    }
+    for node in pass.ring.all() {
+        let is_answered = node.proven() || has_proven_peer(pass.ring, node);
+        if accepted_by_person(node) && is_answered && !node.terminating() {
+            let take = Action::TakePodAnnotation {
+                pod: node.name.clone(),
+                uid: node.pod_uid().to_owned(),
+                annotation: ANNOTATION_ACCEPT_LOSS,
+                value: node.pod_uid().to_owned(),
+            };
+            step.act(
+                take,
+                "a replica has proven data, and the annotation must not accept a later loss",
+            );
+        }
+    }
+}
+
+/// Whether a person has accepted the data of exactly this pod.
+pub(crate) fn accepted_by_person(node: &Node<'_>) -> bool {
+    let accepted = node.pod_annotation(ANNOTATION_ACCEPT_LOSS);
+    accepted.is_some_and(|uid| uid == node.pod_uid())
+}

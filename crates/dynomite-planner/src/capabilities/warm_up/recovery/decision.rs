@@ -1,0 +1,564 @@
+//! Recovers a token without a proven replica, as after a power cut: decides which replica serves, and when.
+//!
+//! ```text
+//! memory only            -> begins empty, or with a copy that lost its donor
+//! the group has no range -> any replica begins, and the others copy it
+//! every replica heard    -> the freshest serves, and the others copy it
+//!   each lacks writes    -> the freshest merges the values of the others first
+//! one missing that may be fresher
+//!   --spec.recovery.waitSeconds--> Serve: the freshest that was heard    Ask: a person decides
+//! every volume empty     -> a person starts empty, or restores
+//! the token follows      -> nothing: it resumes, or copies the home
+//! an empty home          -> a person promotes another datacenter, or accepts the loss
+//! ```
+//!
+//! Only one replica at a time holds the permission, until it has used it. Two replicas with
+//! different data would each take writes that the other lacks.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::Token;
+use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
+use dynomite_api::contract::{Bookmark, CompareOrder, Grant, NodePhase, NodeReport, Permission};
+use dynomite_api::freshness::{
+    Basis, Freshest, Volume, clock_lag, ended_empty, freshest, missing_from, was_emptied,
+};
+use jiff::{SignedDuration, Timestamp, Unit};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+
+use super::merge;
+use crate::capabilities::backup;
+use crate::capabilities::warm_up::{accepted_by_person, may_get_proof};
+use crate::helpers::kubectl;
+use crate::observed::pod_status;
+use crate::plan::{Action, EventKind, Pass, Step};
+use crate::reason;
+use crate::ring::recreated_ring::{earlier_racks, has_served_itself};
+use crate::ring::{Node, Ring, home};
+use crate::spec::Cluster;
+use crate::wait::{Lost, Notice, Wait};
+
+/// The wait for a missing replica if a majority has every acknowledged write.
+pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
+
+/// The clock difference that messages mention.
+const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
+
+/// Kind, reason and message of an Event.
+type EventText = (EventKind, &'static str, String);
+
+/// The decision about a token without a proven replica.
+enum Decision<'r, 'a> {
+    /// This replica serves what it has.
+    Serves(&'r Node<'a>, EventText),
+    /// The token waits for a replica until this time, with a notice once the wait has lasted.
+    Waits(Option<Notice>, Timestamp),
+    /// This replica takes values from the others first, at most until this time.
+    Merges(&'r Node<'a>, CompareOrder, Timestamp),
+    Asks(Lost),
+    /// The token is a home without its data, and only a person may let this replica serve.
+    EmptyHome(&'r Node<'a>),
+}
+
+/// Adds the Events and waits of each token that no replica serves.
+pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
+    for token in &pass.ring.tokens.by_ordinal {
+        match outcome(pass, *token) {
+            Some(Decision::Serves(node, (kind, reason, message))) if is_given(pass, node) => {
+                let event = Action::event(kind, reason, message);
+                step.act_once(event, "no replica of a token had proven data");
+            }
+            Some(Decision::Waits(notice, until)) => {
+                step.wait_all(notice);
+                step.wake(until);
+            }
+            Some(Decision::Merges(leader, _, limit)) => {
+                step.wait(merge::notice(pass, leader));
+                step.wake(limit);
+            }
+            Some(Decision::Asks(lost)) => step.wait(Wait::NoProvenReplica(Box::new(lost))),
+            Some(Decision::EmptyHome(node)) => {
+                step.wait(home::data::loss_notice(*token, &acceptance(pass, node)));
+            }
+            Some(Decision::Serves(..)) | None => {}
+        }
+    }
+}
+
+/// The grant that lets the freshest replica serve its data.
+pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
+    let Some(Decision::Serves(chosen, _)) = outcome(pass, node.token) else {
+        return None;
+    };
+    // A used grant is withdrawn before the next grant is given.
+    let given = chosen.name == node.name && permission(node) != Some(Permission::Used);
+    given.then(|| Grant::AcceptLocal {
+        pod_uid: node.pod_uid().to_owned(),
+    })
+}
+
+pub(crate) fn merge_order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
+    let Decision::Merges(_, order, _) = outcome(pass, node.token)? else {
+        return None;
+    };
+    let takes_part = order
+        .replicas
+        .iter()
+        .any(|replica| replica.name == node.name);
+    takes_part.then(|| CompareOrder {
+        pod_uid: node.pod_uid().to_owned(),
+        ..order
+    })
+}
+
+/// How many racks count, and how many of them have each acknowledged write.
+pub(super) fn write_quorum(pass: &Pass<'_>) -> (usize, usize) {
+    let counted = &pass.ring.counted;
+    let racks = counted.racks(pass.cluster);
+    let fewest = counted.in_use.iter().map(Vec::len).min().unwrap_or(racks);
+    (racks, pass.cluster.consistency.write.required(fewest))
+}
+
+/// Whether a recreated or copied ring has only empty volumes. A ring that has served since its
+/// creation is not blank: its bootstrap backup does not replace lost data.
+pub(crate) fn is_blank(pass: &Pass<'_>) -> bool {
+    if has_served_itself(pass.cluster, pass.observed) != Some(false) {
+        return false;
+    }
+    let mut tokens = pass.ring.tokens.by_ordinal.iter();
+    let is_empty = |token: &Token| match outcome(pass, *token) {
+        Some(Decision::Asks(lost)) => lost.empty,
+        Some(Decision::EmptyHome(_)) => true,
+        _ => false,
+    };
+    undeclared_claims(pass, 0).is_empty() && tokens.all(is_empty)
+}
+
+/// The replica that holds a permission which it has yet to use.
+pub(crate) fn permitted<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<&'r Node<'a>> {
+    let mut replicas = ring.holders(token);
+    replicas.find(|node| permission(node) == Some(Permission::Open))
+}
+
+fn permission(node: &Node<'_>) -> Option<Permission> {
+    node.heard()?.unproven.as_ref()?.permission
+}
+
+/// Decides about a token; `None` while a replica has a proof or may still get one, also from the home.
+fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>> {
+    let ring = pass.ring;
+    let served = ring.served_since.is_some();
+    if ring.home.is_followed_by(token)
+        || !served && !home::data::may_begin(pass.cluster, ring, token)
+    {
+        return None;
+    }
+    let restored = || pass.underway.restore_at_nodes().is_some();
+    let is_absent = |node: &Node<'_>| served && is_unavailable(node) && !restored();
+    if ring
+        .holders(token)
+        .any(|node| !is_absent(node) && may_get_proof(pass, node))
+    {
+        return None;
+    }
+    let replicas: Vec<&Node<'a>> = ring.holders(token).collect();
+    let heard = |node: &&&Node<'a>| {
+        node.store().is_some() && !leaves(node) && !node.cannot_serve() && !is_absent(node)
+    };
+    let heard: Vec<&Node<'a>> = replicas.iter().filter(heard).copied().collect();
+    let broken = replicas.iter().all(|node| node.store_is_broken());
+    if heard.is_empty() && !broken {
+        // No pod has started yet.
+        return None;
+    }
+    let is_missing = |node: &&Node<'a>| {
+        if !pass.cluster.persistent() && !broken {
+            return is_absent(node) && may_hold_memory(node);
+        }
+        let unheard = node.report.is_err()
+            || node.cannot_serve()
+            || leaves(node)
+            || is_absent(node)
+            || has_unread_files(node);
+        unheard && (broken || node.claim.is_some_and(may_hold_data))
+    };
+    let missing = replicas.iter().filter(|node| is_missing(node));
+    let mut missing: Vec<String> = missing.map(|node| node.name.clone()).collect();
+    if pass.cluster.persistent() {
+        missing.extend(leaving_without_pod(pass, &replicas));
+    }
+    let undeclared = undeclared_claims(pass, replicas.first()?.ordinal);
+    missing.extend(undeclared.iter().cloned());
+    let found = Candidates::new(pass, token, &heard, missing);
+    let by_person = replicas.iter().any(|node| accepted_by_person(node));
+    if !served || by_person || restored() || !undeclared.is_empty() {
+        return Some(Decision::Asks(found.lost(pass)));
+    }
+    // The node that holds the permission keeps it, unless its store does not come up.
+    let holder = permitted(ring, token);
+    if holder.is_some_and(|holder| !heard.iter().any(|node| node.name == holder.name)) {
+        return None;
+    }
+    Some(found.outcome(pass, holder))
+}
+
+/// Whether a node with a pod counts as missing, so that `spec.recovery` limits the wait for it: its
+/// machine is down, its store container has not started, or its unproven store hangs.
+fn is_unavailable(node: &Node<'_>) -> bool {
+    match &node.report {
+        Ok(_) => !node.may_be_proven() && node.store_is_stuck() && !node.store_is_broken(),
+        Err(_) => node.host_is_down || node.is_waiting("store"),
+    }
+}
+
+fn has_unread_files(node: &Node<'_>) -> bool {
+    let unproven = node.heard().and_then(|it| it.unproven.as_ref());
+    unproven.is_some_and(|it| it.bookmark == Bookmark::Unread)
+}
+
+/// Whether the store of a missing node may still run: a machine that seems off may be cut off.
+fn may_hold_memory(node: &Node<'_>) -> bool {
+    node.address().is_some() && !node.is_waiting("store") && !leaves(node)
+}
+
+/// Names the volume claims of racks that served when the resource was deleted, and that its
+/// successor does not declare. No pod reads them, and they may hold the freshest data.
+pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> {
+    let cluster = pass.cluster;
+    let (racks, mut fault) = earlier_racks(cluster, pass.observed);
+    racks
+        .into_iter()
+        .filter(|rack| cluster.persistent() && cluster.rack_spec(rack).is_none())
+        .filter_map(|rack| {
+            let name = Cluster::claim_name(&cluster.node_name(&rack, ordinal));
+            let claim = pass.observed.claims.get(&name)?;
+            may_hold_data(claim)
+                .then(|| match fault.take() {
+                Some(fault) => format!("volume claim {name} (add rack {rack} to spec.racks; any rack may have served last, because {fault})"),
+                None => format!("volume claim {name} (add rack {rack} to spec.racks)"),
+            })
+        })
+        .collect()
+}
+
+/// The claim of a rack that could never start has no volume.
+fn may_hold_data(claim: &PersistentVolumeClaim) -> bool {
+    pod_status::claim_phase(claim) != Some("Pending")
+}
+
+/// The replicas in racks that left the spec, still count, and have no pod at the moment.
+fn leaving_without_pod(pass: &Pass<'_>, replicas: &[&Node<'_>]) -> BTreeSet<String> {
+    let counted = pass.ring.counted.in_use.iter().flatten();
+    counted
+        .filter(|rack| replicas.iter().all(|node| node.rack.name != **rack))
+        .filter(|rack| pass.observed.rack_set(pass.cluster, rack).is_some())
+        .filter_map(|rack| Some(pass.cluster.node_name(rack, replicas.first()?.ordinal)))
+        .collect()
+}
+
+/// Whether a node gets the permission in this pass. The Event is written only then.
+fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    if permission(node).is_some() {
+        return false;
+    }
+    pass.earlier
+        .actions
+        .iter()
+        .any(|planned| match &planned.action {
+            Action::Assign {
+                node: name,
+                desired,
+                ..
+            } => *name == node.name && matches!(desired.grant, Some(Grant::AcceptLocal { .. })),
+            _ => false,
+        })
+}
+
+/// Whether a node is shutting down. It may still take writes, and only its next pod reports them.
+fn leaves(node: &Node<'_>) -> bool {
+    node.terminating() || node.phase() == Some(NodePhase::Draining)
+}
+
+/// The data that the replicas of a token without a proof have.
+struct Candidates<'r, 'a> {
+    token: Token,
+    /// The replica with the freshest data, and until when that took writes.
+    best: Option<(&'r Node<'a>, Option<(Basis, Timestamp)>)>,
+    /// The other replicas that are not superseded, with the number of their writes that the
+    /// freshest lacks.
+    others: Vec<(&'r Node<'a>, u64)>,
+    /// Whether every replica that was heard has ended in order.
+    in_order: bool,
+    /// How many replicas that count for a quorum still have the data that they served.
+    witnesses: usize,
+    /// Replicas with a volume that were not heard.
+    missing: Vec<String>,
+    /// Replicas that served later and have empty stores now.
+    emptied: Vec<String>,
+    /// Replicas with wrong clocks.
+    corrected: Vec<String>,
+}
+
+impl<'r, 'a> Candidates<'r, 'a> {
+    fn new(pass: &Pass<'a>, token: Token, heard: &[&'r Node<'a>], missing: Vec<String>) -> Self {
+        let reports = heard.iter().filter_map(|node| Some((*node, node.heard()?)));
+        let reports: Vec<(&'r Node<'a>, &NodeReport)> = reports.collect();
+        let has_lost = |report| was_emptied(report, reports.iter().map(|(_, report)| *report));
+        let (emptied, full): (Vec<_>, Vec<_>) =
+            reports.iter().copied().partition(|it| has_lost(it.1));
+        let volumes = full
+            .iter()
+            .filter_map(|(node, report)| Volume::of(&node.name, report, pass.now));
+        let volumes: Vec<Volume<'_>> = volumes.collect();
+        let freshest = freshest(&volumes);
+        let known = freshest.and_then(|Freshest { node, basis }| {
+            let volume = volumes.iter().find(|volume| volume.node == node)?;
+            let (node, _) = full.iter().find(|(found, _)| found.name == node)?;
+            Some((*node, Some((basis, volume.until))))
+        });
+        let most = || {
+            // Nothing else is known: equal nodes in the order of their names.
+            let by_keys = |(node, _): &&(&Node<'_>, &NodeReport)| {
+                (node.keys(), std::cmp::Reverse(node.name.clone()))
+            };
+            full.iter()
+                .max_by_key(by_keys)
+                .map(|(node, _)| (*node, None))
+        };
+        let best = known.or_else(most);
+        let own = best.and_then(|(node, _)| volumes.iter().find(|own| own.node == node.name));
+        let witnesses = full.iter().filter(|(node, report)| {
+            let volume = volumes.iter().find(|volume| volume.node == node.name);
+            let has_data = if pass.cluster.is_durable() {
+                // These files go on with their history, so the engines decide whose votes count.
+                volume.zip(own).is_some_and(|(it, best)| {
+                    (best.is_whole() || it.is_whole()) && it.is_ranked_with(best)
+                })
+            } else {
+                report.proof.before && volume.is_some()
+            };
+            pass.ring.counts(node) && has_data
+        });
+        let others = own.into_iter().flat_map(|own| missing_from(own, &volumes));
+        let others = others.filter_map(|(name, missing)| {
+            Some((*heard.iter().find(|node| node.name == name)?, missing))
+        });
+        let until = best.and_then(|(_, known)| known.map(|(_, until)| until));
+        let later = emptied.iter().filter(|(node, report)| {
+            Volume::of(&node.name, report, pass.now).map(|volume| volume.until) > until
+        });
+        let off = full
+            .iter()
+            .chain(&emptied)
+            .filter(|(_, report)| clock_lag(report, pass.now).abs() > CLOCK_OFF);
+        Self {
+            token,
+            best,
+            witnesses: witnesses.count(),
+            others: others.collect(),
+            in_order: !volumes.is_empty() && volumes.iter().all(|volume| volume.complete),
+            missing,
+            emptied: later.map(|(node, _)| node.name.clone()).collect(),
+            corrected: off.map(|(node, _)| node.name.clone()).collect(),
+        }
+    }
+
+    /// Decides about a token where no person has to be asked first.
+    fn outcome(self, pass: &Pass<'_>, holder: Option<&'r Node<'a>>) -> Decision<'r, 'a> {
+        if let Some(holder) = holder {
+            let event = (EventKind::Normal, reason::FRESHEST_SERVES, String::new());
+            return Decision::Serves(holder, event);
+        }
+        let Some((node, known)) = self.best else {
+            return Decision::Asks(self.lost(pass));
+        };
+        if pass.ring.rescale.is_vacant(self.token) {
+            let message = format!(
+                "the nodes of ordinal {} own no keys, and begin without data",
+                node.ordinal
+            );
+            return Decision::Serves(node, (EventKind::Normal, reason::BEGAN_EMPTY, message));
+        }
+        let in_memory = !pass.cluster.persistent();
+        let was_empty = !in_memory && node.heard().is_some_and(ended_empty);
+        let may_serve = |found: Self| match known {
+            _ if home::data::would_spread_loss(pass.cluster, node, was_empty) => {
+                Decision::EmptyHome(node)
+            }
+            // A cache empties its store first, because it may have missed deletions.
+            _ if in_memory && (node.keys() == 0 || pass.cluster.store.kind.is_cache()) => {
+                let message = "every node that had a token's data was restarted or is missing, and \
+                               the ring keeps its data in memory only: the token begins empty";
+                let message = found.with_missing(message.to_owned());
+                Decision::Serves(node, (EventKind::Normal, reason::BEGAN_EMPTY, message))
+            }
+            Some((basis @ Basis::FewestMissing(_), until)) => {
+                match merge::progress(pass, node, &found.others) {
+                    merge::MergeProgress::Running(order, limit) => {
+                        Decision::Merges(node, order, limit)
+                    }
+                    merge::MergeProgress::Ended(merged) => {
+                        let (kind, reason, message) = found.event(node, basis, until);
+                        Decision::Serves(node, (kind, reason, format!("{message}. {merged}")))
+                    }
+                }
+            }
+            Some((basis, until)) => Decision::Serves(node, found.event(node, basis, until)),
+            None if in_memory => {
+                let message = found.with_missing(format!(
+                    "no node of token {} had proven data: {} has a copy that lost its donor, and may lack the last writes. It serves, and the others copy it",
+                    found.token, node.name
+                ));
+                Decision::Serves(node, (EventKind::Warning, reason::FRESHEST_SERVES, message))
+            }
+            None => Decision::Asks(found.lost(pass)),
+        };
+        if self.missing.is_empty() {
+            return may_serve(self);
+        }
+        let since = node.heard().and_then(|report| {
+            let since = report.unproven.as_ref()?.since;
+            since.checked_add(clock_lag(report, pass.now)).ok()
+        });
+        // An acknowledged write is on as many replicas as the consistency asks for.
+        let (racks, needed) = write_quorum(pass);
+        let has_all = !in_memory && known.is_some_and(|(basis, _)| basis == Basis::AllWrites);
+        let has_all = has_all && self.missing.len() < needed && self.witnesses + needed > racks;
+        let recovery = &pass.cluster.spec.recovery;
+        // Machines that seem off may be cut off. If they form a quorum, they may still acknowledge
+        // writes, while the replicas that are heard could acknowledge none.
+        let replicas = pass.ring.holders(self.token);
+        let unreached = replicas.filter(|node| node.host_is_down).count();
+        let may_go_on = pass.cluster.gives_up_by_timer() && (needed < 2 || unreached < needed);
+        let wait = SignedDuration::from_secs(i64::from(recovery.wait_seconds));
+        let wait = if has_all { wait.min(GRACE) } else { wait };
+        // An older sidecar does not say since when the token waits.
+        let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
+        match (after(GRACE), after(wait)) {
+            (Some(notice_at), Some(limit)) if pass.now < limit => {
+                // Pods that were all restarted come back one after the other.
+                let serves = (known.is_some() || in_memory) && may_go_on;
+                let notice =
+                    (pass.now >= notice_at).then(|| self.notice(pass, node, limit, serves));
+                let next = if notice.is_some() {
+                    limit
+                } else {
+                    limit.min(notice_at)
+                };
+                Decision::Waits(notice, next)
+            }
+            (_, Some(_)) if has_all || may_go_on => may_serve(self),
+            _ => Decision::Asks(self.lost(pass)),
+        }
+    }
+
+    /// The Event that says which data the token has from now on.
+    fn event(&self, node: &Node<'_>, basis: Basis, until: Timestamp) -> EventText {
+        let (token, name) = (self.token, &node.name);
+        let until = seconds(until);
+        let whole = self.in_order && basis == Basis::AllWrites && self.missing.is_empty();
+        let what = match basis {
+            Basis::AllWrites if whole => {
+                format!("{name} ended in order with every write of the token, the last at {until}")
+            }
+            Basis::AllWrites => format!(
+                "{name} has every write that the other nodes noted; its data reaches until {until}"
+            ),
+            Basis::FewestMissing(missing) => format!(
+                "each node lacks some writes; {name} lacks the fewest, {missing} that others noted, and its data reaches until {until}"
+            ),
+            Basis::LastWrite => format!(
+                "{name} took the last write, at {until} (found by time, because not every node has an account of its writes)"
+            ),
+        };
+        let mut message = self.with_missing(format!(
+            "no node of token {token} had proven data: {what}. It serves, and the others copy it"
+        ));
+        if !self.emptied.is_empty() {
+            let emptied = self.emptied.join(", ");
+            message = format!("{message}. Served later, and have empty stores now: {emptied}");
+        }
+        let kind = if whole {
+            EventKind::Normal
+        } else {
+            EventKind::Warning
+        };
+        (kind, reason::FRESHEST_SERVES, message)
+    }
+
+    fn with_missing(&self, message: String) -> String {
+        if self.missing.is_empty() {
+            return message;
+        }
+        let missing = self.missing.join(", ");
+        format!("{message}. Not heard, and not waited for any longer: {missing}")
+    }
+
+    /// The wait for a replica that may have fresher data.
+    fn notice(&self, pass: &Pass<'_>, node: &Node<'_>, limit: Timestamp, serves: bool) -> Notice {
+        let (token, missing) = (self.token, self.missing.join(", "));
+        let then = if serves {
+            format!("node {} serves what it has (spec.recovery)", node.name)
+        } else if pass.cluster.is_durable() {
+            "you are asked, because no timer gives up a write with durability Disk".to_owned()
+        } else {
+            "you are asked (spec.recovery)".to_owned()
+        };
+        let message = format!(
+            "no node of token {token} serves: {missing} may have the freshest data, and is waited for until {limit}; after that {then}. Of the other replicas, {name} is the freshest. Bring {missing} back; if you cannot, see docs/runbooks/no-proven-replica.md",
+            limit = seconds(limit),
+            name = node.name,
+        );
+        Notice::waits(reason::REPLICA_MISSING, message)
+    }
+
+    /// The facts that a person needs to decide.
+    fn lost(self, pass: &Pass<'_>) -> Lost {
+        let until = self.best.and_then(|(_, known)| Some(seconds(known?.1)));
+        let holds = |node: &Node<'_>| node.has_proven_files() || node.keys() > 0;
+        let empty = until.is_none() && !self.best.is_some_and(|(node, _)| holds(node));
+        let status = backup::cluster_status(pass.cluster, pass.observed, pass.now);
+        let backup = status.map(|status| status.last_completed);
+        Lost {
+            token: self.token,
+            proposal: self
+                .best
+                .map(|(node, _)| (node.name.clone(), node.pod_uid().to_owned())),
+            until,
+            empty: empty && pass.ring.served_since.is_some(),
+            backup: backup.filter(|name| !name.is_empty()),
+            corrected: self.corrected,
+            emptied: self.emptied,
+            unheard: self.missing,
+            command: self
+                .best
+                .map_or_else(String::new, |(node, _)| acceptance(pass, node)),
+        }
+    }
+}
+
+/// A time for people: to the second.
+fn seconds(time: Timestamp) -> Timestamp {
+    time.round(Unit::Second).unwrap_or(time)
+}
+
+/// The command that accepts a node's data. A used annotation must be removed first, so that it
+/// cannot accept a new loss.
+fn acceptance(pass: &Pass<'_>, node: &Node<'_>) -> String {
+    let (pod, namespace) = (&node.name, &pass.cluster.id.namespace);
+    if accepted_by_person(node) {
+        return format!(
+            "kubectl annotate pod {pod} --namespace {namespace} {ANNOTATION_ACCEPT_LOSS}-"
+        );
+    }
+    kubectl::annotate(
+        "pod",
+        pod,
+        namespace,
+        ANNOTATION_ACCEPT_LOSS,
+        node.pod_uid(),
+    )
+}
+
+#[cfg(test)]
+mod tests;

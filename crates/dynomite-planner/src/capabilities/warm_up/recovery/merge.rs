@@ -1,0 +1,107 @@
+//! When every replica lacks some writes, the freshest takes the rest from the others before it serves.
+
+use dynomite_api::contract::{CompareOrder, Merge};
+use dynomite_api::freshness::clock_lag;
+use jiff::{SignedDuration, Timestamp};
+
+use super::decision::{GRACE, write_quorum};
+use crate::helpers::digest;
+use crate::plan::Pass;
+use crate::reason;
+use crate::ring::Node;
+use crate::wait::Notice;
+
+pub(super) enum MergeProgress {
+    /// The replicas hold this order, at most until this time.
+    Running(CompareOrder, Timestamp),
+    /// The merge is over or impossible; a sentence for the Event.
+    Ended(String),
+}
+
+/// The merge into `leader`. Each of `others` comes with the number of its writes that the leader lacks.
+pub(super) fn progress(
+    pass: &Pass<'_>,
+    leader: &Node<'_>,
+    others: &[(&Node<'_>, u64)],
+) -> MergeProgress {
+    let (racks, needed) = write_quorum(pass);
+    // Without a quorum, a replica that has no further write could only bring deleted keys back.
+    let others = others
+        .iter()
+        .filter(|(_, missing)| needed > 1 || *missing > 0);
+    let nodes: Vec<&Node<'_>> = [leader]
+        .into_iter()
+        .chain(others.map(|(node, _)| *node))
+        .collect();
+    let can_merge = |node: &&Node<'_>| node.comparison().is_some_and(|said| said.can_merge);
+    let (Ok(report), true) = (&leader.report, nodes.iter().all(can_merge)) else {
+        return MergeProgress::Ended(
+            "The missing writes were not merged: a sidecar is too old, or its store cannot merge"
+                .to_owned(),
+        );
+    };
+    let stores = nodes.iter().map(|node| {
+        let store = node.store()?;
+        Some((node.pod_uid(), &store.run_id))
+    });
+    let basis = digest(&stores.collect::<Vec<_>>());
+    let round = leader.comparison().and_then(|said| said.merge.as_ref());
+    let round = round.filter(|round| round.basis == basis);
+    let wait = time_limit(pass);
+    let began = round.and_then(|round| {
+        round
+            .started_at
+            .checked_add(clock_lag(report, pass.now))
+            .ok()
+    });
+    let limit = began
+        .unwrap_or(pass.now)
+        .checked_add(wait)
+        .unwrap_or(Timestamp::MAX);
+    if let Some(round) = round.filter(|round| round.finished_at.is_some() || pass.now >= limit) {
+        let found = round.found;
+        let rest = match (&round.broken, round.finished_at) {
+            (Some(broken), _) => format!("the merge ended early: {}", broken.message),
+            (None, None) => "the merge did not end within spec.recovery.waitSeconds".to_owned(),
+            (None, Some(_)) => format!(
+                "{} keys differ without a quorum or could not be compared, and stay as this node has them",
+                found.skipped + found.left
+            ),
+        };
+        return MergeProgress::Ended(format!(
+            "Before that it took {} keys from the other nodes; {rest}. The others keep their files in kept-aside, where there is room",
+            found.repaired
+        ));
+    }
+    let order = CompareOrder {
+        pod_uid: String::new(),
+        // The same stores give the same round, also after a restart of the operator.
+        round: basis
+            .get(..8)
+            .and_then(|digits| u64::from_str_radix(digits, 16).ok())
+            .unwrap_or(0),
+        basis,
+        leader: leader.name.clone(),
+        merge: Some(Merge {
+            deciding: racks.max(nodes.len()) + 1 - needed,
+        }),
+        replicas: nodes.into_iter().map(Node::as_donor).collect(),
+        repair: false,
+    };
+    MergeProgress::Running(order, limit)
+}
+
+/// A spec that waits for no missing node still gets the writes of the nodes that are there.
+fn time_limit(pass: &Pass<'_>) -> SignedDuration {
+    SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds)).max(GRACE)
+}
+
+pub(super) fn notice(pass: &Pass<'_>, leader: &Node<'_>) -> Notice {
+    let message = format!(
+        "each node of token {} lacks some writes: {} takes them from the others and then serves, after {} s at most (spec.recovery.waitSeconds)",
+        leader.token,
+        leader.name,
+        time_limit(pass).as_secs()
+    );
+    Notice::waits(reason::MERGING_REPLICAS, message)
+}

@@ -1,0 +1,215 @@
+//! The serve gate: when a new ring begins to serve, and which nodes it does not wait for.
+//!
+//! ```text
+//! all poised ----------------------------------------+
+//! enough racks complete, the others blocked or late -+
+//!   v
+//! all permissions to begin empty taken back --> served-since in the record --> serve: true
+//! ```
+
+use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
+use dynomite_api::contract::ProofKind;
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+
+use super::accepted_by_person;
+use crate::plan::Pass;
+use crate::ring::Node;
+
+/// How long complete racks wait for the others before the ring begins without them.
+const GATE_GRACE: SignedDuration = SignedDuration::from_secs(60);
+
+/// Whether a node has restored or accepted data, or a copy of the home, and every token has a poised
+/// node. The other nodes can copy that data only once the ring serves.
+fn has_data(pass: &Pass<'_>) -> bool {
+    let ring = pass.ring;
+    let has = |node: &Node<'_>| match node.report.as_ref().map(|report| report.proof.kind) {
+        Ok(ProofKind::Restored) => true,
+        Ok(ProofKind::WarmUp) => ring.home.wish().is_some(),
+        Ok(ProofKind::AcceptedLocal) => accepted_by_person(node),
+        _ => false,
+    };
+    let mut tokens = ring.tokens.by_ordinal.iter();
+    ring.nodes.iter().any(has) && tokens.all(|token| ring.replicas(*token).any(Node::poised))
+}
+
+/// Whether a ring that has never served could begin.
+pub(crate) enum Readiness {
+    /// Every node waits for nothing else.
+    All,
+    /// Enough racks are complete and the others are blocked or late, or there is data that they can
+    /// only copy.
+    WithoutMissing,
+    /// Not yet; when the complete racks will have waited long enough, if there are enough.
+    NotBefore(Option<Timestamp>),
+}
+
+pub(crate) fn readiness(pass: &Pass<'_>) -> Readiness {
+    let ring = pass.ring;
+    let mut missing = ring.nodes.iter().filter(|node| !node.poised()).peekable();
+    if missing.peek().is_none() {
+        return Readiness::All;
+    }
+    if has_data(pass) {
+        return Readiness::WithoutMissing;
+    }
+    let complete = complete_racks(pass);
+    if complete.len() < pass.cluster.required().max(1) {
+        return Readiness::NotBefore(None);
+    }
+    let since = complete
+        .iter()
+        .flat_map(|rack| ring.of_rack(rack))
+        .filter_map(poised_since)
+        .max();
+    let open_at = since.and_then(|since| since.checked_add(GATE_GRACE).ok());
+    let waited = open_at.is_some_and(|at| at <= pass.now);
+    if waited || missing.all(|node| node.blocker.is_some()) {
+        return Readiness::WithoutMissing;
+    }
+    Readiness::NotBefore(open_at)
+}
+
+fn complete_racks<'r>(pass: &Pass<'r>) -> Vec<&'r str> {
+    let racks = pass.cluster.racks.iter().map(|rack| rack.name.as_str());
+    let is_complete = |rack: &&str| pass.ring.of_rack(rack).all(Node::poised);
+    racks.filter(is_complete).collect()
+}
+
+fn poised_since(node: &Node<'_>) -> Option<Timestamp> {
+    let report = node.heard()?;
+    Some(report.proof.since.unwrap_or(report.since))
+}
+
+/// Whether the ring may serve. The token record decides, not the status: it is written first, so a
+/// crash between the two writes cannot let a ring serve that still counts as empty. A serving node
+/// overrides a stale record.
+pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
+    if pass.ring.serves() {
+        return true;
+    }
+    let record = pass.observed.token_record(pass.cluster);
+    record.is_some_and(|map| map.annotations().contains_key(ANNOTATION_SERVED_SINCE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_cluster::{FakeCluster, resource};
+    use crate::ring::recreated_ring;
+
+    fn tokens_served(world: &FakeCluster) -> bool {
+        recreated_ring::served_since(&world.cluster(), &world.observed).is_some()
+    }
+
+    #[test]
+    fn a_new_ring_opens_only_when_all_are_poised() {
+        let mut world = FakeCluster::new(resource(3, 2));
+        world.mute.push("ring-b-1".to_owned());
+        for _ in 0..6 {
+            world.pass();
+        }
+        assert!(world.reasons().contains(&"ServeGate"));
+        assert!(
+            world
+                .lives
+                .values()
+                .all(|life| life.desired.as_ref().is_none_or(|d| !d.serve))
+        );
+        world.mute.clear();
+        world.settle();
+        assert!(
+            world
+                .lives
+                .values()
+                .all(|life| life.proof == Some(ProofKind::Bootstrap))
+        );
+    }
+
+    #[test]
+    fn nobody_holds_a_permission_when_the_ring_begins() {
+        let mut world = FakeCluster::new(resource(3, 2));
+        let granted = |world: &FakeCluster| {
+            let lives = world.lives.values();
+            let documents = lives.filter_map(|life| life.desired.as_ref());
+            documents.filter(|desired| desired.grant.is_some()).count()
+        };
+        let mut most = 0;
+        while !tokens_served(&world) {
+            world.pass();
+            most = most.max(granted(&world));
+        }
+        // A store that restarts now must not begin empty a second time.
+        assert_eq!((most, granted(&world)), (6, 0));
+    }
+
+    #[test]
+    fn complete_racks_begin_without_a_blocked_one() {
+        let mut world = FakeCluster::new(resource(3, 2));
+        world.blocked.push("ring-c-0".to_owned());
+        for _ in 0..8 {
+            world.pass();
+        }
+        let (began, waits) = (tokens_served(&world), world.reasons());
+        assert!(began && waits.contains(&"ImageNotPulled"), "{waits:?}");
+        // It is repaired: the node that comes late copies, for the others were written to.
+        world.blocked.clear();
+        world.kill("ring-c-0");
+        world.settle();
+        assert_eq!(world.lives["ring-c-0"].proof, Some(ProofKind::WarmUp));
+    }
+
+    #[test]
+    fn a_silent_node_may_hold_the_permission_to_begin_empty() {
+        let mut world = FakeCluster::new(resource(3, 2));
+        world.mute.push("ring-b-1".to_owned());
+        for _ in 0..60 {
+            world.pass();
+        }
+        assert!(!tokens_served(&world));
+        assert!(world.reasons().contains(&"ServeGate"));
+        // Its pod is told to go: what comes after it has another UID.
+        let pod = world
+            .observed
+            .pods
+            .get_mut("ring-b-1")
+            .expect("it is there");
+        let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now);
+        pod.metadata.deletion_timestamp = Some(now);
+        world.pass();
+        assert!(tokens_served(&world));
+    }
+
+    #[test]
+    fn complete_racks_begin_after_a_while_and_a_late_node_gives_its_permission_back_first() {
+        let mut world = FakeCluster::new(resource(3, 2));
+        // It has its document and does not come up.
+        world.slow.push("ring-b-1".to_owned());
+        let grant = |world: &FakeCluster| {
+            let life = world.lives.get("ring-b-1");
+            life.and_then(|life| life.desired.as_ref()?.grant.clone())
+        };
+        for _ in 0..10 {
+            world.pass();
+        }
+        assert!(grant(&world).is_some() && !tokens_served(&world));
+        for _ in 0..60 {
+            world.pass();
+            assert!(grant(&world).is_none() || !tokens_served(&world));
+        }
+        assert!(tokens_served(&world));
+        world.slow.clear();
+        world.settle();
+        assert_eq!(world.lives["ring-b-1"].proof, Some(ProofKind::WarmUp));
+    }
+
+    #[test]
+    fn too_few_complete_racks_do_not_begin() {
+        let mut world = FakeCluster::new(resource(3, 1));
+        world.blocked = vec!["ring-b-0".to_owned(), "ring-c-0".to_owned()];
+        for _ in 0..60 {
+            world.pass();
+        }
+        assert!(!tokens_served(&world));
+    }
+}

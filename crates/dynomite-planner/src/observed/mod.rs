@@ -1,0 +1,267 @@
+//! The observed state of a cluster: objects by name, and facts that may be unknown.
+
+mod api_replies;
+pub(crate) mod ownership;
+pub(crate) mod pod_blockers;
+pub mod pod_status;
+pub(crate) mod sources;
+pub(crate) mod store_kind;
+pub mod trial;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::contract::{NodeReport, Peer};
+use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
+use dynomite_snapshot::task::{TaskError, TaskOutput};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::spec::Cluster;
+
+pub use api_replies::{
+    ByContainer, CONTEST_LOST, Contest, EvictionRefused, GrowthTrial, LatestReplies, Resources,
+    Trial, TrialVerdict,
+};
+pub use ownership::is_ours;
+pub(crate) use ownership::{controller_uid, is_of_predecessor, name_taken, owned_by};
+pub use sources::{AccessSources, CertificateFacts, SourceObject};
+
+/// A fact that may be unreadable. Unknown is neither absent nor zero: callers must assume the
+/// unsafe case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Seen<T> {
+    Known(T),
+    /// It could not be read, and why.
+    Unknown(String),
+}
+
+impl<T> Seen<T> {
+    pub fn known(&self) -> Option<&T> {
+        match self {
+            Self::Known(fact) => Some(fact),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
+/// `PersistentVolumeClaim`s by name.
+pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
+
+/// Everything that was seen of one cluster, at about one moment.
+///
+/// The maps hold, by object name, what lies in the cluster's namespace and
+/// either carries the cluster's instance label or has a name the operator
+/// would use for this cluster ([`Cluster::object_names`](crate::Cluster::object_names)):
+/// a foreign object on such a name must be seen to be left alone.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Observed {
+    pub stateful_sets: BTreeMap<String, StatefulSet>,
+    pub services: BTreeMap<String, Service>,
+    /// `ConfigMap`s, among them the token record.
+    pub config_maps: BTreeMap<String, ConfigMap>,
+    pub pod_disruption_budgets: BTreeMap<String, PodDisruptionBudget>,
+    /// Volume claims; those of removed racks and of a deleted cluster of the
+    /// same name too.
+    pub claims: Claims,
+    /// Claims of other rings that have the name a claim of this one would get:
+    /// a `StatefulSet` would take over the data on them.
+    pub foreign_claims: Claims,
+    pub pods: BTreeMap<String, Pod>,
+    /// The pod that loads backups to prove them, which is no node, if there is one.
+    pub scratch: Option<Scratch>,
+    /// The pods that check changed images, by name; `None` in a world that runs no such pods.
+    pub image_checks: Option<BTreeMap<String, Pod>>,
+    /// The Secret `<cluster>-ca`.
+    pub ca_secret: Seen<Option<SecretFacts>>,
+    /// The Secret `<cluster>-node-tls`.
+    pub node_secret: Seen<Option<SecretFacts>>,
+    /// The Secret `<cluster>-admin-tls`.
+    pub admin_secret: Seen<Option<SecretFacts>>,
+    /// Metadata of these Secrets by name, for their owners.
+    pub secrets: BTreeMap<String, ObjectMeta>,
+    /// The objects that access is made from; `None` in a world that has no such objects.
+    pub access: Option<AccessSources>,
+    /// The Kubernetes nodes by name; unknown when the operator may not read them.
+    pub kubernetes_nodes: Seen<BTreeMap<String, KubernetesNode>>,
+    /// The sidecars' reports by pod name. A pod without an entry counts as unknown.
+    pub reports: BTreeMap<String, Seen<NodeReport>>,
+    /// The placement of volumes by claim name. Read only for pods that cannot be scheduled.
+    pub volumes: BTreeMap<String, Seen<VolumeFacts>>,
+    /// The newest warning Event of each object that is stuck: a `StatefulSet` by its name, a pod
+    /// or a claim by its UID. Their status does not have the cause.
+    pub warnings: BTreeMap<String, String>,
+    /// By pod name: why a node has rejected several documents in a row.
+    pub documents_refused: BTreeMap<String, String>,
+    /// By pod name: resizes that the API server refused. If an entry is lost, the resize is tried
+    /// once more.
+    pub resizes_refused: BTreeMap<String, ResizeRefused>,
+    /// The restores of the cluster, by name.
+    pub restores: BTreeMap<String, DynomiteRestore>,
+    /// The backups of the cluster, by name.
+    pub backups: BTreeMap<String, DynomiteBackup>,
+    /// The key prefixes of the backups that any ring restores now. Gathered only for rings with a
+    /// retention.
+    pub being_restored: Seen<BTreeSet<String>>,
+    /// By store: the id of its credentials. Read only while a backup or a restore needs them.
+    pub store_credentials: BTreeMap<String, Seen<String>>,
+    /// The ids of all encryption keys in the Secret of `spec.backup.encryption`. Read together with
+    /// the credentials.
+    pub encryption_keys: BTreeSet<String>,
+    /// The tasks that the last plan ordered, by id. A forgotten task begins again.
+    pub bucket_tasks: BTreeMap<String, TaskState>,
+    /// By remote datacenter: the result of its `describe` request. No entry means not requested
+    /// yet.
+    pub described: BTreeMap<String, Described>,
+    pub replies: LatestReplies,
+}
+
+impl Observed {
+    /// The `ConfigMap` with the name of the token record, whoever owns it.
+    pub(crate) fn token_record(&self, cluster: &Cluster) -> Option<&ConfigMap> {
+        self.config_maps.get(&cluster.token_record())
+    }
+
+    /// The `StatefulSet` with the name of a rack, whoever owns it.
+    pub(crate) fn rack_set(&self, cluster: &Cluster, rack: &str) -> Option<&StatefulSet> {
+        self.stateful_sets.get(&cluster.rack_name(rack))
+    }
+}
+
+/// The pod that loads backups to prove them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Scratch {
+    pub pod: Pod,
+    pub report: Seen<NodeReport>,
+}
+
+/// Resources that a pod could not be given in place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResizeRefused {
+    pub pod_uid: String,
+    /// [`Resources::digest`](crate::Resources::digest) of what was refused.
+    pub resources: String,
+    pub why: String,
+}
+
+impl Default for Observed {
+    /// An empty namespace.
+    fn default() -> Self {
+        Self {
+            stateful_sets: BTreeMap::new(),
+            services: BTreeMap::new(),
+            config_maps: BTreeMap::new(),
+            pod_disruption_budgets: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            foreign_claims: Claims::new(),
+            pods: BTreeMap::new(),
+            scratch: None,
+            image_checks: None,
+            ca_secret: Seen::Known(None),
+            node_secret: Seen::Known(None),
+            admin_secret: Seen::Known(None),
+            secrets: BTreeMap::new(),
+            access: None,
+            kubernetes_nodes: Seen::Unknown("not read".to_owned()),
+            reports: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            warnings: BTreeMap::new(),
+            documents_refused: BTreeMap::new(),
+            resizes_refused: BTreeMap::new(),
+            restores: BTreeMap::new(),
+            backups: BTreeMap::new(),
+            being_restored: Seen::Known(BTreeSet::new()),
+            store_credentials: BTreeMap::new(),
+            encryption_keys: BTreeSet::new(),
+            bucket_tasks: BTreeMap::new(),
+            described: BTreeMap::new(),
+            replies: LatestReplies::default(),
+        }
+    }
+}
+
+/// Facts about a Secret, without its keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretFacts {
+    pub uid: String,
+    /// UID of the controlling owner, if it has one.
+    pub owner_uid: Option<String>,
+    /// Whether `tls.crt`, `tls.key` and `ca.crt` can be read, and belong together.
+    pub complete: bool,
+    /// When `tls.crt` begins; `None` if it cannot be read.
+    pub not_before: Option<Timestamp>,
+    /// When `tls.crt` ends; `None` if it cannot be read.
+    pub not_after: Option<Timestamp>,
+    /// When the CA is due for renewal; `None` unless the Secret holds a CA that can sign.
+    pub ca_renewal: Option<Timestamp>,
+    /// A digest of `ca.crt`: which CA the certificates belong to.
+    pub ca_digest: String,
+    /// The certificates in `ca.crt`, PEM. They are public.
+    pub authorities: String,
+    /// The DNS names in the node certificate; empty in the CA's Secret.
+    pub dns_names: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KubernetesNode {
+    /// The value of `topology.kubernetes.io/zone`.
+    pub zone: Option<String>,
+    /// Whether it takes new pods.
+    pub schedulable: bool,
+    /// Whether a person has said that it is down for good, by the taint
+    /// `node.kubernetes.io/out-of-service`.
+    pub out_of_service: bool,
+    /// Whether Kubernetes has tainted it as `not-ready` or `unreachable`.
+    pub not_ready: bool,
+    /// The time of the first such taint, if the taint has a time.
+    pub not_ready_since: Option<Timestamp>,
+    /// Its values of those [`HOST_LABELS`] that it carries.
+    pub host_labels: BTreeMap<String, String>,
+}
+
+/// Labels that identify a single Kubernetes node. Local volumes are bound to a node by them.
+pub const HOST_LABELS: &[&str] = &[
+    "kubernetes.io/hostname",
+    "topology.topolvm.io/node",
+    "topology.hostpath.csi/node",
+    "openebs.io/nodename",
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeFacts {
+    /// Label and value of each Kubernetes node it can be used on; empty when it
+    /// is not bound to single ones.
+    pub hosts: Vec<(String, String)>,
+}
+
+/// The result of the `describe` requests to a remote datacenter.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Described {
+    /// Its nodes by the last good answer, if there was one.
+    pub nodes: Option<Vec<Peer>>,
+    pub trouble: Option<String>,
+}
+
+/// The state of a task in the operator's memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TaskState {
+    pub running: bool,
+    /// The result of the last attempt.
+    pub(crate) result: Option<Result<TaskOutput, TaskError>>,
+    pub(crate) ended_at: Timestamp,
+    /// Failed attempts in a row. Each leads to the next node, which may have newer credentials.
+    pub(crate) failures: usize,
+    pub(crate) failing_since: Option<Timestamp>,
+}
+
+impl TaskState {
+    pub fn end(&mut self, result: Result<TaskOutput, TaskError>, now: Timestamp) {
+        if result.is_err() {
+            self.failures += 1;
+            self.failing_since.get_or_insert(now);
+        }
+        (self.running, self.result, self.ended_at) = (false, Some(result), now);
+    }
+}

@@ -1,0 +1,512 @@
+//! A plan: what the operator does now, and what it waits for, each with its reason.
+
+pub(crate) mod bucket_tasks;
+mod step;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::contract::{BackupPlace, CallAnswer, Hidden, NodeDesired};
+use dynomite_api::crd::{
+    DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, DynomiteRestoreStatus,
+};
+use dynomite_snapshot::task::BucketTask;
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::ResourceExt;
+use serde_json::Value;
+
+use crate::observed::Resources;
+use crate::observed::trial::Growth;
+use crate::reason;
+use crate::spec::{ObjectKind, SourceName};
+use crate::wait::Wait;
+
+pub use step::event_digest;
+pub(crate) use step::{NextComparison, Pass, Round, Step, delete_seen, wait_start, warn_once};
+
+/// The operator's actions and waits for one pass.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    /// The actions, in order. They are independent: if an action fails, the others are still right,
+    /// and the next pass decides again.
+    pub actions: Vec<Planned>,
+    pub waits: Vec<Waiting>,
+    /// When to plan again although nothing is seen to change.
+    pub wake_at: Option<Timestamp>,
+    /// Racks that keep their pod template, because the changed pod is refused or not tried yet.
+    pub held_racks: Vec<String>,
+    /// The ids of the tasks that are still wanted. The operator stops and forgets all others.
+    pub bucket_tasks: BTreeSet<String>,
+}
+
+impl Plan {
+    /// Turns evictions into deletions, for simulations without disruption budgets.
+    #[must_use]
+    pub fn without_budgets(mut self) -> Self {
+        let actions = self.actions.into_iter().map(|planned| Planned {
+            action: planned.action.without_budgets(),
+            ..planned
+        });
+        self.actions = actions.collect();
+        self
+    }
+
+    /// How many disruptions the plan causes. Nodes of one rack that are renewed together count
+    /// once, because each token keeps its other replicas.
+    pub fn disruptions(&self) -> usize {
+        let disrupting = self.actions.iter().map(|planned| &planned.action);
+        let disrupting = disrupting.filter(|action| action.disrupts());
+        let parts: BTreeSet<String> = disrupting
+            .map(|action| match action {
+                Action::Assign { desired, .. } => format!("rack {}", desired.node.rack),
+                _ => action.target(),
+            })
+            .collect();
+        parts.len()
+    }
+
+    /// Whether it waits for a change of an object that is read by name.
+    pub fn waits_for_sources(&self) -> bool {
+        let mut waits = self
+            .waits
+            .iter()
+            .filter(|it| matches!(it.step, StepName::Access | StepName::Bind));
+        let of_sources = [
+            reason::ACCESS_INVALID,
+            reason::ACCESS_UNKNOWN,
+            reason::CERTIFICATE_PENDING,
+            reason::LINK_PENDING,
+            reason::LINK_REFUSED,
+            reason::LINK_DOWN,
+            reason::NAME_TAKEN,
+            reason::PREVIOUS_OWNER,
+        ];
+        waits.any(|it| of_sources.contains(&it.wait.reason()))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Planned {
+    pub step: StepName,
+    pub action: Action,
+    /// Why, for people.
+    pub why: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    pub step: StepName,
+    pub wait: Wait,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StepName {
+    /// The cluster is being deleted.
+    Delete,
+    /// All pods stop, or start again.
+    Hibernate,
+    /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
+    Provision,
+    /// Passwords, TLS, the Secret for applications, the network policy.
+    Access,
+    /// The owners of generated credentials, and the Secret for applications of an open ring.
+    /// A failure of this step leaves the ring `Ready`.
+    Bind,
+    /// Tokens onto the volumes.
+    AssignTokens,
+    /// Desired documents to the nodes.
+    Configure,
+    /// Permissions, the serve gate, nodes that copy.
+    WarmUp,
+    /// Nodes that have missed writes.
+    Renew,
+    /// Nodes that lost their volume or Kubernetes node for good.
+    Replace,
+    /// Racks that left the spec.
+    Retire,
+    /// Pods that need other resources only.
+    Resize,
+    /// Pods of an older revision.
+    Roll,
+    /// Calls of people by the old REST.
+    Answer,
+    Restore,
+    Snapshot,
+    Compare,
+    /// Another number of nodes in each rack.
+    Rescale,
+}
+
+impl StepName {
+    /// The name in `status.plan[].step`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Delete => "delete",
+            Self::Hibernate => "hibernate",
+            Self::Provision => "provision",
+            Self::Access => "access",
+            Self::Bind => "bind",
+            Self::AssignTokens => "assign_tokens",
+            Self::Configure => "configure",
+            Self::WarmUp => "warm_up",
+            Self::Renew => "renew",
+            Self::Replace => "replace",
+            Self::Retire => "retire",
+            Self::Resize => "resize",
+            Self::Roll => "roll",
+            Self::Answer => "answer",
+            Self::Restore => "restore",
+            Self::Snapshot => "snapshot",
+            Self::Compare => "compare",
+            Self::Rescale => "rescale",
+        }
+    }
+}
+
+/// One thing to do. Names are in the cluster's namespace, and a node has the name of its pod. A
+/// `uid`, `resource_version` or `value` is the observed value, and a precondition of the action.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER), forced
+    /// on the operator's own objects ([`is_ours`](crate::is_ours)). An object with `metadata.uid`
+    /// must exist with that UID, and likewise with its `metadata.resourceVersion`.
+    Apply(Box<Object>),
+    Delete {
+        kind: ObjectKind,
+        name: String,
+        uid: String,
+        /// The resource version it was seen with; a pod is deleted only as it was seen.
+        resource_version: Option<String>,
+    },
+    /// Force-delete a pod on a Kubernetes node that is gone, with the UID as a precondition.
+    DeleteAtOnce {
+        name: String,
+        uid: String,
+    },
+    /// Evict a pod that may serve, exactly as it was seen: the disruption budgets are asked, so
+    /// that a drain and a change never take two replicas.
+    Evict {
+        name: String,
+        uid: String,
+        resource_version: Option<String>,
+    },
+    /// Dry-run the pod that would replace a node's pod. The next pass sees the result in
+    /// [`LatestReplies::trials`](crate::LatestReplies::trials).
+    TrySuccessor {
+        node: String,
+        /// UID of the pod that would go.
+        uid: String,
+        /// The pod that would come.
+        pod: Box<Pod>,
+    },
+    /// Check that the new pods of a growing ring could be made, and would find room.
+    TryGrowth(Box<Growth>),
+    /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
+    /// adopts the pods.
+    Orphan {
+        name: String,
+        uid: String,
+    },
+    /// `PUT` a desired document to a node's sidecar.
+    Assign {
+        node: String,
+        address: String,
+        desired: Box<NodeDesired>,
+    },
+    /// Resize the containers of a running pod through its `resize` subresource.
+    Resize {
+        pod: String,
+        uid: String,
+        resources: Resources,
+        /// A digest of the template's resources, for an annotation on the pod.
+        said: String,
+    },
+    IssueCertificates(Certificates),
+    /// Write or delete an object that access is made from.
+    WriteAccess(Box<AccessWrite>),
+    SetSecretOwners {
+        seen: AsSeen,
+        owners: Vec<OwnerReference>,
+    },
+    SetFinalizer {
+        present: bool,
+    },
+    /// Hand a node the credentials of all backup stores, as the
+    /// operator reads them from Secrets.
+    HandCredentials {
+        node: String,
+        pod_uid: String,
+        address: String,
+    },
+    /// Start a task in a bucket, through a node. A later pass sees the result in
+    /// [`Observed::bucket_tasks`](crate::Observed::bucket_tasks).
+    RunBucketTask {
+        id: String,
+        node: String,
+        pod_uid: String,
+        address: String,
+        place: Box<BackupPlace>,
+        task: Box<BucketTask>,
+    },
+    /// Send a node the answer to a person's waiting REST call.
+    AnswerCall {
+        node: String,
+        pod_uid: String,
+        address: String,
+        answer: Box<CallAnswer>,
+    },
+    WriteBackup {
+        seen: AsSeen,
+        status: Box<DynomiteBackupStatus>,
+    },
+    /// Create a `DynomiteBackup`. An existing backup of this name counts as success.
+    MakeBackup(Box<DynomiteBackup>),
+    /// Take an annotation off the `DynomiteCluster`, if it still has this value.
+    TakeAnnotation {
+        annotation: &'static str,
+        value: String,
+    },
+    /// Take an annotation off a pod, if it still has this value.
+    TakePodAnnotation {
+        pod: String,
+        uid: String,
+        annotation: &'static str,
+        value: String,
+    },
+    /// Create a `DynomiteRestore`. An existing restore of this name counts as success.
+    MakeRestore(Box<DynomiteRestore>),
+    WriteRestore {
+        seen: AsSeen,
+        status: Box<DynomiteRestoreStatus>,
+    },
+    /// Set or remove the finalizer on a `DynomiteRestore`, and write beside its status how far
+    /// it is, in one write.
+    SetRestoreFinalizer {
+        name: String,
+        uid: String,
+        present: bool,
+        /// The new value of the annotation `dynomite.io/begun`; `None` leaves it.
+        mark: Option<String>,
+    },
+    SetBackupFinalizer {
+        name: String,
+        uid: String,
+        present: bool,
+    },
+    AnnotateBackup {
+        name: String,
+        uid: String,
+        annotations: BTreeMap<String, String>,
+    },
+    /// Make a scratch pod: it verifies a backup, or checks images.
+    MakeScratch(Box<Pod>),
+    /// Delete a scratch pod. It is no node, so the ring loses nothing.
+    EndScratch {
+        name: String,
+        uid: String,
+    },
+    /// An Event on the `DynomiteCluster` about the previous action of the step. It is not written
+    /// if that action fails.
+    Event {
+        kind: EventKind,
+        /// `CamelCase`, documented.
+        reason: &'static str,
+        message: String,
+    },
+}
+
+/// The identity and version of an observed object. Writes carry them as preconditions, so a late
+/// write of a former leader changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AsSeen {
+    /// Its name, in the cluster's namespace.
+    pub name: String,
+    pub uid: String,
+    pub version: String,
+}
+
+impl AsSeen {
+    pub fn of(metadata: &ObjectMeta) -> Self {
+        Self {
+            name: metadata.name.clone().unwrap_or_default(),
+            uid: metadata.uid.clone().unwrap_or_default(),
+            version: metadata.resource_version.clone().unwrap_or_default(),
+        }
+    }
+}
+
+impl Action {
+    pub(crate) fn normal(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(EventKind::Normal, reason, message)
+    }
+
+    pub(crate) fn warning(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(EventKind::Warning, reason, message)
+    }
+
+    pub(crate) fn event(kind: EventKind, reason: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::Event {
+            kind,
+            reason,
+            message,
+        }
+    }
+
+    /// The object of the action, such as `Service ring` or `node ring-dc1-a-0`.
+    pub fn target(&self) -> String {
+        match self {
+            Self::Apply(object) => format!("{} {}", object.kind().name(), object.name()),
+            Self::Delete { kind, name, .. } => format!("{} {name}", kind.name()),
+            Self::DeleteAtOnce { name, .. }
+            | Self::EndScratch { name, .. }
+            | Self::Evict { name, .. }
+            | Self::Resize { pod: name, .. }
+            | Self::TakePodAnnotation { pod: name, .. } => format!("Pod {name}"),
+            Self::MakeScratch(pod) => format!("Pod {}", pod.name_any()),
+            Self::TrySuccessor { node, .. } => format!("successor of Pod {node}"),
+            Self::TryGrowth(_) => "the new pods".to_owned(),
+            Self::Assign { node, .. } => format!("node {node}"),
+            Self::Orphan { name, .. } => format!("StatefulSet {name}"),
+            Self::IssueCertificates(what) if what.new_node => {
+                format!("Secret {}", what.node_secret)
+            }
+            Self::IssueCertificates(what) => format!("Secret {}", what.admin_secret),
+            Self::SetSecretOwners { seen, .. } => format!("Secret {}", seen.name),
+            Self::WriteAccess(write) => write.name.to_string(),
+            Self::HandCredentials { node, .. } => format!("credentials of node {node}"),
+            Self::RunBucketTask { place, .. } => format!("store {}", place.store),
+            Self::AnswerCall { node, .. } => format!("call at node {node}"),
+            Self::WriteBackup { seen, .. } => format!("DynomiteBackup {}", seen.name),
+            Self::AnnotateBackup { name, .. } | Self::SetBackupFinalizer { name, .. } => {
+                format!("DynomiteBackup {name}")
+            }
+            Self::MakeBackup(backup) => format!("DynomiteBackup {}", backup.name_any()),
+            Self::TakeAnnotation { annotation, .. } => format!("annotation {annotation}"),
+            Self::MakeRestore(restore) => format!("DynomiteRestore {}", restore.name_any()),
+            Self::WriteRestore { seen, .. } => format!("DynomiteRestore {}", seen.name),
+            Self::SetRestoreFinalizer { name, .. } => format!("DynomiteRestore {name}"),
+            Self::SetFinalizer { .. } => "DynomiteCluster".to_owned(),
+            Self::Event { reason, .. } => format!("Event {reason}"),
+        }
+    }
+
+    #[must_use]
+    pub fn without_budgets(self) -> Self {
+        match self {
+            Self::Evict {
+                name,
+                uid,
+                resource_version,
+            } => Self::Delete {
+                kind: ObjectKind::Pod,
+                name,
+                uid,
+                resource_version,
+            },
+            other => other,
+        }
+    }
+
+    /// Whether it takes a node out of the ring.
+    pub fn disrupts(&self) -> bool {
+        match self {
+            Self::Delete { kind, .. } => matches!(kind, ObjectKind::Pod | ObjectKind::StatefulSet),
+            Self::DeleteAtOnce { .. } | Self::Evict { .. } => true,
+            Self::Assign { desired, .. } => desired.distrust.is_some(),
+            _ => false,
+        }
+    }
+}
+
+/// Which certificates to make. The Secrets are owned by the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificates {
+    /// The Secret of the CA, the operator's client certificate in it.
+    pub ca_secret: String,
+    /// Whether to make a new CA; else the one in the Secret signs.
+    pub new_ca: bool,
+    pub node_secret: String,
+    pub new_node: bool,
+    pub dns_names: Vec<String>,
+    /// The Secret of the certificate with which people speak to nodes.
+    pub admin_secret: String,
+    pub new_admin: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventKind {
+    Normal,
+    Warning,
+}
+
+/// An object to apply: only the fields the operator owns.
+#[derive(Clone, Debug, PartialEq, serde::Serialize)]
+#[serde(untagged)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "an action holds it in a box, and nothing holds many"
+)]
+pub enum Object {
+    /// A rack.
+    StatefulSet(StatefulSet),
+    Service(Service),
+    /// The token record.
+    ConfigMap(ConfigMap),
+    /// How many nodes may be evicted.
+    PodDisruptionBudget(PodDisruptionBudget),
+    /// Marks and size of a volume claim that exists.
+    PersistentVolumeClaim(PersistentVolumeClaim),
+}
+
+impl Object {
+    pub fn kind(&self) -> ObjectKind {
+        match self {
+            Self::StatefulSet(_) => ObjectKind::StatefulSet,
+            Self::Service(_) => ObjectKind::Service,
+            Self::ConfigMap(_) => ObjectKind::ConfigMap,
+            Self::PodDisruptionBudget(_) => ObjectKind::PodDisruptionBudget,
+            Self::PersistentVolumeClaim(_) => ObjectKind::PersistentVolumeClaim,
+        }
+    }
+
+    pub fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::StatefulSet(o) => &o.metadata,
+            Self::Service(o) => &o.metadata,
+            Self::ConfigMap(o) => &o.metadata,
+            Self::PodDisruptionBudget(o) => &o.metadata,
+            Self::PersistentVolumeClaim(o) => &o.metadata,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        self.metadata().name.as_deref().unwrap_or_default()
+    }
+}
+
+/// A write to one object. It fails if the object is not as it was seen.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AccessWrite {
+    pub name: SourceName,
+    /// Its version; `None` if it did not exist.
+    pub seen: Option<AsSeen>,
+    pub metadata: ObjectMeta,
+    pub content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Content {
+    /// A Secret with exactly these entries.
+    Entries {
+        kind: &'static str,
+        entries: BTreeMap<String, Hidden>,
+    },
+    /// A Secret with a new certificate by the ring's CA, for these host names and addresses.
+    Certificate(Vec<String>),
+    Spec(Value),
+    Nothing,
+}

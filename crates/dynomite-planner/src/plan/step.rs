@@ -1,0 +1,214 @@
+//! The input and the decisions of one step of a plan.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{NodeDesired, RingHistory};
+use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
+use dynomite_snapshot::future_times::is_ahead;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+
+use super::{Action, AsSeen, Object, Plan, Planned, StepName, Waiting};
+use crate::helpers::digest;
+use crate::observed::Observed;
+use crate::ring::Ring;
+use crate::spec::{Cluster, ObjectKind};
+use crate::turns::Underway;
+use crate::wait::Wait;
+
+/// How often a running backup, restore, verification or task is checked.
+const POLL: SignedDuration = SignedDuration::from_secs(1);
+
+pub(crate) struct Pass<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) observed: &'a Observed,
+    pub(crate) ring: &'a Ring<'a>,
+    pub(crate) underway: &'a Underway<'a>,
+    pub(crate) now: Timestamp,
+    /// The decisions of the earlier steps of this pass.
+    pub(crate) earlier: &'a Plan,
+    /// The current comparison. It is costly to compute, and the same for every node.
+    pub(crate) compared: &'a NextComparison,
+    /// The last backup and restore, which are the same for every node too.
+    pub(crate) history: RingHistory,
+}
+
+impl Pass<'_> {
+    /// Whether an earlier step takes a node out, or tries or changes a pod template.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.earlier.actions.iter().any(|planned| {
+            planned.action.disrupts()
+                || matches!(planned.action, Action::Orphan { .. })
+                || planned.step == StepName::Provision && matches!(planned.action, Action::TrySuccessor { .. })
+                || matches!(&planned.action, Action::Apply(o) if matches!(**o, Object::StatefulSet(_)))
+        })
+    }
+
+    /// Whether a pod is being given other resources.
+    pub(crate) fn is_resizing(&self) -> bool {
+        let acts = |planned: &Planned| matches!(planned.action, Action::Resize { .. });
+        let waits = |waiting: &Waiting| matches!(waiting.wait, Wait::Resizing { .. });
+        self.earlier.actions.iter().any(acts) || self.earlier.waits.iter().any(waits)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Step {
+    pub(crate) actions: Vec<(Action, String)>,
+    pub(crate) waits: Vec<Wait>,
+    pub(crate) wake_at: Option<Timestamp>,
+    pub(crate) held_racks: Vec<String>,
+    /// The ids of the tasks that the step orders.
+    pub(crate) bucket_tasks: std::collections::BTreeSet<String>,
+    pub(crate) stop: bool,
+}
+
+impl Step {
+    pub(crate) fn act(&mut self, action: Action, why: impl Into<String>) {
+        self.actions.push((action, why.into()));
+    }
+
+    /// Adds an action unless the step has it already.
+    pub(crate) fn act_once(&mut self, action: Action, why: impl Into<String>) {
+        if self.actions.iter().all(|(earlier, _)| *earlier != action) {
+            self.act(action, why);
+        }
+    }
+
+    /// Takes a person's annotation off the cluster, and answers it by an Event.
+    pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
+        let value = value.to_owned();
+        let take = Action::TakeAnnotation { annotation, value };
+        self.act(take, "an Event answers the annotation");
+        self.act(event, format!("a person asked by {annotation}"));
+    }
+
+    pub(crate) fn writes_backup(&self, backup: &str) -> bool {
+        self.actions.iter().any(
+            |(action, _)| matches!(action, Action::WriteBackup { seen, .. } if seen.name == backup),
+        )
+    }
+
+    pub(crate) fn apply(&mut self, object: Object, why: impl Into<String>) {
+        self.act(Action::Apply(Box::new(object)), why);
+    }
+
+    pub(crate) fn wait(&mut self, wait: impl Into<Wait>) {
+        self.waits.push(wait.into());
+    }
+
+    pub(crate) fn wait_all(&mut self, waits: impl IntoIterator<Item: Into<Wait>>) {
+        self.waits.extend(waits.into_iter().map(Into::into));
+    }
+
+    pub(crate) fn wait_once(&mut self, wait: Wait) {
+        if !self.waits.contains(&wait) {
+            self.wait(wait);
+        }
+    }
+
+    /// Asks for another pass after [`POLL`], to follow work that no watch reports.
+    pub(crate) fn poll(&mut self, now: Timestamp) {
+        self.wake_all(now.checked_add(POLL).ok());
+    }
+
+    /// Plans the deletion of the object that was seen. `exact` also demands its version.
+    pub(crate) fn delete(&mut self, kind: ObjectKind, seen: &ObjectMeta, exact: bool, why: &str) {
+        if let Some(action) = delete_seen(kind, seen, exact) {
+            self.act(action, why);
+        }
+    }
+
+    pub(crate) fn write_backup(
+        &mut self,
+        backup: &DynomiteBackup,
+        status: DynomiteBackupStatus,
+        why: &str,
+    ) {
+        let (seen, status) = (AsSeen::of(&backup.metadata), Box::new(status));
+        self.act(Action::WriteBackup { seen, status }, why);
+    }
+
+    pub(crate) fn assign(&mut self, address: &str, desired: NodeDesired, why: &str) {
+        let assign = Action::Assign {
+            node: desired.node.name.clone(),
+            address: address.to_owned(),
+            desired: Box::new(desired),
+        };
+        self.act(assign, why);
+    }
+
+    pub(crate) fn wake(&mut self, at: Timestamp) {
+        self.wake_all([at]);
+    }
+
+    pub(crate) fn wake_all(&mut self, times: impl IntoIterator<Item = Timestamp>) {
+        self.wake_at = times.into_iter().chain(self.wake_at).min();
+    }
+}
+
+/// The start of a wait that a status records. The wait starts now unless it has a credible start.
+pub(crate) fn wait_start(recorded: &mut Option<Time>, now: Timestamp) -> Timestamp {
+    recorded.take_if(|at| is_ahead(at.0, now));
+    recorded.get_or_insert(Time(now)).0
+}
+
+/// Writes a warning about a lasting fact once, and again only after the operator has forgotten it.
+pub(crate) fn warn_once(pass: &Pass<'_>, step: &mut Step, reason: &'static str, message: String) {
+    if !pass
+        .observed
+        .replies
+        .written_events
+        .contains(&event_digest(reason, &message))
+    {
+        step.act_once(
+            Action::warning(reason, message),
+            "this warning has not been written yet",
+        );
+    }
+}
+
+/// The key of an Event in [`LatestReplies::written_events`](crate::LatestReplies::written_events).
+pub fn event_digest(reason: &str, message: &str) -> String {
+    digest(&(reason, message))
+}
+
+/// A deletion of exactly the object that was seen.
+pub(crate) fn delete_seen(kind: ObjectKind, metadata: &ObjectMeta, exact: bool) -> Option<Action> {
+    Some(Action::Delete {
+        kind,
+        name: metadata.name.clone()?,
+        uid: metadata.uid.clone()?,
+        resource_version: exact.then(|| metadata.resource_version.clone()).flatten(),
+    })
+}
+
+/// The current comparison, or the time of the next comparison.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NextComparison {
+    pub(crate) round: Option<Round>,
+    /// When the next comparison is due, where none is under way.
+    pub(crate) due: Option<Timestamp>,
+    /// Tokens that are to be compared before a node of them is renewed.
+    pub(crate) first: BTreeSet<Token>,
+}
+
+impl NextComparison {
+    pub(crate) fn is_running(&self) -> bool {
+        self.round.is_some()
+    }
+
+    /// Whether a token is to be compared before a node of it is renewed.
+    pub(crate) fn goes_first(&self, token: Token) -> bool {
+        self.first.contains(&token)
+    }
+}
+
+/// The comparison that should run now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Round {
+    pub(crate) token: Token,
+    pub(crate) number: u64,
+    pub(crate) basis: String,
+}

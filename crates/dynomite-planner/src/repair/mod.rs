@@ -1,7 +1,0 @@
-//! Makes the replicas of a token equal again: compares keys and renews nodes.
-//!
-//! `ring/missed_writes` finds the nodes that are behind.
-
-pub(crate) mod comparison;
-pub(crate) mod renewal;
-pub(crate) mod schedule;

@@ -1,0 +1,81 @@
+//! The passwords, users and certificates that a ring demands, as its access record keeps them.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::contract::{Hidden, NetflixEncryption};
+use dynomite_protocol::hidden::{all_revealed, revealed, revealed_if_any};
+use dynomite_protocol::limits::MAX_USER_WORDS;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The ring's demands once every overlap has ended. The default demands nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Goal {
+    #[serde(serialize_with = "revealed_if_any")]
+    pub(crate) password: Option<Hidden>,
+    pub(crate) users: Users,
+    #[serde(serialize_with = "revealed_if_any")]
+    pub(crate) metrics_token: Option<Hidden>,
+    #[serde(serialize_with = "revealed_if_any")]
+    pub(crate) description_token: Option<Hidden>,
+    pub(crate) certificate: Option<ServerCertificate>,
+    pub(crate) client_tls_required: bool,
+    pub(crate) client_authorities: String,
+    pub(crate) client_certificate_required: bool,
+    pub(crate) peer_tls_required: bool,
+    pub(crate) peer_authorities: String,
+    /// The parts of `peer_authorities`, by their Secret. A record of format 1 has none.
+    pub(crate) peer_secrets: BTreeMap<String, String>,
+    pub(crate) netflix: Option<NetflixEncryption>,
+}
+
+impl Goal {
+    pub(crate) fn keep_logins_of(&mut self, earlier: &Self) {
+        self.password.clone_from(&earlier.password);
+        self.users.clone_from(&earlier.users);
+    }
+}
+
+/// The certificate that clients see.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServerCertificate {
+    pub(crate) chain: String,
+    #[serde(serialize_with = "revealed")]
+    pub(crate) key: Hidden,
+    /// The CAs that clients need for it, each PEM; none for a public CA.
+    pub(crate) authorities: Vec<String>,
+    pub(crate) not_after: Timestamp,
+}
+
+/// The further users, by name.
+pub(crate) type Users = BTreeMap<String, UserLine>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserLine {
+    /// Its line of an `aclfile`, with hashes for passwords.
+    #[serde(serialize_with = "revealed")]
+    pub(crate) line: Hidden,
+    /// The hashes of the user's passwords.
+    #[serde(serialize_with = "all_revealed")]
+    pub(crate) hashes: Vec<Hidden>,
+    /// The file that the line is from, as `Secret/NAME/ENTRY`. A record of format 1 does not say.
+    pub(crate) file: Option<String>,
+}
+
+impl UserLine {
+    pub(crate) fn is_on(&self) -> bool {
+        self.line.reveal().split(' ').nth(2) == Some("on")
+    }
+
+    /// The hashes of the passwords with which the user can log in.
+    pub(super) fn accepted_hashes(&self) -> &[Hidden] {
+        if self.is_on() { &self.hashes } else { &[] }
+    }
+
+    /// How many more words an engine accepts in the line.
+    pub(super) fn free_words(&self) -> usize {
+        MAX_USER_WORDS.saturating_sub(self.line.reveal().split(' ').count())
+    }
+}

@@ -1,0 +1,214 @@
+//! The access in the nodes' documents, and how far each node enforces it.
+//!
+//! A new node waits for its access, unless its ring has served open. Nodes begin to refuse peers
+//! without TLS only once no link is in clear.
+
+mod goal;
+mod record;
+
+use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
+
+use super::Node;
+use super::recreated_ring::has_served_itself;
+use crate::observed::{Observed, Seen, SourceObject};
+use crate::spec::{Cluster, SourceName};
+
+pub(crate) use goal::{Goal, ServerCertificate, UserLine, Users};
+pub(crate) use record::{AccessProgress, AccessRecord, Binding};
+
+/// The entry of the record in its Secret.
+pub(crate) const RECORD_ENTRY: &str = "record.json";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) enum RingAccess {
+    /// The ring has no record and needs none.
+    #[default]
+    Open,
+    /// The spec asks for passwords or TLS, and there is no record yet.
+    Unrecorded,
+    /// The record cannot be used, and why.
+    Unknown(String),
+    /// The record, and what it tells the nodes.
+    Recorded(Box<(AccessRecord, NodeAccess)>),
+}
+
+impl RingAccess {
+    pub(crate) fn new(cluster: &Cluster, observed: &Observed) -> Self {
+        let sources = observed.access.as_ref();
+        let Some(sources) =
+            sources.filter(|_| cluster.has_access() || was_closed(cluster, observed))
+        else {
+            return Self::Open;
+        };
+        let name = SourceName::secret(cluster.access_record());
+        let secret = match sources.get(&name) {
+            Ok(Some(secret)) if secret.is_ours(cluster) => secret,
+            Ok(Some(_)) => {
+                return Self::Unknown(format!(
+                    "{name} is needed and is not of this ring: if it stays, remove or rename it"
+                ));
+            }
+            Ok(None) if cluster.has_access() => return Self::Unrecorded,
+            Ok(None) => return Self::Open,
+            Err(why) => return Self::Unknown(why),
+        };
+        let text = secret.entries.get(RECORD_ENTRY);
+        match AccessRecord::parse(text.map_or("", |text| text.reveal())) {
+            Ok(record) => {
+                let for_nodes = record.for_nodes();
+                Self::Recorded(Box::new((record, for_nodes)))
+            }
+            Err(why) => Self::Unknown(format!(
+                "{name} cannot be used, because {why}: delete it, and the ring takes its spec at once, without an overlap"
+            )),
+        }
+    }
+
+    pub(crate) fn record(&self) -> Option<&AccessRecord> {
+        match self {
+            Self::Recorded(recorded) => Some(&recorded.0),
+            _ => None,
+        }
+    }
+
+    /// The id that the nodes should have; `None` while it is unknown.
+    pub(super) fn id(&self) -> Option<&str> {
+        match self {
+            Self::Open => Some(""),
+            Self::Recorded(recorded) => Some(&recorded.1.id),
+            Self::Unrecorded | Self::Unknown(_) => None,
+        }
+    }
+
+    /// The access for a node's document; `None` leaves the node as it is.
+    pub(crate) fn for_node(&self, report: &NodeReport) -> Option<NodeAccess> {
+        match self {
+            Self::Recorded(recorded) => Some(recorded.1.clone()),
+            Self::Open if holds_access(report) => Some(NodeAccess::default()),
+            _ => None,
+        }
+    }
+
+    /// Whether a node must get no document yet, because it would start open to all.
+    pub(crate) fn holds_back(
+        &self,
+        cluster: &Cluster,
+        observed: &Observed,
+        report: &NodeReport,
+    ) -> bool {
+        self.id().is_none() && !holds_access(report) && !was_open(cluster, observed)
+            || awaits_policy(cluster, observed)
+    }
+
+    fn needs_access_file(&self) -> bool {
+        matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
+    }
+
+    /// Whether a node may still enforce an earlier access. A silent pod may have open connections.
+    pub(crate) fn may_be_outdated(&self, node: &Node<'_>) -> bool {
+        if node.report.is_err() {
+            let has_changed = self.record().is_some_and(|it| it.unconfirmed.is_some());
+            return has_changed && node.address().is_some();
+        }
+        !matches!(self.following(node), Following::Yes | Following::Away)
+    }
+
+    pub(crate) fn following(&self, node: &Node<'_>) -> Following {
+        let late_if = |is_late| {
+            if is_late {
+                Following::NotYet
+            } else {
+                Following::Away
+            }
+        };
+        let Ok(report) = node.report else {
+            // A silent pod among the endpoints may serve with anything.
+            return late_if(node.pod_ready());
+        };
+        let Some(id) = self.id() else {
+            return Following::NotYet;
+        };
+        let Some(engine) = &report.engine else {
+            return late_if(report.ready);
+        };
+        match (&engine.access, held_id(report)) {
+            _ if report.desired.is_none() => Following::Away,
+            (Some(facts), _) if facts.id == id => Following::Yes,
+            (Some(AccessFacts { refused: Some(why), .. }), Some(held)) if held == id => {
+                Following::Cannot(format!("its engine refuses the settings: {why}"))
+            }
+            (Some(_), Some(_)) => Following::NotYet,
+            _ if id.is_empty() => Following::Yes,
+            (None, Some(held)) if !self.needs_access_file() => {
+                if held == id { Following::Yes } else { Following::NotYet }
+            }
+            (_, None) => Following::Cannot(
+                "its pod is older than the operator, so approve its upgrade with the command of UpgradeAwaitsApproval"
+                    .to_owned(),
+            ),
+            (None, _) => Following::Cannot(
+                "its engine has no passwords and no TLS, so remove spec.dynomite.image or name a later one"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+fn held_id(report: &NodeReport) -> Option<&str> {
+    report.desired.as_ref()?.access.as_deref()
+}
+
+/// Whether the ring has served open to all, by its status and by its nodes. Only such a ring is closed
+/// in steps. Any other begins closed, so a lost record opens nothing.
+pub(crate) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
+    cluster.served_since.is_some() && !was_closed(cluster, observed)
+}
+
+/// Whether anything shows that the ring demands a password or TLS. A status may be lost, and nodes
+/// may be silent.
+fn was_closed(cluster: &Cluster, observed: &Observed) -> bool {
+    let mut reports = observed.reports.values().filter_map(Seen::known);
+    let binding = own_object(cluster, observed, &SourceName::secret(cluster.app_secret()));
+    let entry = |key: &str| Some(binding?.entries.get(key)?.reveal());
+    cluster.status_access.is_some()
+        || reports.any(holds_access)
+        || entry("password").is_some()
+        || entry("ssl") == Some("true")
+}
+
+/// Whether a new ring would begin without its `NetworkPolicy`. A ring that has served goes on
+/// healing, because its other nodes are reachable anyway.
+pub(crate) fn awaits_policy(cluster: &Cluster, observed: &Observed) -> bool {
+    let settings = cluster.spec.network_policy.as_ref();
+    settings.is_some_and(|policy| policy.enabled)
+        && observed.access.is_some()
+        && own_object(cluster, observed, &cluster.policy_source()).is_none()
+        && has_served_itself(cluster, observed) != Some(true)
+}
+
+/// An object that is known to exist, and to belong to this ring.
+fn own_object<'a>(
+    cluster: &Cluster,
+    observed: &'a Observed,
+    name: &SourceName,
+) -> Option<&'a SourceObject> {
+    let object = observed.access.as_ref()?.get(name).ok()?;
+    object.filter(|object| object.is_ours(cluster))
+}
+
+fn holds_access(report: &NodeReport) -> bool {
+    held_id(report).is_some_and(|id| !id.is_empty())
+}
+
+/// How far a node follows the ring's access.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Following {
+    /// The node's engine enforces the access.
+    Yes,
+    /// Its engine does not run. It will start with the sidecar's access of that time.
+    Away,
+    /// The node has not confirmed the access yet.
+    NotYet,
+    /// It cannot follow without a change, and why.
+    Cannot(String),
+}

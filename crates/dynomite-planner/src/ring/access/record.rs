@@ -1,0 +1,410 @@
+//! The access record: where a ring stands on its way to its goal.
+//!
+//! A change that concerns applications takes three steps, so that none of their requests fails:
+//!
+//! ```text
+//!            all nodes accept both             the overlap has passed
+//! new goal ────────────────────────▶ published ──────────────────────▶ only the goal is accepted
+//! ```
+//!
+//! The record is a Secret. So the steps survive a restart of the operator, and new pods get the last
+//! good values while a Secret of the spec is broken.
+//!
+//! Format 2 adds the file of each user, the Secret of each CA of peers, and `unconfirmed`. A record of
+//! format 1 opens with these unknown, and the next pass that can read the files fills them in.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
+use dynomite_protocol::acl::{DEFAULT_USER, password_hash, shown_user};
+use dynomite_protocol::hidden::{revealed, revealed_if_any};
+use dynomite_protocol::limits::MAX_USERS;
+use dynomite_snapshot::future_times::is_ahead;
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::goal::{Goal, ServerCertificate, UserLine};
+use crate::helpers::digest;
+
+/// The number of this format of the record.
+const FORMAT: u32 = 2;
+/// How many overlaps may run at once. The oldest ends early if there are more.
+const MAX_OVERLAPS: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AccessRecord {
+    format: u32,
+    /// Keeps the id of the nodes' access from helping to guess a password.
+    #[serde(serialize_with = "revealed")]
+    salt: Hidden,
+    pub(crate) goal: Goal,
+    pub(crate) overlap_seconds: u32,
+    /// The content of the Secret for applications.
+    pub(crate) published: Binding,
+    /// The earlier values that applications may still use.
+    overlaps: Vec<Overlap>,
+    /// The certificate that the nodes show.
+    pub(crate) serving: Option<ServerCertificate>,
+    pub(crate) peer_tls_required: bool,
+    /// The users whose rights have changed since all nodes last confirmed the record; `None` if nothing
+    /// has changed. Only this tells whether a silent node is outdated.
+    pub(crate) unconfirmed: Option<BTreeSet<String>>,
+}
+
+/// The values that an application needs besides the address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Binding {
+    #[serde(serialize_with = "revealed_if_any")]
+    pub(crate) password: Option<Hidden>,
+    /// The CAs to trust, each PEM; `None` without TLS.
+    pub(crate) authorities: Option<Vec<String>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Overlap {
+    of: Earlier,
+    /// `None` until applications can know the new value.
+    since: Option<Timestamp>,
+}
+
+/// Something that an application may still use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Earlier {
+    NoPassword,
+    Password {
+        user: String,
+        #[serde(serialize_with = "revealed")]
+        hash: Hidden,
+    },
+    NoTls,
+    Tls,
+    /// A list of CAs without the CA of the goal's certificate.
+    Authorities,
+}
+
+/// The state of the ring when the record advances.
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct AccessProgress {
+    /// Every node that may serve follows the record as it is.
+    pub(crate) nodes_follow: bool,
+    /// So does every other pod that may run, such as a pod that is silent and not ready.
+    pub(crate) is_confirmed: bool,
+    /// No serving node has a link without TLS.
+    pub(crate) links_have_tls: bool,
+    /// The Secret for applications says what the record has published.
+    pub(crate) is_published: bool,
+}
+
+impl AccessRecord {
+    /// The record of a ring that is open to all.
+    pub(crate) fn open(salt: Hidden, overlap_seconds: u32) -> Self {
+        Self {
+            format: FORMAT,
+            salt,
+            goal: Goal::default(),
+            overlap_seconds,
+            published: Binding::default(),
+            overlaps: Vec::new(),
+            serving: None,
+            peer_tls_required: false,
+            unconfirmed: None,
+        }
+    }
+
+    /// The record of a ring that begins at its goal.
+    pub(crate) fn at_goal(self, goal: Goal) -> Self {
+        let mut record = Self {
+            serving: goal.certificate.clone(),
+            peer_tls_required: goal.peer_tls_required,
+            goal,
+            ..self
+        };
+        record.published = record.wanted_binding();
+        record
+    }
+
+    /// Reads a record. The error never quotes the text, which holds secrets.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let value: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+        match value["format"].as_u64() {
+            Some(format) if format > FORMAT.into() => {
+                Err(format!("it has format {format}, of a later operator"))
+            }
+            _ => {
+                let record = serde_json::from_value(value).map_err(|_| "it is damaged")?;
+                Ok(Self {
+                    format: FORMAT,
+                    ..record
+                })
+            }
+        }
+    }
+
+    pub(crate) fn text(&self) -> Hidden {
+        // Strings, numbers and maps with string keys always serialise.
+        serde_json::to_string(self).unwrap_or_default().into()
+    }
+
+    /// Whether the ring demands nothing, and no change is under way.
+    pub(crate) fn is_open(&self) -> bool {
+        *self == Self::open(self.salt.clone(), self.overlap_seconds)
+    }
+
+    /// Whether applications have yet to be told of the goal.
+    pub(crate) fn is_unpublished(&self) -> bool {
+        self.published != self.wanted_binding()
+    }
+
+    pub(crate) fn overlap_ends(&self) -> impl Iterator<Item = Timestamp> + '_ {
+        self.overlaps
+            .iter()
+            .filter_map(|overlap| self.end_of(overlap))
+    }
+
+    /// The further users with an earlier password that is still accepted.
+    pub(crate) fn users_in_overlap(&self) -> impl Iterator<Item = &String> {
+        let names = self.goal.users.keys();
+        names.filter(|name| self.earlier_hashes(name).next().is_some())
+    }
+
+    fn end_of(&self, overlap: &Overlap) -> Option<Timestamp> {
+        let length = SignedDuration::from_secs(self.overlap_seconds.into());
+        overlap.since?.checked_add(length).ok()
+    }
+
+    fn overlaps_with(&self, earlier: &Earlier) -> bool {
+        self.overlaps.iter().any(|overlap| overlap.of == *earlier)
+    }
+
+    fn begin_overlap(&mut self, of: Earlier, since: Option<Timestamp>) {
+        self.overlaps.retain(|overlap| overlap.of != of);
+        self.overlaps.push(Overlap { of, since });
+        let surplus = self.overlaps.len().saturating_sub(MAX_OVERLAPS);
+        self.overlaps.drain(..surplus);
+    }
+
+    /// Applications must trust the certificate that is shown, and the one that comes.
+    fn wanted_binding(&self) -> Binding {
+        let authorities = self.goal.certificate.as_ref().map(|coming| {
+            let shown = self.serving.iter().flat_map(|shown| &shown.authorities);
+            let further = shown.filter(|pem| !coming.authorities.contains(pem));
+            coming.authorities.iter().chain(further).cloned().collect()
+        });
+        Binding {
+            password: self.goal.password.clone(),
+            authorities,
+        }
+    }
+
+    /// The record after the next step towards `goal`.
+    pub(crate) fn advanced(
+        &self,
+        goal: Goal,
+        overlap_seconds: u32,
+        progress: AccessProgress,
+        now: Timestamp,
+    ) -> Self {
+        let mut next = Self {
+            overlap_seconds,
+            ..self.clone()
+        };
+        for overlap in next.overlaps.iter_mut().filter(|_| progress.is_published) {
+            overlap.since.take_if(|since| is_ahead(*since, now));
+            overlap.since.get_or_insert(now);
+        }
+        let running = |it: &&Overlap| next.end_of(it).is_none_or(|end| now < end);
+        next.overlaps = next.overlaps.iter().filter(running).cloned().collect();
+        next.take_goal(goal, now);
+        next.choose_certificate(now);
+        // The nodes' reports are about the previous record.
+        let nodes_follow = progress.nodes_follow && next.for_nodes() == self.for_nodes();
+        if nodes_follow && next.is_unpublished() {
+            next.publish();
+        }
+        next.peer_tls_required = is_required(&next, nodes_follow, progress.links_have_tls);
+        let access = next.for_nodes();
+        next.unconfirmed
+            .take_if(|_| progress.is_confirmed || access.id.is_empty());
+        if access != self.for_nodes() && !access.id.is_empty() {
+            let changed = self.users_changed_by(&next);
+            let names = next.unconfirmed.get_or_insert_default();
+            let room = MAX_USERS.saturating_sub(names.len());
+            names.extend(changed.iter().take(room).map(|name| shown_user(name)));
+        }
+        next
+    }
+
+    /// The users that can log in by this record, and have other rights or passwords in `next`.
+    pub(crate) fn users_changed_by(&self, next: &Self) -> Vec<String> {
+        let later: BTreeMap<&str, String> = next.lines().collect();
+        let changed = self.lines().filter(|(name, line)| {
+            self.goal.users.get(*name).is_none_or(UserLine::is_on) && later.get(name) != Some(line)
+        });
+        changed.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// A further user keeps a changed password for the overlap. A user that is removed, is off or has no
+    /// password loses its earlier passwords at once, and never gets them back.
+    fn take_goal(&mut self, mut goal: Goal, now: Timestamp) {
+        // Certificates that replace all passwords are demanded only once TLS is.
+        let has_no_logins = goal.password.is_none() && goal.users.is_empty();
+        if goal.client_certificate_required && has_no_logins && !self.requires_client_tls() {
+            goal.keep_logins_of(&self.goal);
+        }
+        let earlier = std::mem::replace(&mut self.goal, goal);
+        for (user, was) in earlier.users {
+            for hash in was.accepted_hashes() {
+                let is = self.goal.users.get(&user);
+                if is.is_some_and(|is| !is.hashes.contains(hash)) {
+                    let (user, hash) = (user.clone(), hash.clone());
+                    self.begin_overlap(Earlier::Password { user, hash }, Some(now));
+                }
+            }
+        }
+        let users = &self.goal.users;
+        self.overlaps.retain(|overlap| match &overlap.of {
+            Earlier::Password { user, .. } if user != DEFAULT_USER => users
+                .get(user)
+                .is_some_and(|is| !is.accepted_hashes().is_empty()),
+            _ => true,
+        });
+    }
+
+    /// The nodes show the goal's certificate once every application that speaks TLS trusts it.
+    fn choose_certificate(&mut self, now: Timestamp) {
+        let is_used = self.published.authorities.is_some() || self.overlaps_with(&Earlier::Tls);
+        let may_change = match (&self.serving, &self.goal.certificate) {
+            (Some(shown), Some(coming)) if is_used && now < shown.not_after => {
+                self.published.trusts(coming) && !self.overlaps_with(&Earlier::Authorities)
+            }
+            (Some(_), None) => !is_used,
+            _ => true,
+        };
+        if may_change {
+            self.serving.clone_from(&self.goal.certificate);
+        }
+    }
+
+    fn publish(&mut self) {
+        let wanted = self.wanted_binding();
+        let was = std::mem::replace(&mut self.published, wanted);
+        if was.password != self.published.password {
+            let earlier = was
+                .password
+                .as_ref()
+                .map_or(Earlier::NoPassword, |password| Earlier::Password {
+                    user: DEFAULT_USER.to_owned(),
+                    hash: hash(password),
+                });
+            self.begin_overlap(earlier, None);
+        }
+        let earlier = match (&was.authorities, &self.goal.certificate) {
+            (None, Some(_)) => Some(Earlier::NoTls),
+            (Some(_), None) => Some(Earlier::Tls),
+            _ => None,
+        };
+        let coming = self.goal.certificate.as_ref();
+        let is_new = coming.is_some_and(|it| Some(it) != self.serving.as_ref() && !was.trusts(it));
+        for earlier in earlier
+            .into_iter()
+            .chain(is_new.then_some(Earlier::Authorities))
+        {
+            self.begin_overlap(earlier, None);
+        }
+    }
+
+    /// The earlier hashes of a user's password that are still accepted.
+    fn earlier_hashes<'a>(&'a self, of: &'a str) -> impl Iterator<Item = Hidden> + 'a {
+        self.overlaps.iter().filter_map(move |it| match &it.of {
+            Earlier::Password { user, hash } if user == of => Some(hash.clone()),
+            _ => None,
+        })
+    }
+
+    /// Each user's name and its line of an `aclfile`.
+    fn lines(&self) -> impl Iterator<Item = (&str, String)> {
+        let rules = |hashes: &mut dyn Iterator<Item = Hidden>| {
+            let mut rules: Vec<String> = hashes.map(|it| format!(" #{}", it.reveal())).collect();
+            rules.sort_unstable();
+            rules.dedup();
+            rules.concat()
+        };
+        let current = [&self.goal.password, &self.published.password];
+        let current = current.into_iter().flatten().map(hash);
+        let of_default = rules(&mut current.chain(self.earlier_hashes(DEFAULT_USER)));
+        let default = (!of_default.is_empty()).then(|| {
+            let line = format!("user {DEFAULT_USER} on{of_default} ~* &* +@all\n");
+            (DEFAULT_USER, line)
+        });
+        let further = self.goal.users.iter().map(move |(name, user)| {
+            let earlier = rules(&mut self.earlier_hashes(name).take(user.free_words()));
+            (name.as_str(), format!("{}{earlier}\n", user.line.reveal()))
+        });
+        default.into_iter().chain(further)
+    }
+
+    pub(crate) fn requires_password(&self) -> bool {
+        self.goal.password.is_some()
+            && self.published.password.is_some()
+            && !self.overlaps_with(&Earlier::NoPassword)
+    }
+
+    pub(crate) fn requires_client_tls(&self) -> bool {
+        self.goal.client_tls_required
+            && self.published.authorities.is_some()
+            && !self.overlaps_with(&Earlier::NoTls)
+    }
+
+    pub(crate) fn requires_client_certificate(&self) -> bool {
+        self.goal.client_certificate_required && self.requires_client_tls()
+    }
+
+    /// The nodes accept the goal, the published values, and the values in an overlap.
+    pub(crate) fn for_nodes(&self) -> NodeAccess {
+        let goal = &self.goal;
+        let users: String = self.lines().map(|(_, line)| line).collect();
+        let required = self.requires_client_tls();
+        let mut access = NodeAccess {
+            id: String::new(),
+            allow_anonymous: !users.is_empty() && !self.requires_password(),
+            users: users.into(),
+            clients: self.serving.as_ref().map(|shown| ClientTls {
+                certificate: shown.chain.clone(),
+                key: shown.key.clone(),
+                required,
+                trusted: goal.client_authorities.clone(),
+                certificate_required: self.requires_client_certificate(),
+            }),
+            peer_tls_required: self.peer_tls_required,
+            peer_authorities: goal.peer_authorities.clone(),
+            netflix: goal.netflix.clone(),
+            metrics_token: goal.metrics_token.clone(),
+            description_token: goal.description_token.clone(),
+        };
+        if access != NodeAccess::default() {
+            access.id = digest(&(self.salt.reveal(), &access));
+        }
+        access
+    }
+}
+
+impl Binding {
+    fn trusts(&self, certificate: &ServerCertificate) -> bool {
+        let needed = &certificate.authorities;
+        let trusted = self.authorities.as_ref();
+        trusted.is_some_and(|trusted| needed.iter().all(|pem| trusted.contains(pem)))
+    }
+}
+
+fn hash(password: &Hidden) -> Hidden {
+    password_hash(password.reveal().as_bytes()).into()
+}
+
+/// Whether the nodes refuse peers without TLS after the next step of this record.
+pub(super) fn is_required(record: &AccessRecord, nodes_follow: bool, links_have_tls: bool) -> bool {
+    let may_require = record.peer_tls_required || (nodes_follow && links_have_tls);
+    record.goal.peer_tls_required && may_require
+}

@@ -1,0 +1,303 @@
+//! The store that a backup or a restore uses: which it is, where it lies, and whether it has credentials.
+
+use dynomite_api::contract::{
+    BackupPlace, DIR_IDENTITY, Provider, RestorePart, ServiceUrl, TokenRange, WebIdentity,
+};
+use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
+use k8s_openapi::api::core::v1::Volume;
+use serde::{Deserialize, Serialize};
+
+use super::{Node, Ring};
+use crate::observed::{Observed, Seen};
+use crate::reason;
+use crate::spec::Cluster;
+
+/// Where pods see the volumes of local stores.
+pub const DIR_BACKUPS: &str = "/backups";
+
+pub(crate) fn named_or_first(
+    cluster: &Cluster,
+    observed: &Observed,
+    store: Option<&str>,
+) -> Result<BackupPlace, NoPlace> {
+    let backup = cluster.spec.backup.as_ref().ok_or(NoPlace::NoStores)?;
+    let first = backup.store(None).map(|first| first.name.as_str());
+    place(cluster, observed, store.or(first).unwrap_or_default())
+}
+
+/// The prefix of the backups of all rings with this namespace and name.
+pub(crate) fn rings_prefix(place: &BackupPlace, namespace: &str, name: &str) -> String {
+    match place.prefix.as_str() {
+        "" => format!("{namespace}/{name}/"),
+        prefix => format!("{prefix}/{namespace}/{name}/"),
+    }
+}
+
+/// The place of a store, with the id of its credentials.
+pub(crate) fn place(
+    cluster: &Cluster,
+    observed: &Observed,
+    store: &str,
+) -> Result<BackupPlace, NoPlace> {
+    let place = place_with(cluster, store, String::new())?;
+    let backup = cluster.spec.backup.as_ref();
+    let encrypts = backup.is_some_and(|backup| backup.encryption.is_some());
+    let found = backup.and_then(|backup| backup.store(Some(store)));
+    let proxy = found.and_then(|found| found.proxy.as_ref());
+    if proxy.is_some()
+        && let Some(node) = sidecar_without(observed, BackupPlace::FEATURE_PROXY)
+    {
+        return Err(NoPlace::Credentials(format!(
+            "the sidecar of {node} is too old for a proxy: renew the pods with the annotation dynomite.io/update-images"
+        )));
+    }
+    let has_secret = found.is_some_and(|found| found.credentials_secret.is_some())
+        || proxy.is_some_and(|proxy| proxy.credentials_secret.is_some());
+    if !encrypts && !has_secret {
+        return Ok(place);
+    }
+    let credentials = match observed.store_credentials.get(store) {
+        Some(Seen::Known(id)) => id.clone(),
+        Some(Seen::Unknown(why)) => return Err(NoPlace::Credentials(why.clone())),
+        None => return Err(NoPlace::Credentials("they were not read yet".to_owned())),
+    };
+    Ok(BackupPlace {
+        credentials,
+        ..place
+    })
+}
+
+/// Whether a node's pod has the volume, the token or the service account that a store needs.
+pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
+    let backup = cluster.spec.backup.as_ref();
+    let found = backup.and_then(|backup| backup.store(Some(store)));
+    let (Some(found), Some(pod)) = (found, node.pod_spec()) else {
+        // A missing store has its own error, and a new pod follows the spec.
+        return true;
+    };
+    let volumes = || pod.volumes.iter().flatten();
+    if let Some(local) = &found.local {
+        let path = format!("{DIR_BACKUPS}/{store}");
+        let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
+        let mut mounts = containers.flat_map(|it| it.volume_mounts.iter().flatten());
+        let mount = mounts.find(|mount| mount.mount_path == path);
+        let volume = mount.and_then(|mount| volumes().find(|it| it.name == mount.name));
+        let claim = volume.and_then(|volume| volume.persistent_volume_claim.as_ref());
+        return claim.is_some_and(|claim| claim.claim_name == local.claim_name);
+    }
+    let has_token = |volume: &Volume| {
+        let sources = volume.projected.iter().flat_map(|it| &it.sources).flatten();
+        sources
+            .flat_map(|it| &it.service_account_token)
+            .any(|token| token.path == store)
+    };
+    let needs_token = found.s3.as_ref().is_some_and(|s3| s3.identity.is_some());
+    let account = backup.and_then(|backup| backup.service_account_name.as_ref());
+    let account = account.filter(|_| needs_token || found.credentials_secret.is_none());
+    (!needs_token || volumes().any(has_token))
+        && account.is_none_or(|name| pod.service_account_name.as_ref() == Some(name))
+}
+
+/// The message for work that must wait, because a running pod is older than its store.
+pub(crate) fn awaited_roll(cluster: &Cluster, ring: &Ring<'_>, store: &str) -> Option<String> {
+    let mut running = ring
+        .nodes
+        .iter()
+        .filter(|node| node.report.is_ok() || node.pod_ready());
+    let node = running.find(|node| !opens(cluster, node, store))?;
+    Some(format!(
+        "waits for the roll that lets pod {} open store {store}; status.plan of the DynomiteCluster shows what the roll waits for, such as a maintenance window",
+        node.name
+    ))
+}
+
+/// A node with a sidecar that lacks an optional part of the contract.
+pub(crate) fn sidecar_without<'a>(observed: &'a Observed, feature: &str) -> Option<&'a str> {
+    let mut reports = observed.reports.values().filter_map(Seen::known);
+    Some(&reports.find(|report| !report.has_feature(feature))?.node)
+}
+
+/// The place of a store, with credentials that are known already.
+pub(crate) fn place_with(
+    cluster: &Cluster,
+    store: &str,
+    credentials: String,
+) -> Result<BackupPlace, NoPlace> {
+    let backup = cluster.spec.backup.as_ref().ok_or(NoPlace::NoStores)?;
+    let found = backup.store(Some(store));
+    let found = found.ok_or_else(|| NoPlace::NoSuchStore(store.to_owned()))?;
+    Ok(BackupPlace {
+        store: store.to_owned(),
+        provider: provider(found).with_urls(ServiceUrl::for_requests),
+        prefix: found.prefix.trim_matches('/').to_owned(),
+        credentials,
+        proxy: found.proxy.as_ref().map(|proxy| proxy.url.clone()),
+    })
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoPlace {
+    /// `spec.backup` is absent.
+    NoStores,
+    NoSuchStore(String),
+    /// The credentials are unknown.
+    Credentials(String),
+}
+
+impl NoPlace {
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::NoStores => reason::NO_STORES,
+            Self::NoSuchStore(_) => reason::NO_SUCH_STORE,
+            Self::Credentials(_) => reason::CREDENTIALS_UNKNOWN,
+        }
+    }
+
+    pub(crate) fn message(&self) -> String {
+        match self {
+            Self::NoStores => {
+                "the cluster has no store for backups: name one in its spec.backup.stores"
+                    .to_owned()
+            }
+            Self::NoSuchStore(name) => format!(
+                "the cluster's spec.backup.stores has no {name:?}: add it, or name another store"
+            ),
+            Self::Credentials(why) => format!("the credentials of the store are unknown: {why}"),
+        }
+    }
+}
+
+/// The provider with its URLs as the spec has them.
+pub(crate) fn provider(store: &BackupStore) -> Provider {
+    if let Some(s3) = &store.s3 {
+        let identity = s3.identity.as_ref().map(|identity| WebIdentity {
+            role_arn: identity.role_arn.clone(),
+            sts_endpoint: identity.sts_endpoint.clone().map(ServiceUrl::from),
+            token_file: format!("{DIR_IDENTITY}/{}", store.name),
+        });
+        return Provider::S3 {
+            bucket: s3.bucket.clone(),
+            region: s3.region.clone(),
+            endpoint: s3.endpoint.clone().map(ServiceUrl::from),
+            path_style: s3.path_style,
+            identity,
+        };
+    }
+    if let Some(google) = &store.google {
+        return Provider::Google {
+            bucket: google.bucket.clone(),
+            endpoint: google.endpoint.clone().map(ServiceUrl::from),
+        };
+    }
+    if let Some(azure) = &store.azure {
+        return Provider::Azure {
+            account: azure.account.clone(),
+            container: azure.container.clone(),
+            endpoint: azure.endpoint.clone().map(ServiceUrl::from),
+        };
+    }
+    let within = store.local.as_ref().map_or("", |local| local.path.as_str());
+    let volume = format!("{DIR_BACKUPS}/{}", store.name);
+    let path = format!("{volume}/{within}");
+    Provider::Local {
+        path: path.trim_end_matches('/').to_owned(),
+        volume: Some(volume),
+    }
+}
+
+/// The URL of a key, for people.
+pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
+    match &place.provider {
+        Provider::S3 { bucket, .. } => format!("s3://{bucket}/{key}"),
+        Provider::Google { bucket, .. } => format!("gs://{bucket}/{key}"),
+        Provider::Azure {
+            account, container, ..
+        } => format!("azure://{account}/{container}/{key}"),
+        Provider::Local { path, .. } => format!("file://{path}/{key}"),
+    }
+}
+
+/// The place in which a backup began. It is recorded until the backup has ended and is cleaned up.
+pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<BackupPlace> {
+    Some(completed(
+        cluster,
+        &serde_json::from_str(&status.place).ok()?,
+    ))
+}
+
+/// A place from a status, for the nodes. A status has no secret, so the queries of its URLs come
+/// from the spec, unless the store has moved.
+pub(crate) fn completed(cluster: &Cluster, recorded: &BackupPlace) -> BackupPlace {
+    let recorded = recorded.public();
+    match place_with(cluster, &recorded.store, String::new()) {
+        Ok(now) if now.public().provider == recorded.provider => BackupPlace {
+            provider: now.provider,
+            ..recorded
+        },
+        _ => recorded,
+    }
+}
+
+/// The place of a backup. Until the cleanup has ended it is the place where the backup began.
+/// Afterwards it follows the spec, because people move their backups.
+pub(crate) fn place_of(
+    cluster: &Cluster,
+    observed: &Observed,
+    status: &DynomiteBackupStatus,
+) -> Result<BackupPlace, NoPlace> {
+    let now = place(cluster, observed, &status.store)?;
+    Ok(match begun_in(cluster, status) {
+        Some(begun) => BackupPlace {
+            credentials: now.credentials,
+            proxy: now.proxy,
+            ..begun
+        },
+        None => now,
+    })
+}
+
+/// The error for a backup that began in another place than its store has now. It would be split over
+/// both.
+pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<String> {
+    let begun = begun_in(cluster, status)?;
+    let now = place_with(cluster, &status.store, String::new()).ok()?;
+    // Another proxy is another way to the same place.
+    ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {
+        format!(
+            "store {} of spec.backup.stores was changed since the backup began in {}: create \
+             another DynomiteBackup",
+            status.store, status.location
+        )
+    })
+}
+
+/// The store in which a restore looks: the store that it names, else that of its backup, else the first.
+pub(crate) fn store_of(
+    cluster: &Cluster,
+    observed: &Observed,
+    restore: &DynomiteRestore,
+) -> Result<String, NoPlace> {
+    let spec = &restore.spec;
+    if let Some(store) = &spec.store {
+        return Ok(store.clone());
+    }
+    let named = spec.from.backup.as_ref();
+    let named = named.and_then(|name| observed.backups.get(name)?.status.as_ref());
+    if let Some(status) = named.filter(|status| !status.store.is_empty()) {
+        return Ok(status.store.clone());
+    }
+    let backup = cluster.spec.backup.as_ref();
+    let first = backup.and_then(|backup| backup.store(None));
+    Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
+}
+
+/// The load of a token, as the status keeps it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Pinned {
+    /// The fallback if the current place of the store is unknown.
+    pub(crate) place: BackupPlace,
+    pub(crate) parts: Vec<RestorePart>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keep: Option<TokenRange>,
+}

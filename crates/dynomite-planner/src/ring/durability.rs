@@ -1,0 +1,122 @@
+//! `spec.consistency.durability: Disk`: when it goes into the documents, when its promise holds, and
+//! which replicas are sure to have every acknowledged write.
+
+use dynomite_api::Token;
+use dynomite_api::contract::DesiredLog;
+
+use super::write_order::{self, facts};
+use super::{Node, Ring};
+use crate::reason;
+use crate::spec::Cluster;
+
+/// The wish waits for earlier nodes to be upgraded. It then stays, whatever the nodes report.
+pub(super) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    let mut logs = ring.all().filter_map(|node| node.document()?.log);
+    cluster.is_durable() && (logs.any(|it| it.is_durable) || !ring.all().any(is_unaware))
+}
+
+/// A silent node does not count as unaware, so a new ring has the wish in its first documents.
+fn is_unaware(node: &Node<'_>) -> bool {
+    node.heard()
+        .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_DURABILITY))
+        || node.engine().is_some() && facts(node).is_none_or(|it| it.lineage.is_none())
+}
+
+/// Status, reason and message of the condition `Durable`, if the ring asks for it. A promise that
+/// `has_held` outlasts a replica that is down or not admitted, because that replica confirms nothing.
+pub(crate) fn condition(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    has_held: bool,
+) -> Option<(Option<bool>, &'static str, String)> {
+    if !cluster.is_durable() {
+        return None;
+    }
+    if let Some(node) = ring.all().find(|node| is_unaware(node)) {
+        let message = format!(
+            "the engine or the sidecar of node {} does not know spec.consistency.durability: run the sidecar and engine of the operator's image on every node",
+            node.name
+        );
+        return Some((Some(false), reason::ENGINE_UNAWARE, message));
+    }
+    if ring.home.is_followed() {
+        let message =
+            "this ring follows a home, so the home's condition Durable says what a write survives";
+        return Some((None, reason::FOLLOWS_HOME, message.to_owned()));
+    }
+    // An engine that has just started has not begun the order either.
+    if let Some((false, why, message)) = write_order::condition(cluster, ring)
+        && !(has_held && why == reason::BEGINNING)
+    {
+        return Some((Some(false), why, message));
+    }
+    let voters = || ring.all().filter(|node| ring.counts(node));
+    let unconfirmed = || {
+        let node = voters().find(|node| !has_held && !syncs(node))?;
+        Some((
+            node,
+            "is down or may not vote yet, and has not shown that it syncs",
+        ))
+    };
+    let found = voters().find_map(|node| Some((node, breach(node)?)));
+    Some(if let Some((node, why)) = found.or_else(unconfirmed) {
+        (
+            Some(false),
+            reason::NOT_SYNCING,
+            format!("node {} {why}", node.name),
+        )
+    } else {
+        let message = "a write is acknowledged when a majority has it on disk";
+        (Some(true), reason::SYNCED, message.to_owned())
+    })
+}
+
+fn syncs(node: &Node<'_>) -> bool {
+    node.order().is_some_and(|it| it.is_durable)
+}
+
+/// Why a replica may lose a write that it confirms now.
+fn breach(node: &Node<'_>) -> Option<&'static str> {
+    let votes = node.ready() && node.order().is_some_and(|it| it.admitted);
+    let pending = &node.heard().filter(|_| votes)?.restart_required;
+    if pending
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case("store.maxmemory-policy"))
+    {
+        Some(
+            "keeps its earlier maxmemory-policy, which may evict any key: set it to noeviction in spec.store.settings",
+        )
+    } else if syncs(node) {
+        None
+    } else if pending.iter().any(|it| it.starts_with("store.")) {
+        Some(
+            "does not sync yet, and its store has settings that wait for a new pod: see status.plan",
+        )
+    } else {
+        Some(
+            "does not sync yet, because the change has not reached its store and engine: see status.plan",
+        )
+    }
+}
+
+/// For a durable ring with so many voting `racks`: if the replicas that stay may lack an acknowledged
+/// write, how many of them are admitted, and how many must be. They must overlap with every majority,
+/// and a single disk is never enough.
+pub(crate) fn shortfall(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    token: Token,
+    racks: usize,
+    stays: impl Fn(&Node<'_>) -> bool,
+) -> Option<(usize, usize)> {
+    if !cluster.is_durable()
+        || ring.rescale.is_vacant(token)
+        || ring.holders(token).any(Node::follows_home)
+    {
+        return None;
+    }
+    let counts = |node: &&Node<'_>| stays(node) && node.ready() && !node.lacks_vote(cluster);
+    let admitted = ring.holders(token).filter(counts).count();
+    let required = racks.div_ceil(2).max(2);
+    (admitted < required).then_some((admitted, required))
+}

@@ -1,0 +1,65 @@
+//! `spec.home.detached`, and which nodes have links.
+
+use dynomite_api::Token;
+
+use super::{journals, placement};
+use crate::reason;
+use crate::ring::Ring;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Attachment {
+    #[default]
+    Attached,
+    /// Local writes are off, and the links stay for the pending writes.
+    Delivering,
+    Detached,
+}
+
+impl Attachment {
+    pub(super) fn of(cluster: &Cluster, ring: &Ring<'_>) -> Self {
+        let follows = ring
+            .tokens
+            .by_ordinal
+            .iter()
+            .all(|it| ring.home.is_followed_by(*it));
+        if !follows || !cluster.spec.home.as_ref().is_some_and(|it| it.detached) {
+            return Self::Attached;
+        }
+        // A node that is away may have writes that its replicas lack.
+        let is_unknown = journals::last_status(cluster).is_some()
+            && ring
+                .all()
+                .any(|node| !node.proven() || node.local_writes().is_none());
+        if is_unknown || journals::has_pending(cluster, ring) {
+            Self::Delivering
+        } else {
+            Self::Detached
+        }
+    }
+}
+
+/// Whether a group may reach other datacenters. Under another map than the home's, it would send writes
+/// to a group that does not own their keys, and would read the deletions of keys that it still serves.
+pub(crate) fn has_links(ring: &Ring<'_>, id: Token) -> bool {
+    ring.home.attachment != Attachment::Detached
+        && (!placement::is_joining(ring) || placement::is_new_group(ring, id))
+}
+
+/// Why the links are closed on purpose.
+pub(super) fn closed_links(ring: &Ring<'_>) -> Option<Notice> {
+    if ring.home.attachment == Attachment::Detached {
+        let message = "writes and quorum reads fail, because this ring is detached from its home; DC_ONE reads get old data. To follow the home again, run `kubectl dynomite join`";
+        return Some(Notice::informs(reason::DETACHED, message));
+    }
+    let message = "writes and quorum reads fail until this ring has taken the home's ring map: see status.rescale";
+    placement::is_joining(ring).then(|| Notice::informs(reason::AWAITING_HOME, message))
+}
+
+pub(super) fn delivery(ring: &Ring<'_>) -> Option<Notice> {
+    let message =
+        "the ring detaches when all its nodes serve, and the home has confirmed their local writes";
+    (ring.home.attachment == Attachment::Delivering)
+        .then(|| Notice::waits(reason::LOCAL_WRITES_PENDING, message))
+}

@@ -1,0 +1,148 @@
+//! Where a token's data comes from when there is a home.
+//!
+//! A following token never begins empty: one replica copies the home, and the others copy that replica. A home
+//! begins empty only if no other datacenter has data, because they would all copy it.
+
+use dynomite_api::Token;
+use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
+use dynomite_api::contract::{DatacenterId, DatacenterLink, StoreRole};
+
+use crate::helpers::digest;
+use crate::reason;
+use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+pub(crate) fn copies_home(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    let holders = || ring.holders(node.token);
+    // A node without replicas always knows its donors, so it heals while the operator is away.
+    if holders().count() == 1 {
+        return true;
+    }
+    let candidates = ring
+        .replicas(node.token)
+        .filter(|it| it.answers() && !it.held());
+    let first = candidates.min_by_key(|it| {
+        let copy = it.warm_up();
+        let has_begun = copy.is_some_and(|copy| holders().all(|local| local.name != copy.donor));
+        let is_unfit = it.cannot_serve() || it.store_is_stuck() || it.refuses_writes();
+        (
+            !has_begun,
+            is_unfit,
+            it.may_be_proven(),
+            !it.is_to_renew(),
+            &it.rack.name,
+        )
+    });
+    !has_local_donor(ring, node.token) && first.is_some_and(|it| it.name == node.name)
+}
+
+pub(super) fn has_local_donor(ring: &Ring<'_>, token: Token) -> bool {
+    ring.holders(token).any(|it| {
+        it.has_proof() && !it.terminating() && !it.held() && ring.sync.behind(&it.name).is_none()
+    })
+}
+
+/// Whether a following token has never had the home's data. Nodes can lose their data or fall silent,
+/// so the status remembers that the ring has had it.
+pub(super) fn awaits_first_copy(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> bool {
+    let status = cluster.status_home.as_ref();
+    let has_copied =
+        ring.served_since.is_some() && status.is_some_and(|it| it.epoch > 0 && !it.lacks_data);
+    let in_store = ring
+        .holders(token)
+        .filter_map(|node| node.order()?.position);
+    let in_files = ring.holders(token).filter_map(|node| {
+        let account = node.heard()?.unproven.as_ref()?.account.as_ref()?;
+        account.received.as_ref()?.position
+    });
+    !has_copied
+        && !in_store
+            .chain(in_files)
+            .any(|it| it.elected.term.epoch().is_named())
+}
+
+/// Whether a token of a new ring may begin empty, or with a backup.
+pub(crate) fn may_begin(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> bool {
+    ring.home.obstacle.is_none()
+        && !ring.home.is_followed_by(token)
+        && risk_of_beginning(cluster, ring, token).is_none()
+}
+
+/// Why a new home waits. It may replace a ring that was lost, and then another datacenter has the only data.
+pub(super) fn risk_of_beginning(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    token: Token,
+) -> Option<Notice> {
+    ring.home.wish?;
+    // The other datacenters learn the epoch from the first replicas that begin.
+    if cluster.accepts_loss() || ring.home.is_followed_by(token) || has_local_donor(ring, token) {
+        return None;
+    }
+    let sightings = || {
+        ring.holders(token)
+            .filter_map(Node::home)
+            .flat_map(|it| &it.remotes)
+    };
+    if let Some(other) = sightings().find(|it| it.epoch.is_named()) {
+        let (name, command) = (&other.datacenter, cluster.acceptance_command());
+        let message = format!(
+            "this ring is new, and datacenter {name} has the data of an earlier home. To keep that data, run `kubectl dynomite promote --force` on the ring of {name}. To give it up: {command}"
+        );
+        return Some(Notice::asks_person(reason::HOME_EMPTY, message));
+    }
+    let name = cluster
+        .remote_names()
+        .find(|name| sightings().all(|it| it.datacenter != *name))?;
+    let message = format!(
+        "this new home begins when it hears that datacenter {name} has no data of an earlier home: check the link Secrets and spec.home of both rings. If that ring cannot return, see docs/runbooks/datacenters.md"
+    );
+    Some(Notice::waits(reason::AWAITING_DATACENTER, message))
+}
+
+/// Why a following ring does not take a new link to its home. A home that was made again without its
+/// `remoteDatacenters` has begun empty, and only its new CA shows that.
+pub(crate) fn risk_of_link(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    before: &DatacenterLink,
+    link: &DatacenterLink,
+) -> Option<Notice> {
+    let name = &link.datacenter;
+    let (old, new) = (before.authorities.as_str(), link.authorities.as_str());
+    let shares_ca = old.contains(new) || new.contains(old);
+    let is_home = |id: &DatacenterId| *id == DatacenterId::of(name);
+    if shares_ca || ring.served_since.is_none() || !ring.home.following.values().any(is_home) {
+        return None;
+    }
+    let consent = digest(&new);
+    (cluster.loss_accepted_for.as_ref() != Some(&consent)).then(|| {
+        let otherwise = if ring.home.awaits_first_copy {
+            ""
+        } else {
+            " Only if the home was made again without its data, run `kubectl dynomite promote --force` on this ring, which erases the keys of that new ring."
+        };
+        let message = format!(
+            "the home {name} has a new CA, so it may be a new ring, whose data would replace the data here.{otherwise} If only the CA is new, or to take that ring's data: {}",
+            cluster.annotate_command(ANNOTATION_ACCEPT_LOSS, &consent)
+        );
+        Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message)
+    })
+}
+
+/// Whether the best replica of a home has lost the token's data, which other datacenters may still have.
+pub(crate) fn would_spread_loss(cluster: &Cluster, node: &Node<'_>, ended_empty: bool) -> bool {
+    let is_partial = node.store().is_some_and(|it| it.role == StoreRole::Replica);
+    cluster.spec.home.is_some()
+        && !cluster.spec.remote_datacenters.is_empty()
+        && (is_partial || node.keys() == 0 && !ended_empty)
+}
+
+/// The question to a person about such a token. `command` accepts the loss.
+pub(crate) fn loss_notice(token: Token, command: &str) -> Notice {
+    let message = format!(
+        "token {token} has lost its data in the home, and another datacenter may still have it. To keep that data, run `kubectl dynomite promote --force` on the ring there, which loses the writes of all tokens that have not arrived there. To give it up in all datacenters: {command}"
+    );
+    Notice::asks_person(reason::HOME_EMPTY, message)
+}

@@ -1,0 +1,85 @@
+//! Sums up the engines' reports on another datacenter.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{EngineFacts, RemoteFacts, RemoteLag};
+
+use crate::ring::Ring;
+
+/// A shorter lag or silence is normal under load, and while channels are dialled again.
+pub(super) const NOTABLE_SECONDS: u64 = 5;
+
+/// The state of another datacenter, over all tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatacenterLag {
+    /// Whether every token hears it.
+    pub is_reachable: bool,
+    /// The sum of the writes, and the worst of each other figure; `None` unless every token knows its lag.
+    pub lag: Option<RemoteLag>,
+}
+
+impl DatacenterLag {
+    /// Each token counts with its best informed replica.
+    pub fn of<'a>(
+        datacenter: &str,
+        engines: impl Iterator<Item = (Token, &'a EngineFacts)>,
+    ) -> Self {
+        let mut views: Vec<_> = engines
+            .filter_map(|(token, engine)| {
+                let order = engine.order.as_ref()?;
+                let seen = order
+                    .home
+                    .as_ref()?
+                    .remotes
+                    .iter()
+                    .find(|it| it.datacenter == datacenter);
+                let view = Self {
+                    is_reachable: seen.is_some_and(is_heard),
+                    lag: seen.and_then(|it| it.lag),
+                };
+                Some((token, view, order.position.map(|it| it.entry())))
+            })
+            .collect();
+        views.sort_by_key(|(_, view, entry)| (view.is_reachable, view.lag.is_some(), *entry));
+        let best: BTreeMap<Token, Self> = views
+            .into_iter()
+            .map(|(token, view, _)| (token, view))
+            .collect();
+        best.into_values().reduce(Self::join).unwrap_or(Self {
+            is_reachable: false,
+            lag: None,
+        })
+    }
+
+    fn join(self, other: Self) -> Self {
+        Self {
+            is_reachable: self.is_reachable && other.is_reachable,
+            lag: self.lag.zip(other.lag).map(|(a, b)| RemoteLag {
+                writes: a.writes.saturating_add(b.writes),
+                millis: a.millis.max(b.millis),
+                backlog_percent: a.backlog_percent.max(b.backlog_percent),
+                overflow_seconds: a
+                    .overflow_seconds
+                    .into_iter()
+                    .chain(b.overflow_seconds)
+                    .min(),
+            }),
+        }
+    }
+
+    pub(super) fn in_ring(datacenter: &str, ring: &Ring<'_>) -> Self {
+        Self::of(datacenter, ring.engines())
+    }
+
+    pub(super) fn keeps_up(self) -> bool {
+        self.is_reachable
+            && self
+                .lag
+                .is_some_and(|it| it.millis / 1000 < NOTABLE_SECONDS)
+    }
+}
+
+pub(super) fn is_heard(remote: &RemoteFacts) -> bool {
+    remote.silent_seconds.is_none_or(|it| it < NOTABLE_SECONDS)
+}

@@ -1,0 +1,99 @@
+//! When `spec.home.localWrites` goes into the documents, and the size of the journals. The setting then
+//! stays there, whatever the nodes report, because clients need it most during an outage.
+
+use dynomite_api::contract::DesiredLog;
+
+use super::attachment::Attachment;
+use super::placement;
+use crate::helpers::quantity;
+use crate::observed::pod_status::memory_limit;
+use crate::reason;
+use crate::ring::{Node, Ring, write_order};
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+const JOURNAL_DEFAULT: u64 = 64 << 20;
+const JOURNAL_LEAST: u64 = 1 << 20;
+/// An engine's memory for its log, and for its code and connections.
+const ENGINE_LOG: u64 = 64 << 20;
+const ENGINE_BASE: u64 = 32 << 20;
+/// A journal gets one part in so many of the engine's spare memory, and of the volume. It grows to 1.5
+/// times its size, because it also keeps delivered writes.
+const MEMORY_SHARE: u64 = 2;
+const VOLUME_SHARE: u64 = 8;
+
+/// The size of the journals, if the engines are to write locally.
+pub(super) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> Option<u64> {
+    let home = cluster
+        .spec
+        .home
+        .as_ref()
+        .filter(|it| it.local_writes && !is_suspended(cluster, ring))?;
+    let declared = home
+        .journal_size
+        .as_ref()
+        .and_then(|it| quantity::bytes(&it.0));
+    (has_begun(cluster, ring) || unaware(ring).is_none())
+        .then(|| fitted(cluster, ring, declared.unwrap_or(JOURNAL_DEFAULT)))
+}
+
+/// A ring that leaves must come to the end of its pending writes. And a write under an earlier ring map
+/// would be delivered to a group that has given its key away.
+fn is_suspended(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    let awaits_map =
+        ring.tokens.by_ordinal.len() != cluster.tokens.len() && !has_begun(cluster, ring);
+    cluster.deleting
+        || ring.home.attachment != Attachment::Attached
+        || awaits_map
+        || placement::is_joining(ring)
+        || placement::offered(cluster, ring).is_some()
+}
+
+fn has_begun(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    let status = cluster.status_home.as_ref();
+    let mut logs = ring.all().filter_map(|node| node.document()?.log);
+    status
+        .and_then(|it| it.local_writes.as_ref()?.journal_bytes)
+        .is_some()
+        || logs.any(|it| it.local_writes.is_some())
+}
+
+/// A node that may ignore the local writes of its peers.
+fn unaware<'r>(ring: &'r Ring<'_>) -> Option<&'r Node<'r>> {
+    ring.all().find(|node| {
+        let passes_on = node
+            .heard()
+            .is_some_and(|it| it.has_feature(DesiredLog::FEATURE_LOCAL_WRITES));
+        !passes_on || node.local_writes().is_none()
+    })
+}
+
+/// Each replica keeps the writes of all racks, so the smallest engine counts. A pod may have a limit
+/// from an earlier spec, or from its namespace.
+fn fitted(cluster: &Cluster, ring: &Ring<'_>, bytes: u64) -> u64 {
+    let resources = cluster.spec.dynomite.resources.as_ref();
+    let declared = quantity::memory_limit(resources).and_then(quantity::bytes);
+    let backlog = write_order::declared_backlog(cluster).filter(|_| !cluster.persistent());
+    let log = backlog.unwrap_or(0).max(ENGINE_LOG);
+    let volume = quantity::bytes(&cluster.storage.size.0).filter(|_| cluster.persistent());
+    ring.all()
+        .filter_map(|node| memory_limit(node.pod?, "dynomite"))
+        .chain(declared)
+        .filter(|limit| *limit > 0)
+        .map(|limit| limit.saturating_sub(log).saturating_sub(ENGINE_BASE) / MEMORY_SHARE)
+        .chain(volume.map(|size| size / VOLUME_SHARE))
+        .fold(bytes, u64::min)
+        .max(JOURNAL_LEAST)
+}
+
+pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
+    let is_asked = cluster.spec.home.as_ref()?.local_writes
+        && ring.served_since.is_some()
+        && !is_suspended(cluster, ring);
+    let node = unaware(ring).filter(|_| is_asked && ring.home.journal_bytes.is_none())?;
+    let message = format!(
+        "spec.home.localWrites takes effect when node {} reports that it can write locally. It must run the sidecar and engine of the operator's image, with Valkey or Redis 7 or later",
+        node.name
+    );
+    Some(Notice::informs(reason::LOCAL_WRITES_HELD_BACK, message))
+}

@@ -1,0 +1,221 @@
+//! Datacenters that follow a home: whether the nodes are told of it, and which tokens follow.
+//!
+//! The operator only passes `spec.home` on. The engines move the home among themselves, token by token, and
+//! the spec may be stale. So their reports say where the home is.
+//!
+//! - `naming`: when a home first goes into the documents
+//! - `data`: which node copies the home, and when a home may be empty
+//! - `takeover`: when a promotion is held back
+//! - `placement`, `attachment`: the ring map that linked rings share, and the links while it changes
+//! - `local_writes`: when the engines may write locally, and how much
+//! - `stores`: whether each datacenter's store can follow the home's
+//! - `lag`, `journals`, `notices`, `status`: the reports to people
+
+pub(crate) mod attachment;
+pub(crate) mod data;
+pub(crate) mod journals;
+pub(crate) mod lag;
+mod local_writes;
+pub(crate) mod naming;
+pub(crate) mod notices;
+pub(crate) mod placement;
+pub(crate) mod status;
+pub(crate) mod stores;
+mod takeover;
+
+use std::collections::BTreeMap;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{DatacenterId, Epoch, HomeFacts, HomeWish, LocalWriteFacts};
+use dynomite_api::crd::HomeSpec;
+use dynomite_protocol::ring_map::Owners;
+
+use super::write_order::facts;
+use super::{Node, Ring};
+use crate::observed::Observed;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+use attachment::Attachment;
+
+#[derive(Debug, Default)]
+pub(crate) struct Home {
+    wish: Option<HomeWish>,
+    /// Why the spec's home is not in the documents yet.
+    obstacle: Option<Notice>,
+    /// The highest epoch that an engine has ever reported.
+    epoch: Epoch,
+    /// The tokens that follow, each with its home.
+    following: BTreeMap<Token, DatacenterId>,
+    journal_bytes: Option<u64>,
+    /// Whether a following token has never had the home's data.
+    awaits_first_copy: bool,
+    /// The promotion that the spec asks for, while the documents keep the earlier home.
+    held_claim: Option<HomeWish>,
+    attachment: Attachment,
+    /// The ring map in the link Secret of the home that this ring follows.
+    owners: Option<Owners>,
+}
+
+impl Home {
+    /// Fills in the ring's home. Each part depends on the parts before it.
+    pub(super) fn resolve(cluster: &Cluster, observed: &Observed, ring: &mut Ring<'_>) {
+        ring.home = Self::new(cluster, ring);
+        if ring.home.wish.is_none() {
+            return;
+        }
+        ring.home.attachment = Attachment::of(cluster, ring);
+        let home = ring.home.following.values().next();
+        ring.home.owners = home.and_then(|id| placement::of_link(cluster, observed, *id));
+        ring.home.journal_bytes = local_writes::desired(cluster, ring);
+    }
+
+    fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
+        let Some(wish) = cluster.spec.home.as_ref().and_then(HomeSpec::wish) else {
+            return Self::default();
+        };
+        let obstacle = naming::obstacle(cluster, ring, wish);
+        if obstacle.is_some() {
+            return Self {
+                obstacle,
+                ..Self::default()
+            };
+        }
+        takeover::held_back(cluster, ring, wish).unwrap_or_else(|| Self::under(cluster, ring, wish))
+    }
+
+    /// The state of a ring whose documents have this wish.
+    fn under(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Self {
+        let recorded = cluster
+            .status_home
+            .as_ref()
+            .filter(|it| it.epoch > 0)
+            .map(|it| Epoch {
+                number: it.epoch,
+                home: match it.datacenter.as_str() {
+                    "" => DatacenterId::default(),
+                    name => DatacenterId::of(name),
+                },
+            });
+        let epoch = highest_epoch(ring.all()).max(recorded).unwrap_or_default();
+        let following = ring.tokens.by_ordinal.iter().filter_map(|&token| {
+            let epoch = highest_epoch(ring.holders(token)).unwrap_or(epoch);
+            Some((token, home_elsewhere(cluster, ring, token, wish, epoch)?))
+        });
+        let following: BTreeMap<_, _> = following.collect();
+        Self {
+            wish: Some(wish),
+            epoch,
+            awaits_first_copy: following
+                .keys()
+                .any(|it| data::awaits_first_copy(cluster, ring, *it)),
+            following,
+            ..Self::default()
+        }
+    }
+
+    /// The home for the nodes' documents.
+    pub(crate) fn wish(&self) -> Option<HomeWish> {
+        self.wish
+    }
+
+    /// The home for the documents of a group. A new group of the home has no log that could be handed
+    /// over, so only force lets it begin in the epoch of the other groups.
+    pub(crate) fn wish_for(&self, cluster: &Cluster, is_vacant: bool) -> Option<HomeWish> {
+        if is_vacant
+            && self.epoch.number > 1
+            && self.epoch.home == cluster.datacenter_id()
+            && !self.is_followed()
+        {
+            return HomeWish::new(&cluster.spec.datacenter, self.epoch.number, true);
+        }
+        self.wish
+    }
+
+    /// The home's ring map, if this ring follows and has the home's link Secret.
+    pub(crate) fn owners(&self) -> Option<&Owners> {
+        self.owners.as_ref()
+    }
+
+    pub(crate) fn awaits_first_copy(&self) -> bool {
+        self.awaits_first_copy
+    }
+
+    /// The limit of pending writes for the nodes' documents; `None` without local writes.
+    pub(crate) fn journal_bytes(&self) -> Option<u64> {
+        self.journal_bytes
+    }
+
+    /// Whether a token gets its data and its writes from another datacenter.
+    pub(crate) fn is_followed_by(&self, token: Token) -> bool {
+        self.following.contains_key(&token)
+    }
+
+    /// The home that a token follows.
+    pub(crate) fn followed_by(&self, token: Token) -> Option<DatacenterId> {
+        self.following.get(&token).copied()
+    }
+
+    pub(crate) fn is_followed(&self) -> bool {
+        !self.following.is_empty()
+    }
+}
+
+fn highest_epoch<'n, 'a: 'n>(nodes: impl Iterator<Item = &'n Node<'a>>) -> Option<Epoch> {
+    let epochs = nodes.filter_map(Node::home).map(|it| it.epoch);
+    epochs.filter(|it| it.is_named()).max()
+}
+
+/// The home that a token follows in `epoch`; `None` if this ring is its home.
+fn home_elsewhere(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    token: Token,
+    wish: HomeWish,
+    epoch: Epoch,
+) -> Option<DatacenterId> {
+    let is_claimed = begins_here(cluster, wish)
+        && (!epoch.is_named() || wish.is_forced() && wish.epoch() >= epoch);
+    // An heir is the home from the handover on, before it has won an election in its own epoch.
+    let mut reports = ring.holders(token).filter_map(Node::home);
+    let is_heir = reports.any(|it| it.epoch == epoch && !it.follows());
+    let home = if epoch.is_named() {
+        epoch
+    } else {
+        wish.epoch()
+    }
+    .home;
+    (!is_claimed && !is_heir && epoch.home != cluster.datacenter_id()).then_some(home)
+}
+
+/// Whether a wish makes this ring the home without a handover.
+fn begins_here(cluster: &Cluster, wish: HomeWish) -> bool {
+    wish.name() == cluster.spec.datacenter && (wish.epoch().number == 1 || wish.is_forced())
+}
+
+impl Node<'_> {
+    fn home(&self) -> Option<&HomeFacts> {
+        facts(self)?.home.as_ref()
+    }
+
+    fn local_writes(&self) -> Option<&LocalWriteFacts> {
+        self.home()?.local_writes.as_ref()
+    }
+
+    /// Whether it has local writes that the home should have confirmed by now.
+    pub(crate) fn has_overdue_writes(&self) -> bool {
+        self.local_writes().is_some_and(journals::is_overdue)
+    }
+
+    /// Whether its engine reads the log of another datacenter. It then has no leader and no vote.
+    pub(crate) fn follows_home(&self) -> bool {
+        self.home().is_some_and(HomeFacts::follows)
+    }
+
+    /// Whether it follows a home that has a majority, and keeps up.
+    pub(crate) fn reaches_home(&self) -> bool {
+        self.follows_home() && facts(self).is_some_and(|it| it.majority)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,101 @@
+//! When the spec's home first goes into the documents. It then stays there, whatever the nodes report:
+//! without it, a following datacenter would elect leaders of its own.
+
+use dynomite_api::contract::{DesiredLog, HomeWish, NodeDesired, NodeReport};
+
+use super::{begins_here, takeover};
+use crate::reason;
+use crate::ring::{Node, Ring, write_order};
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+/// Why a ring that has served is not told of its first home yet.
+pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Option<Notice> {
+    let mut logs = ring.all().filter_map(|node| node.document()?.log);
+    if ring.served_since.is_none()
+        || cluster.status_home.is_some()
+        || logs.any(|it| it.home.is_some())
+    {
+        return None;
+    }
+    let waits = |until: String| {
+        Notice::waits(
+            reason::HOME_HELD_BACK,
+            format!("spec.home takes effect when {until}"),
+        )
+    };
+    let is_unknown = |node: &&Node<'_>| {
+        let is_heard = node.engine().is_some() && node.store().is_some_and(|it| !it.loading);
+        !is_heard && !ring.counted.is_dispensable(node)
+    };
+    if ring.rescale.is_changing() {
+        Some(waits(
+            "the change of size has ended: see status.rescale".to_owned(),
+        ))
+    } else if let Some(notice) = too_old(ring) {
+        Some(notice)
+    } else if let Some(node) = ring.all().find(is_unknown) {
+        Some(waits(format!(
+            "the engine and the store of node {} answer",
+            node.name
+        )))
+    } else if !write_order::is_wanted(cluster, ring) {
+        Some(waits(
+            "one order can begin: see the condition OneOrder".to_owned(),
+        ))
+    } else {
+        request_for_consent(cluster, ring, wish)
+    }
+}
+
+pub(super) fn too_old(ring: &Ring<'_>) -> Option<Notice> {
+    let node = ring.all().find(|node| {
+        let knows_homes = write_order::facts(node).is_some_and(|it| it.knows_homes);
+        node.engine().is_some() && !knows_homes
+            || node
+                .heard()
+                .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_HOME))
+    })?;
+    let message = format!(
+        "the sidecar or the engine of node {} is too old for spec.home: run the sidecar and engine of the operator's image on every node",
+        node.name
+    );
+    Some(Notice::waits(reason::HOME_HELD_BACK, message))
+}
+
+fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Option<Notice> {
+    let would_depose = wish.epoch().number > 1 && !cluster.spec.remote_datacenters.is_empty();
+    if begins_here(cluster, wish) && would_depose && !takeover::may_erase(cluster) {
+        return Some(takeover::request_for_consent(cluster));
+    }
+    if begins_here(cluster, wish)
+        || cluster.accepts_loss()
+        || ring.all().all(|node| node.keys() == 0)
+    {
+        return None;
+    }
+    let own = &cluster.spec.datacenter;
+    let home = cluster
+        .remote_name(wish.epoch().home)
+        .unwrap_or("the present home");
+    let files = if cluster.persistent() {
+        "Each node keeps its files in kept-aside for up to a week, if its volume has room"
+    } else {
+        "This ring keeps no files, so take a backup first"
+    };
+    let message = format!(
+        "spec.home would replace all keys of datacenter {own} with the data of {home}, and keys that only {own} has would be gone. {files}. To keep the data, remove spec.home. To go on: {}",
+        cluster.acceptance_command()
+    );
+    Some(Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message))
+}
+
+/// A sidecar that would drop the home gets no way to its data, so that it never serves outside the home's order.
+pub(crate) fn fit_to_sidecar(desired: &mut NodeDesired, report: &NodeReport) {
+    if !report.has_feature(DesiredLog::FEATURE_LOCAL_WRITES) {
+        desired.log.local_writes = None;
+    }
+    if !report.has_feature(DesiredLog::FEATURE_HOME) && desired.log.home.take().is_some() {
+        (desired.donors, desired.grant) = (Vec::new(), None);
+    }
+}

@@ -1,0 +1,80 @@
+//! Compares the stores of linked datacenters. Within a ring the oldest store leads, but the home
+//! leads whatever its release is.
+
+use dynomite_api::contract::{DatacenterId, HomeRole};
+use dynomite_api::crd::HomeStatus;
+use dynomite_protocol::store::Release;
+
+use super::status;
+use crate::reason;
+use crate::ring::Ring;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+/// A datacenter and the release of its store.
+type Side<'a> = (&'a str, Release);
+
+/// The risk of making this following ring the home.
+pub(super) fn promotion_risk(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
+    let newest = ring.releases().max_by_key(|it| it.rank());
+    as_home(
+        cluster,
+        ring,
+        newest.filter(|_| status::role(cluster, ring) != HomeRole::Home)?,
+    )
+}
+
+/// Why this ring's store is too old for its home.
+pub(super) fn too_old(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
+    as_follower(cluster, ring, ring.oldest_store()?)
+}
+
+/// The risk under the home that is in force, or that the spec asks for.
+pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
+    ring.home.wish?;
+    let message = match status::role(cluster, ring) {
+        HomeRole::Home => as_home(cluster, ring, ring.oldest_store()?),
+        HomeRole::TakingOver => promotion_risk(cluster, ring),
+        HomeRole::Following | HomeRole::HandingOver => too_old(cluster, ring),
+    };
+    Some(Notice::informs(reason::STORES_DIFFER, message?))
+}
+
+/// The risk that a change of this ring's store to `next` would add.
+pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) -> Option<String> {
+    ring.home.wish?;
+    if ring.home.is_followed() {
+        as_follower(cluster, ring, next).filter(|_| ring.releases().all(|it| !next.can_follow(it)))
+    } else {
+        as_home(cluster, ring, next).filter(|_| ring.releases().all(|it| !it.can_follow(next)))
+    }
+}
+
+fn as_home(cluster: &Cluster, ring: &Ring<'_>, own: Release) -> Option<String> {
+    let mut others = cluster.remote_names().filter_map(|it| remote(ring, it));
+    others.find_map(|other| risk((&cluster.spec.datacenter, own), other))
+}
+
+fn as_follower(cluster: &Cluster, ring: &Ring<'_>, own: Release) -> Option<String> {
+    let home = cluster.remote_name(*ring.home.following.values().next()?)?;
+    risk(remote(ring, home)?, (&cluster.spec.datacenter, own))
+}
+
+fn remote<'a>(ring: &Ring<'_>, name: &'a str) -> Option<Side<'a>> {
+    let id = DatacenterId::of(name);
+    let releases = ring.all().filter_map(|node| node.release_in(id));
+    Some((name, releases.min_by_key(|it| it.rank())?))
+}
+
+fn risk((home, leads): Side<'_>, (follower, follows): Side<'_>) -> Option<String> {
+    let copies = match follows.reads(leads) {
+        Ok(()) => "",
+        Err(_) => ", and it cannot copy the home's data",
+    };
+    (!follows.can_follow(leads)).then(|| {
+        format!(
+            "{}: with {home} as the home on {leads}, datacenter {follower} on {follows} may stop serving when a client uses a newer command{copies}. Give {follower} the same release with its spec.store.image",
+            HomeStatus::STORE_RISK
+        )
+    })
+}

@@ -1,0 +1,62 @@
+//! Holds back the promotion of a ring that never had the home's data, because all datacenters would copy that ring.
+
+use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
+use dynomite_api::contract::HomeWish;
+use dynomite_api::crd::HomeStatus;
+
+use super::Home;
+use crate::reason;
+use crate::ring::Ring;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+/// The state under the earlier home, if the spec's promotion must wait. A promotion that has reached a
+/// node is never withdrawn.
+pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: HomeWish) -> Option<Home> {
+    let told = || ring.all().filter_map(|node| node.document()?.log?.home);
+    if claim.name() != cluster.spec.datacenter
+        || told().any(|it| it == claim)
+        || claim.is_forced() && may_erase(cluster)
+    {
+        return None;
+    }
+    let status = cluster.status_home.as_ref();
+    let recorded = status.and_then(|it| HomeWish::new(&it.datacenter, it.epoch.max(1), false));
+    let earlier = told().max_by_key(HomeWish::epoch).or(recorded);
+    let earlier = earlier.filter(|it| it.epoch().number <= claim.epoch().number)?;
+    let home = Home::under(cluster, ring, earlier);
+    // A copy that arrives later shows that the home lives, so force would lose its latest writes.
+    let was_forced_early = claim.is_forced() && status.is_some_and(|it| it.lacks_data);
+    // Only the new groups have links, and they would take over alone.
+    let takes_map = !claim.is_forced() && ring.rescale.is_changing();
+    let must_wait = home.awaits_first_copy || was_forced_early || takes_map;
+    (home.is_followed() && must_wait).then_some(Home {
+        held_claim: Some(claim),
+        ..home
+    })
+}
+
+pub(super) fn may_erase(cluster: &Cluster) -> bool {
+    cluster.loss_accepted_for == Some(HomeStatus::consent_to_erase(&cluster.id.uid))
+}
+
+pub(super) fn notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
+    Some(if ring.home.held_claim?.is_forced() {
+        request_for_consent(cluster)
+    } else {
+        Notice::waits(
+            reason::HOME_HELD_BACK,
+            "the switchover begins when this ring has copied the home",
+        )
+    })
+}
+
+pub(super) fn request_for_consent(cluster: &Cluster) -> Notice {
+    let consent = HomeStatus::consent_to_erase(&cluster.id.uid);
+    let message = format!(
+        "this ring was promoted by force before it had the home's data, and stays as it is. Taking over would erase all keys that it lacks in {}. To lose nothing, remove spec.home.forceEpoch, and repair the link. To erase those keys: {}",
+        cluster.remote_list(),
+        cluster.annotate_command(ANNOTATION_ACCEPT_LOSS, &consent)
+    );
+    Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message)
+}

@@ -1,0 +1,132 @@
+//! A ring that is created again: whether its old record and volumes count, and may be hashed otherwise.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SERVED_SINCE, LABEL_RACK};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
+
+use super::hash_tag::{SETTING, declared, hash, on_claim};
+use super::tokens;
+use crate::observed::{Observed, Seen, ownership};
+use crate::spec::Cluster;
+use crate::wait::Wait;
+
+/// Whether a new ring ignores the old token record: no volume or pod of an earlier ring is left,
+/// and the ring starts from a backup or keeps its data in memory. This ends with its first
+/// `StatefulSet`, so the record must be rewritten before.
+pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
+    // Objects of another owner are collected; objects without an owner are adopted.
+    let stays = |meta: &ObjectMeta| {
+        let owner = ownership::controller_uid(meta);
+        let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
+        ours && meta.deletion_timestamp.is_none()
+    };
+    let sets = observed.stateful_sets.values().map(|set| &set.metadata);
+    let pods = observed.pods.values().map(|pod| &pod.metadata);
+    let claims = observed.claims.values().map(|claim| &claim.metadata);
+    (cluster.begins_with_backup() || !cluster.has_volumes())
+        && cluster.served_since.is_none()
+        && !sets.chain(pods).chain(claims).any(stays)
+}
+
+/// When the ring first served, by the record or by the status.
+///
+/// A record that is lost while volumes of an earlier cluster are there leaves
+/// it unknown whether they hold data; that counts as having served.
+pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
+    if ignores_old_record(cluster, observed) {
+        return None;
+    }
+    let Some(map) = observed.token_record(cluster) else {
+        return cluster
+            .served_since
+            .or_else(|| older_claim(cluster, observed));
+    };
+    let text = map.annotations().get(ANNOTATION_SERVED_SINCE);
+    match text.map(|text| text.parse()) {
+        Some(Ok(since)) => Some(since),
+        // An unreadable value still means that the ring has served.
+        Some(Err(_)) => cluster.served_since.or(Some(Timestamp::UNIX_EPOCH)),
+        None if tokens::entry(cluster, observed, tokens::LAST_SERVED_KEY).is_some() => cluster
+            .served_since
+            .or_else(|| older_claim(cluster, observed)),
+        None => cluster.served_since,
+    }
+}
+
+/// Whether this resource has served, and not only an earlier resource of its name; `None` if the
+/// record is damaged. The status cannot tell: it takes `servedSince` from a copied record.
+pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Option<bool> {
+    Some(match tokens::last_served(cluster, observed).known()? {
+        Some(last) => last.uid == cluster.id.uid,
+        None => served_since(cluster, observed).is_some_and(|since| Some(since) >= cluster.created),
+    })
+}
+
+/// The racks that may have served when an earlier resource was deleted. If the record does not name
+/// them, any rack with a volume may have served, and the text says what is wrong with the record.
+pub(crate) fn earlier_racks(
+    cluster: &Cluster,
+    observed: &Observed,
+) -> (BTreeSet<String>, Option<String>) {
+    let fault = match tokens::last_served(cluster, observed) {
+        Seen::Known(Some(last)) if last.uid != cluster.id.uid => return (last.racks, None),
+        Seen::Known(None)
+            if served_since(cluster, observed)
+                .and(older_claim(cluster, observed))
+                .is_some() =>
+        {
+            "is missing".to_owned()
+        }
+        Seen::Known(_) => return (BTreeSet::new(), None),
+        Seen::Unknown(why) => format!("is damaged: {why}"),
+    };
+    let racks = observed
+        .claims
+        .values()
+        .filter_map(|claim| claim.labels().get(LABEL_RACK));
+    // The nodes of a rack that is still leaving report their data themselves.
+    let racks = racks.filter(|rack| {
+        let set = observed.rack_set(cluster, rack);
+        !set.is_some_and(|set| ownership::owned_by(&set.metadata, &cluster.id.uid))
+    });
+    let (key, record) = (tokens::LAST_SERVED_KEY, cluster.token_record());
+    (
+        racks.cloned().collect(),
+        Some(format!("{key} in ConfigMap {record} {fault}")),
+    )
+}
+
+/// The creation time of the oldest claim that is older than the cluster.
+fn older_claim(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
+    let created = cluster.created?;
+    let claims = observed.claims.values();
+    claims
+        .filter_map(|claim| claim.metadata.creation_timestamp.as_ref())
+        .map(|time| time.0)
+        .filter(|time| *time < created)
+        .min()
+}
+
+/// The wait if a claim or the spec places keys otherwise than the record.
+pub(crate) fn placement_conflict(
+    cluster: &Cluster,
+    observed: &Observed,
+    tag: Option<&String>,
+    recorded_hash: Option<String>,
+) -> Option<Wait> {
+    let differs = |other: Option<&String>| other.is_some() && other != tag;
+    let mut claims = observed.claims.iter();
+    if let Some((claim, _)) = claims.find(|(_, claim)| differs(on_claim(claim))) {
+        let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
+        return Some(tokens::unreadable(cluster, why));
+    }
+    let (setting, recorded) = match recorded_hash {
+        Some(recorded) if recorded != hash(cluster) => ("hash", Some(recorded)),
+        _ if differs(declared(cluster)) => (SETTING, tag.cloned()),
+        _ => return None,
+    };
+    Some(Wait::PlacementMismatch { setting, recorded })
+}

@@ -1,0 +1,16 @@
+//! The recorded state of a ring's changes of size. `capabilities/rescale` advances it.
+//!
+//! `record`, `groups` and `setback` are stored, and `state` reads them for the other steps.
+//! `pieces` compares two ring maps.
+
+mod groups;
+pub(crate) mod pieces;
+mod record;
+mod setback;
+mod state;
+
+pub(crate) use groups::{Groups, id_on_claim};
+pub(crate) use record::{Change, Record};
+pub(crate) use setback::{Setback, hint_at_keys};
+pub use state::{ChangeProgress, RescaleState};
+pub(crate) use state::{has_saved, latest_saved, saved};

@@ -1,0 +1,179 @@
+//! What the other steps and the status know about a ring's changes of size.
+
+use dynomite_api::Token;
+use dynomite_api::crd::MoveStatus;
+use dynomite_protocol::rescale::{Move, MoveFailure, RescaleTask, RescaleWish};
+use dynomite_protocol::ring_map::RingMap;
+use jiff::Timestamp;
+
+use super::pieces::{cut, distance};
+use super::record::{Record, sequence};
+use crate::ring::Node;
+use crate::ring::tokens::Tokens;
+
+pub struct RescaleState {
+    record: Option<Record>,
+    is_outdated: bool,
+}
+
+/// How far a change has come. A width counts hashes, of which the ring has 2^32.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeProgress {
+    pub from: usize,
+    pub to: usize,
+    pub started: Timestamp,
+    pub moves_done: usize,
+    pub moves_left: usize,
+    pub width_done: u64,
+    /// Includes the range that moves now.
+    pub width_left: u64,
+    pub width_moving: u64,
+}
+
+impl RescaleState {
+    pub(crate) fn new(tokens: &Tokens, nodes: &[Node<'_>]) -> Self {
+        let record = tokens.rescaled.clone();
+        let recorded = record.as_ref().map(|it| sequence(&it.wish));
+        let is_outdated = latest_saved(nodes.iter()).map(sequence) > recorded
+            || tokens.groups.as_ref() != record.as_ref().map(|it| &it.groups);
+        Self {
+            record,
+            is_outdated,
+        }
+    }
+
+    pub(crate) fn record(&self) -> Option<&Record> {
+        self.record.as_ref()
+    }
+
+    /// Whether a node or an object knows more than the record: it is lost, restored or read late.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    /// The recorded wish; `None` if the ring was never rescaled.
+    pub fn wish(&self) -> Option<&RescaleWish> {
+        Some(&self.record()?.wish)
+    }
+
+    /// The end of a group's range; `None` if the group has no range.
+    pub fn token_of(&self, id: Token) -> Option<Token> {
+        let Some(record) = self.record() else {
+            return Some(id);
+        };
+        let end = record
+            .owners()
+            .token_of(dynomite_protocol::token::Token(id.0))?;
+        Some(Token(end.0))
+    }
+
+    /// The group whose range ends at this token.
+    pub(crate) fn group_at(&self, end: Token) -> Token {
+        let key = dynomite_protocol::token::Token(end.0);
+        self.record()
+            .map_or(end, |it| Token(it.owners().group_of(key).0))
+    }
+
+    /// The ends of all ranges, ascending. A backup has these tokens.
+    pub(crate) fn ends(&self, tokens: &Tokens) -> Vec<Token> {
+        let ids = tokens.by_ordinal.iter();
+        let mut ends: Vec<Token> = ids.filter_map(|id| self.token_of(*id)).collect();
+        ends.sort_unstable();
+        ends
+    }
+
+    /// Whether a change of size or a sweep has yet to end.
+    pub fn is_changing(&self) -> bool {
+        self.record()
+            .is_some_and(|it| it.change.is_some() || it.wish.task.is_some())
+            || !self.is_swept()
+    }
+
+    /// Whether each key is only on the nodes that own it.
+    pub(crate) fn is_swept(&self) -> bool {
+        self.record().is_none_or(|it| it.swept_at.is_some())
+    }
+
+    /// Whether a group may begin empty: it has no range, and no move may have given it one.
+    pub(crate) fn is_vacant(&self, id: Token) -> bool {
+        let is_target = self.moving().is_some_and(|(_, target)| target == id);
+        !self.is_outdated && self.token_of(id).is_none() && !is_target
+    }
+
+    /// The source and the target of the current move.
+    pub fn moving(&self) -> Option<(Token, Token)> {
+        let (source, target) = self
+            .record()?
+            .owners()
+            .move_to(&self.current_move()?.owners)?;
+        Some((Token(source.0), Token(target.0)))
+    }
+
+    /// The current move, as the status shows it.
+    pub(crate) fn moving_range(&self) -> Option<MoveStatus> {
+        let (record, (source, target)) = (self.record()?, self.moving()?);
+        let ordinal = |id| {
+            record
+                .groups
+                .ids
+                .iter()
+                .position(|it| *it == id)?
+                .try_into()
+                .ok()
+        };
+        let pieces = cut(record.owners(), &self.current_move()?.owners);
+        let piece = pieces.iter().find(|it| it.from != it.to)?;
+        Some(MoveStatus {
+            source: ordinal(source)?,
+            target: ordinal(target)?,
+            after: Token(piece.end.0.wrapping_sub(piece.width.try_into().ok()?)),
+            end: Token(piece.end.0),
+        })
+    }
+
+    fn current_move(&self) -> Option<&Move> {
+        match self.wish()?.task.as_ref()? {
+            RescaleTask::Sweep => None,
+            RescaleTask::Copy(it) | RescaleTask::HandOver(it) => Some(it),
+        }
+    }
+
+    /// Why the last attempt has failed, until a move completes.
+    pub fn last_failure(&self) -> Option<&MoveFailure> {
+        Some(self.record()?.setback.as_ref()?.failure())
+    }
+
+    pub fn progress(&self) -> Option<ChangeProgress> {
+        let record = self.record()?;
+        let (change, goal, present) = (record.change.as_ref()?, record.goal()?, record.owners());
+        let (width_done, moves_done) = distance(&change.start, present);
+        let (width_left, moves_left) = distance(present, goal);
+        Some(ChangeProgress {
+            from: change.start.list().len(),
+            to: goal.list().len(),
+            started: change.started,
+            moves_done,
+            moves_left,
+            width_done,
+            width_left,
+            width_moving: self
+                .current_move()
+                .map_or(0, |it| distance(present, &it.owners).0),
+        })
+    }
+}
+
+/// The wish on a node's disk.
+pub(crate) fn saved<'a>(node: &Node<'a>) -> Option<&'a RescaleWish> {
+    node.heard()?.rescale.as_ref()
+}
+
+pub(crate) fn latest_saved<'n, 'a: 'n>(
+    nodes: impl Iterator<Item = &'n Node<'a>>,
+) -> Option<&'a RescaleWish> {
+    nodes.filter_map(saved).max_by_key(|it| sequence(it))
+}
+
+pub(crate) fn has_saved(node: &Node<'_>, map: &RingMap) -> bool {
+    saved(node).is_some_and(|it| it.map == *map)
+}

@@ -1,0 +1,546 @@
+//! A validated `DynomiteCluster`, with its defaults resolved.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use dynomite_api::Token;
+use dynomite_api::annotations::{
+    ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES, ANNOTATION_AUTOSCALER,
+    ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN,
+    ANNOTATION_RESTARTED_AT, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES,
+    FINALIZER,
+};
+use dynomite_api::contract::{
+    ClusterRef, ConsistencyLevel, DatacenterId, EngineSettings, HealthSettings, NodePhase, Peer,
+    Persistence, ReadWriteConsistency, StoreSettings,
+};
+use dynomite_api::crd::{
+    AccessStatus, Afterwards, DynomiteCluster, DynomiteClusterSpec, HomeStatus, RackSpec,
+    RefreshStatus, StorageMedium, StorageSpec,
+};
+use dynomite_protocol::store::Ability;
+use jiff::Timestamp;
+use kube::ResourceExt;
+use serde::Serialize;
+
+use super::checks::{
+    self, check_consistency, check_racks, check_refresh, declared_tokens, identity,
+};
+use super::datacenters::{self, Remote, seeds};
+use super::settings::{self, InvalidSetting, share, store_settings};
+use crate::helpers::{digest, kubectl, quantity};
+
+/// Defaults that come from the operator's installation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Defaults {
+    /// The operator's own image, which is also the sidecar's.
+    pub sidecar_image: String,
+    /// The engine's image where `spec.dynomite.image` is absent.
+    pub engine_image: String,
+    /// `imagePullPolicy` of both; the API server's default when absent.
+    pub image_pull_policy: Option<String>,
+    /// Whether the API server knows `PreferSameZone`, the name that `PreferClose` has since 1.34.
+    pub knows_same_zone: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cluster {
+    pub id: ClusterRef,
+    pub generation: i64,
+    pub created: Option<Timestamp>,
+    pub deleting: bool,
+    pub has_finalizer: bool,
+    /// The value of `kubectl.kubernetes.io/restartedAt`, if set.
+    pub restarted_at: Option<String>,
+    /// The image a person approved for running rings, by annotation.
+    pub approved_image: Option<String>,
+    /// The generation that a person has exempted from the checks of a change, by annotation.
+    pub unchecked_generation: Option<i64>,
+    /// The number of missed writes that a person has acknowledged, by annotation.
+    pub accepted_missed_writes: Option<u64>,
+    /// The end of a maintenance window that a person has opened, by annotation.
+    pub(crate) maintenance_until: Option<String>,
+    /// The name of a backup that a person asked for, by annotation.
+    pub backup_asked: Option<String>,
+    /// The backup that a person asks to restore, by annotation.
+    pub restore_asked: Option<String>,
+    /// The ring for which a person asks to rebuild the backup objects, by annotation.
+    pub catalog_asked: Option<String>,
+    /// The racks that a person keeps free of leaders.
+    pub no_leaders_in: Vec<String>,
+    /// The ring's UID or the home's CA for which a person has accepted a loss of data, by annotation.
+    pub(crate) loss_accepted_for: Option<String>,
+    /// The kind of autoscaler that reads the selector, by annotation.
+    pub(crate) autoscaler: Option<String>,
+    pub annotation_keys: Vec<String>,
+    /// A digest of all its annotations. A change makes the operator read the Secrets of access.
+    pub annotations_digest: String,
+    /// The last handled time of each schedule, from the status.
+    pub schedules_heeded: BTreeMap<String, Timestamp>,
+    /// The refresh, from the status.
+    pub refreshed: Option<RefreshStatus>,
+    /// Since when the status says that the ring has served.
+    pub served_since: Option<Timestamp>,
+    /// The racks that count for a quorum, from the status.
+    pub status_quorum_racks: Vec<String>,
+    /// The tokens the status holds, by node name.
+    pub status_tokens: BTreeMap<String, Token>,
+    pub status_access: Option<AccessStatus>,
+    pub(crate) status_home: Option<HomeStatus>,
+    pub status_hash_tag: Option<String>,
+    /// The last address of each node, from the status. An absent node keeps its place on the ring
+    /// with it.
+    pub status_addresses: BTreeMap<String, String>,
+    /// The UIDs of the pods that the status shows as held.
+    pub(crate) status_held: Vec<String>,
+    /// Its racks, in the order of the spec.
+    pub racks: Vec<DeclaredRack>,
+    /// The tokens of each rack by ordinal, by the spec or by the formula.
+    pub tokens: Vec<Token>,
+    pub tokens_given: bool,
+    /// The seeds of remote datacenters.
+    pub remote_peers: Vec<Peer>,
+    pub remotes: Vec<Remote>,
+    /// How many replicas must agree.
+    pub consistency: ReadWriteConsistency,
+    pub engine: EngineSettings,
+    pub store: StoreSettings,
+    /// Engine and store settings that are dropped, because no process would start with them.
+    pub faults: Vec<InvalidSetting>,
+    /// Wrong fields that the ring runs without.
+    pub left_out: Vec<Violation>,
+    pub health: HealthSettings,
+    /// How many nodes may copy at once.
+    pub max_parallel: usize,
+    pub storage: StorageSpec,
+    pub defaults: Defaults,
+    /// The spec, for fields that go into objects unchanged.
+    pub spec: DynomiteClusterSpec,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct DeclaredRack {
+    pub name: String,
+    /// The zone it lies in, if it is bound to one.
+    pub zone: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The field, such as `spec.racks[1].name`.
+    pub field: String,
+    /// The problem and its remedy.
+    pub message: String,
+}
+
+/// Everything that is wrong with a resource, never empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violations(pub Vec<Violation>);
+
+impl fmt::Display for Violations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, violation) in self.0.iter().enumerate() {
+            if i > 0 {
+                f.write_str("; ")?;
+            }
+            write!(f, "{}: {}", violation.field, violation.message)?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for Violations {}
+
+impl Cluster {
+    /// Validates a resource, and finds everything that is wrong at once.
+    ///
+    /// The schema refuses most of this at admission; a resource may still have
+    /// come by an older schema.
+    pub fn new(resource: &DynomiteCluster, defaults: &Defaults) -> Result<Self, Violations> {
+        let mut found = Vec::new();
+        let cluster = Self::resolve(resource, defaults, &mut found);
+        if found.is_empty() {
+            Ok(cluster)
+        } else {
+            Err(Violations(found))
+        }
+    }
+
+    /// Reads a resource that is being deleted, even with an invalid spec; `None` for any other
+    /// resource. Only the fields that the deletion needs are reliable.
+    pub fn leaving(resource: &DynomiteCluster, defaults: &Defaults) -> Option<Self> {
+        resource.metadata.deletion_timestamp.as_ref()?;
+        Some(Self::resolve(resource, defaults, &mut Vec::new()))
+    }
+
+    /// Whether a write is to be answered only when a majority has it on disk.
+    pub fn is_durable(&self) -> bool {
+        self.spec.is_durable()
+    }
+
+    /// Whether the ring goes on without a missing replica's writes after `spec.recovery.waitSeconds`.
+    pub(crate) fn gives_up_by_timer(&self) -> bool {
+        self.spec.recovery.afterwards == Afterwards::Serve && !self.is_durable()
+    }
+
+    fn resolve(
+        resource: &DynomiteCluster,
+        defaults: &Defaults,
+        found: &mut Vec<Violation>,
+    ) -> Self {
+        let spec = &resource.spec.clone().with_defaults_of_kind();
+        let meta = &resource.metadata;
+        let id = identity(resource, found);
+        check_racks(&id.name, spec, found);
+        let (tokens, tokens_given) = declared_tokens(spec, found);
+        check_consistency(spec, found);
+        checks::check_abilities(spec, found);
+        checks::check_home(spec, found);
+        let mut left_out = Vec::new();
+        check_refresh(&id, spec, &mut left_out);
+        let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
+        let mut store = store_settings(spec, found);
+        let faults = settings::faults(spec, &store, defaults);
+        store.settings = settings::without(&faults, "store.settings", &store.settings);
+        if spec.is_durable() {
+            let syncs = store.kind.sync_settings().iter();
+            store
+                .settings
+                .extend(syncs.map(|&(name, value)| (name.to_owned(), value.to_owned())));
+        }
+        let engine = &spec.dynomite.settings.texts();
+        let mut remote_peers = seeds(spec, found, &mut left_out);
+        if quantity::parse(&spec.storage.size.0).is_none_or(|size| size <= 0) {
+            push(
+                found,
+                "spec.storage.size",
+                "must be a quantity above zero, such as 10Gi",
+            );
+        }
+        let status = resource.status.as_ref();
+        let remotes = datacenters::remotes(spec, status, |i, why| {
+            // Writes keep going to the nodes that the last good URL described.
+            remote_peers.extend(datacenters::last_known(
+                status,
+                &spec.remote_datacenters[i].name,
+            ));
+            push(
+                &mut left_out,
+                format!("spec.remoteDatacenters[{i}].describe"),
+                format!("is no URL of a description: {why}"),
+            );
+        });
+        let served_since = status.and_then(|s| s.served_since.as_ref()).map(|t| t.0);
+        if served_since.is_none() {
+            // Without its other datacenters, a new ring would begin empty instead of copying them.
+            found.append(&mut left_out);
+        }
+        let nodes = || status.iter().flat_map(|s| &s.racks).flat_map(|r| &r.nodes);
+        let annotation = |key: &str| resource.annotations().get(key).cloned();
+        let request = |key| annotation(key).filter(|_| spec.store.kind.has(Ability::Backups));
+        Self {
+            id,
+            generation: meta.generation.unwrap_or_default(),
+            created: meta.creation_timestamp.as_ref().map(|t| t.0),
+            deleting: meta.deletion_timestamp.is_some(),
+            has_finalizer: meta.finalizers.iter().flatten().any(|f| f == FINALIZER),
+            restarted_at: annotation(ANNOTATION_RESTARTED_AT),
+            approved_image: annotation(ANNOTATION_UPDATE_IMAGES),
+            unchecked_generation: annotation(ANNOTATION_SKIP_CHECKS)
+                .and_then(|text| text.parse().ok()),
+            accepted_missed_writes: annotation(ANNOTATION_ACCEPT_MISSED_WRITES)
+                .and_then(|it| it.parse().ok()),
+            maintenance_until: annotation(ANNOTATION_MAINTENANCE_UNTIL),
+            backup_asked: request(ANNOTATION_BACKUP),
+            restore_asked: request(ANNOTATION_RESTORE),
+            catalog_asked: request(ANNOTATION_CATALOG),
+            no_leaders_in: rack_names(&annotation(ANNOTATION_NO_LEADERS_IN).unwrap_or_default()),
+            loss_accepted_for: annotation(ANNOTATION_ACCEPT_LOSS),
+            autoscaler: annotation(ANNOTATION_AUTOSCALER),
+            annotation_keys: resource.annotations().keys().cloned().collect(),
+            annotations_digest: digest(&meta.annotations),
+            status_access: status.and_then(|s| s.access.clone()),
+            schedules_heeded: status
+                .and_then(|s| s.backup.as_ref())
+                .into_iter()
+                .flat_map(|backup| &backup.schedules)
+                .map(|schedule| (schedule.name.clone(), schedule.last.0))
+                .collect(),
+            refreshed: status.and_then(|s| s.refresh.clone()),
+            served_since,
+            status_quorum_racks: status.map(|s| s.quorum_racks.clone()).unwrap_or_default(),
+            status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
+            status_home: status.and_then(|s| s.home.clone()),
+            status_hash_tag: status.and_then(|s| s.hash_tag.clone()),
+            status_held: nodes()
+                .filter(|n| n.phase == Some(NodePhase::Held))
+                .filter_map(|n| n.pod_uid.clone())
+                .collect(),
+            status_addresses: nodes()
+                .filter_map(|n| Some((n.name.clone(), n.addresses.first()?.clone())))
+                .collect(),
+            racks: spec.racks.iter().map(DeclaredRack::from).collect(),
+            tokens,
+            tokens_given,
+            remote_peers,
+            remotes,
+            consistency: ReadWriteConsistency {
+                read: spec.consistency.read,
+                write: spec.consistency.write,
+            },
+            engine: EngineSettings {
+                timeout_ms: spec.dynomite.timeout_milliseconds,
+                settings: settings::without(&faults, "dynomite.settings", engine),
+            },
+            store,
+            faults,
+            left_out,
+            max_parallel: usize::try_from(spec.warm_up.max_parallel).unwrap_or(usize::MAX),
+            health: HealthSettings {
+                interval_ms: spec.health.interval_milliseconds,
+                timeout_ms: spec.health.timeout_milliseconds,
+                failure_threshold: spec.health.failure_threshold,
+            },
+            storage: spec.storage.clone(),
+            defaults: defaults.clone(),
+            spec: DynomiteClusterSpec {
+                refresh,
+                ..spec.clone()
+            },
+        }
+    }
+
+    pub fn paused(&self) -> bool {
+        self.spec.paused
+    }
+
+    /// Whether the ring's first data comes from a backup.
+    pub(crate) fn begins_with_backup(&self) -> bool {
+        let bootstrap = self.spec.bootstrap.as_ref();
+        bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some())
+    }
+
+    pub(crate) fn annotate_command(&self, key: &str, value: &str) -> String {
+        kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)
+    }
+
+    /// How many same-token nodes the consistency levels need in this datacenter.
+    pub fn required(&self) -> usize {
+        self.required_of(self.racks.len())
+    }
+
+    /// How many replicas reads and writes need when `racks` racks count.
+    pub(crate) fn required_of(&self, racks: usize) -> usize {
+        let ReadWriteConsistency { read, write } = self.consistency;
+        read.required(racks).max(write.required(racks))
+    }
+
+    /// Whether the data survives the restart of a store.
+    pub fn persistent(&self) -> bool {
+        self.store.persistence != Persistence::None
+    }
+
+    pub fn has_volumes(&self) -> bool {
+        self.storage.medium == StorageMedium::Volume
+    }
+
+    pub(crate) fn rack_spec(&self, rack: &str) -> Option<&RackSpec> {
+        self.spec.racks.iter().find(|r| r.name == rack)
+    }
+
+    /// Whether a person has exempted the current spec from the checks of a change.
+    pub(crate) fn skips_checks(&self) -> bool {
+        self.unchecked_generation == Some(self.generation)
+    }
+
+    /// The command that exempts the current spec from the checks of a change.
+    pub(crate) fn skip_checks_command(&self) -> String {
+        self.annotate_command(ANNOTATION_SKIP_CHECKS, &self.generation.to_string())
+    }
+
+    pub(crate) fn datacenter_id(&self) -> DatacenterId {
+        DatacenterId::of(&self.spec.datacenter)
+    }
+
+    pub(crate) fn remote_names(&self) -> impl Iterator<Item = &str> {
+        self.spec
+            .remote_datacenters
+            .iter()
+            .map(|it| it.name.as_str())
+    }
+
+    /// The other datacenters, for a message.
+    pub(crate) fn remote_list(&self) -> String {
+        match self.remote_names().collect::<Vec<_>>().as_slice() {
+            [] => "any datacenter that is linked later".to_owned(),
+            [name] => format!("datacenter {name}"),
+            names => format!("datacenters {}", names.join(", ")),
+        }
+    }
+
+    pub(crate) fn remote_name(&self, id: DatacenterId) -> Option<&str> {
+        self.remote_names()
+            .find(|name| DatacenterId::of(name) == id)
+    }
+
+    /// The annotation names the UID, so that a manifest cannot accept a loss for a ring that is made again.
+    pub(crate) fn accepts_loss(&self) -> bool {
+        self.loss_accepted_for.as_ref() == Some(&self.id.uid)
+    }
+
+    pub(crate) fn acceptance_command(&self) -> String {
+        self.annotate_command(ANNOTATION_ACCEPT_LOSS, &self.id.uid)
+    }
+
+    /// Whether reads or writes need a majority of the racks.
+    pub(crate) fn needs_majority(&self) -> bool {
+        [self.consistency.read, self.consistency.write] != [ConsistencyLevel::DcOne; 2]
+    }
+
+    /// Whether a person has approved that this operator replaces the pods of an earlier operator.
+    pub(crate) fn approves_upgrade(&self) -> bool {
+        self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
+    }
+
+    /// How much of a store's memory limit the data may fill, bytes.
+    pub(crate) fn share_of(&self, limit: u64) -> u64 {
+        share(&self.spec, limit)
+    }
+}
+
+impl From<&RackSpec> for DeclaredRack {
+    fn from(spec: &RackSpec) -> Self {
+        Self {
+            name: spec.name.clone(),
+            zone: spec.zone.clone(),
+        }
+    }
+}
+
+pub(crate) fn push(
+    found: &mut Vec<Violation>,
+    field: impl Into<String>,
+    message: impl Into<String>,
+) {
+    found.push(Violation {
+        field: field.into(),
+        message: message.into(),
+    });
+}
+
+/// The racks in an annotation.
+pub(crate) fn rack_names(text: &str) -> Vec<String> {
+    text.split([',', ' '])
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::crd::RemoteDatacenter;
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake_cluster::{defaults, resource};
+    use crate::spec::datacenters::parse_seed;
+
+    fn fields(resource: &DynomiteCluster) -> Vec<String> {
+        match Cluster::new(resource, &defaults()) {
+            Ok(_) => Vec::new(),
+            Err(found) => found.0.into_iter().map(|v| v.field).collect(),
+        }
+    }
+
+    #[test]
+    fn tokens_are_one_list_for_all_racks_and_each_is_one_nodes() {
+        let refused = |a: &[u32], b: &[u32]| {
+            let mut resource = resource(2, 2);
+            for (rack, tokens) in resource.spec.racks.iter_mut().zip([a, b]) {
+                rack.tokens = Some(tokens.iter().copied().map(Token).collect());
+            }
+            fields(&resource)
+        };
+        let (first, second) = ("spec.racks[0].tokens", "spec.racks[1].tokens");
+        assert_eq!(refused(&[5, 6], &[5, 6]), Vec::<String>::new());
+        assert_eq!(
+            refused(&[5, 5], &[5, 5]),
+            [first, second],
+            "one token twice"
+        );
+        assert_eq!(refused(&[5], &[5]), [first, second], "a node without one");
+        assert_eq!(refused(&[5, 6], &[6, 5]), [second], "no replicas");
+    }
+
+    #[test]
+    fn all_violations_are_found_at_once() {
+        let mut bad = resource(2, 2);
+        bad.metadata.name = Some("9ring".to_owned());
+        bad.spec.racks[0].name = "nodes".to_owned();
+        bad.spec.racks[1].name = "x".repeat(60);
+        bad.spec.racks[1].tokens = Some(vec![Token(5), Token(5), Token(6)]);
+        bad.spec.consistency.write = ConsistencyLevel::DcQuorum;
+        bad.spec.store.persistence = Some(Persistence::Aof);
+        bad.spec.storage.medium = StorageMedium::None;
+        bad.spec.remote_datacenters = vec![RemoteDatacenter {
+            link_secret: None,
+            name: "dc1".to_owned(),
+            describe: None,
+            seeds: vec!["host:8101:r:dc2:1".to_owned()],
+        }];
+        let found = fields(&bad);
+        for field in [
+            "metadata.name",
+            "spec.racks[0].name",
+            "spec.racks[1].name",
+            "spec.racks[1].tokens",
+            "spec.consistency.write",
+            "spec.store.persistence",
+            "spec.remoteDatacenters[0].name",
+            "spec.remoteDatacenters[0].seeds[0]",
+        ] {
+            assert!(found.iter().any(|f| f == field), "{field} in {found:?}");
+        }
+        assert_eq!(fields(&resource(3, 2)), Vec::<String>::new());
+    }
+
+    #[test]
+    fn racks_must_differ() {
+        let mut bad = resource(3, 2);
+        bad.spec.racks[2].name = "a".to_owned();
+        assert_eq!(fields(&bad), ["spec.racks[2].name"]);
+    }
+
+    #[test]
+    fn memory_is_a_share_of_the_limit() {
+        let mut given = resource(1, 1);
+        given.spec.store.resources =
+            serde_json::from_value(json!({"limits": {"memory": "1000Mi"}})).expect("resources");
+        let cluster = Cluster::new(&given, &defaults()).expect("valid");
+        assert_eq!(cluster.store.max_memory_bytes, 650 * 1024 * 1024);
+        given.spec.store.resources = None;
+        let cluster = Cluster::new(&given, &defaults()).expect("valid");
+        assert_eq!(cluster.store.max_memory_bytes, 0);
+    }
+
+    #[test]
+    fn seeds_are_read_from_the_right() {
+        let peer = parse_seed("[2001:db8::1]:8101:dc2-a:dc2:17").expect("a seed");
+        assert_eq!(
+            (peer.host.as_str(), peer.address.as_deref(), peer.token),
+            ("2001:db8::1", Some("2001:db8::1"), Token(17))
+        );
+        let named = parse_seed("node.example:8101:dc2-a:dc2:17").expect("a seed");
+        assert_eq!((named.address, named.port), (None, 8101));
+        for bad in [
+            "host:0:r:d:1",
+            "host:70000:r:d:1",
+            "host:1:r:d:-1",
+            ":1:r:d:1",
+            "h:1:r:d",
+            "u:hush-hush-password@h:1:r:d:1",
+        ] {
+            assert_eq!(parse_seed(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The other datacenters that a spec names: their seeds and their `describe` URLs.
+
+use std::str::FromStr;
+
+use dynomite_api::contract::Peer;
+use dynomite_api::crd::{DynomiteClusterSpec, DynomiteClusterStatus};
+
+use super::cluster::{Violation, push};
+
+/// The required end of a `describe` URL's path, so that the URL cannot request anything else.
+const PATH_END: &str = "/admin/cluster_describe";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remote {
+    pub name: String,
+    pub url: DescribeUrl,
+    /// Its last known nodes, from the status.
+    pub last: Vec<Peer>,
+}
+
+/// An address at which a datacenter describes itself: plain HTTP, and the one path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribeUrl {
+    /// A name, or an address without brackets.
+    pub host: String,
+    pub port: u16,
+    /// The path, from its `/`.
+    pub path: String,
+}
+
+impl FromStr for DescribeUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let rest = text
+            .strip_prefix("http://")
+            .ok_or("it must begin with http://")?;
+        let (authority, _) = rest.split_once('/').ok_or("it has no path")?;
+        let path = &rest[authority.len()..];
+        let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._~-".contains(&b);
+        if !path.ends_with(PATH_END) || !path.bytes().all(plain) {
+            return Err("its path must end in /admin/cluster_describe");
+        }
+        let (host, port) = host_and_port(authority, 80)?;
+        Ok(Self {
+            host: host.to_owned(),
+            port,
+            path: path.to_owned(),
+        })
+    }
+}
+
+/// Reads `host`, `host:port` or `[address]:port`.
+pub(crate) fn host_and_port(
+    authority: &str,
+    default_port: u16,
+) -> Result<(&str, u16), &'static str> {
+    let (host, port) = match authority.strip_prefix('[') {
+        Some(rest) => {
+            let (host, port) = rest.split_once(']').ok_or("its host is no address")?;
+            host.parse::<std::net::Ipv6Addr>()
+                .map_err(|_| "its host is no address")?;
+            let port = if port.is_empty() {
+                None
+            } else {
+                Some(port.strip_prefix(':').ok_or("its port is no number")?)
+            };
+            (host, port)
+        }
+        None => match authority.split_once(':') {
+            Some((host, port)) => (host, Some(port)),
+            None => (authority, None),
+        },
+    };
+    if !host.contains(':') && !is_host(host) {
+        return Err("its host is neither a name nor an address");
+    }
+    let port = port.map_or(Ok(default_port), str::parse);
+    let port = port.ok().filter(|port| *port > 0);
+    Ok((host, port.ok_or("its port is no number from 1 to 65535")?))
+}
+
+/// The datacenters of a spec that have a `describe` URL. Calls `wrong` with the index and the error
+/// of each invalid URL.
+pub(crate) fn remotes(
+    spec: &DynomiteClusterSpec,
+    status: Option<&DynomiteClusterStatus>,
+    mut wrong: impl FnMut(usize, &'static str),
+) -> Vec<Remote> {
+    let mut remotes = Vec::new();
+    for (i, remote) in spec.remote_datacenters.iter().enumerate() {
+        let Some(url) = &remote.describe else {
+            continue;
+        };
+        match url.parse() {
+            Ok(url) => remotes.push(Remote {
+                last: last_known(status, &remote.name),
+                name: remote.name.clone(),
+                url,
+            }),
+            Err(why) => wrong(i, why),
+        }
+    }
+    remotes
+}
+
+/// The nodes of a datacenter as the status lists them.
+pub(crate) fn last_known(status: Option<&DynomiteClusterStatus>, datacenter: &str) -> Vec<Peer> {
+    let known = status.iter().flat_map(|status| &status.remote_datacenters);
+    let nodes = known
+        .filter(|remote| remote.name == datacenter)
+        .flat_map(|remote| &remote.nodes);
+    nodes
+        .map(|node| Peer {
+            host: node.host.clone(),
+            address: node.address.clone(),
+            port: node.port,
+            datacenter: datacenter.to_owned(),
+            rack: node.rack.clone(),
+            token: node.token,
+        })
+        .collect()
+}
+
+pub(crate) fn is_plain(b: u8) -> bool {
+    b.is_ascii_alphanumeric() || b"._-".contains(&b)
+}
+
+/// A name as in DNS, or an IPv4 address.
+pub(crate) fn is_host(text: &str) -> bool {
+    !text.is_empty() && text.len() <= 253 && text.bytes().all(|b| is_plain(b) && b != b'_')
+}
+
+/// The nodes in the seeds. A malformed seed is `left_out`: it stops only a ring that has never served.
+pub(crate) fn seeds(
+    spec: &DynomiteClusterSpec,
+    found: &mut Vec<Violation>,
+    left_out: &mut Vec<Violation>,
+) -> Vec<Peer> {
+    let mut peers = Vec::new();
+    for (i, remote) in spec.remote_datacenters.iter().enumerate() {
+        if remote.name == spec.datacenter {
+            push(
+                found,
+                format!("spec.remoteDatacenters[{i}].name"),
+                "is this cluster's own datacenter: give each datacenter a name of its own",
+            );
+        }
+        let is_only_linked =
+            remote.link_secret.is_some() && spec.home.is_some() && remote.seeds.is_empty();
+        if remote.describe.is_none() == remote.seeds.is_empty() && !is_only_linked {
+            push(
+                found,
+                format!("spec.remoteDatacenters[{i}]"),
+                "needs seeds or describe, one of the two: its nodes, or the URL at which it describes itself; with a home it needs a linkSecret",
+            );
+        }
+        for (j, seed) in remote.seeds.iter().enumerate() {
+            match parse_seed(seed).filter(|peer| peer.datacenter == remote.name) {
+                Some(peer) => peers.push(peer),
+                None => push(
+                    left_out,
+                    format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
+                    // The seed is not repeated: its host may have a login.
+                    format!(
+                        "is not host:port:rack:{}:token with a plain host, and a port and a token in range",
+                        remote.name
+                    ),
+                ),
+            }
+        }
+    }
+    peers
+}
+
+/// Reads `host:port:rack:datacenter:token`; the host may hold colons (IPv6).
+pub(crate) fn parse_seed(seed: &str) -> Option<Peer> {
+    let mut parts = seed.rsplitn(5, ':');
+    let token = parts.next()?.parse().ok()?;
+    let datacenter = parts.next()?.to_owned();
+    let rack = parts.next()?.to_owned();
+    let port: u16 = parts.next()?.parse().ok()?;
+    let host = parts.next()?.trim_start_matches('[').trim_end_matches(']');
+    let complete = ![host, &rack, &datacenter]
+        .iter()
+        .any(|part| part.is_empty());
+    let address: Option<std::net::IpAddr> = host.parse().ok();
+    (complete && port > 0 && !host.contains('@')).then(|| Peer {
+        host: host.to_owned(),
+        address: address.map(|a| a.to_string()),
+        port,
+        datacenter,
+        rack,
+        token,
+    })
+}

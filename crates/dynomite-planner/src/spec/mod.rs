@@ -1,0 +1,16 @@
+//! What a person has asked for: the checked resource, its settings, and the names of its objects.
+//!
+//! Begin with [`Cluster`]. Nothing here depends on the observed state.
+
+pub(crate) mod checks;
+mod cluster;
+pub(crate) mod cron;
+pub(crate) mod datacenters;
+mod object_names;
+pub(crate) mod settings;
+mod source_names;
+
+pub use cluster::{Cluster, DeclaredRack, Defaults, Violation, Violations};
+pub(crate) use object_names::CLAIM;
+pub use object_names::ObjectKind;
+pub use source_names::{SourceKind, SourceName};

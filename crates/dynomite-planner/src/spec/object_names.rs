@@ -1,0 +1,213 @@
+//! The kinds and names of a ring's objects and hosts. Existing rings depend on them.
+
+use jiff::Timestamp;
+
+use super::cluster::Cluster;
+
+/// The name of the volume claim template.
+pub(crate) const CLAIM: &str = "data";
+
+impl Cluster {
+    pub(crate) fn client_service(&self) -> String {
+        self.id.name.clone()
+    }
+
+    /// The name of the disruption budget of the token with this ordinal.
+    pub(crate) fn budget_name(&self, ordinal: usize) -> String {
+        format!("{}-token-{ordinal}", self.id.name)
+    }
+
+    /// The name of the pod that checks images, by the digest of its spec.
+    pub(crate) fn image_check_pod(&self, digest: &str) -> String {
+        format!("{}-image-check-{digest:.8}", self.id.name)
+    }
+
+    /// The name of a rack's `StatefulSet` and of its Service.
+    pub fn rack_name(&self, rack: &str) -> String {
+        format!("{}-{rack}", self.id.name)
+    }
+
+    pub fn node_name(&self, rack: &str, ordinal: usize) -> String {
+        Self::pod_of_set(&self.rack_name(rack), ordinal)
+    }
+
+    /// The name that a `StatefulSet` gives to a pod.
+    pub(crate) fn pod_of_set(set: &str, ordinal: usize) -> String {
+        format!("{set}-{ordinal}")
+    }
+
+    /// The name under which a node's next pod is tried in a dry run.
+    pub(crate) fn trial_pod(node: &str) -> String {
+        format!("{node}-trial")
+    }
+
+    pub fn claim_name(node: &str) -> String {
+        Self::claim_of_template(CLAIM, node)
+    }
+
+    /// The name that a `StatefulSet` gives to a node's claim from this template.
+    pub(crate) fn claim_of_template(template: &str, node: &str) -> String {
+        format!("{template}-{node}")
+    }
+
+    /// The headless Service of the peers.
+    pub fn nodes_service(&self) -> String {
+        format!("{}-nodes", self.id.name)
+    }
+
+    /// The Service for other datacenters.
+    pub(crate) fn gateway_service(&self) -> String {
+        format!("{}-gateway", self.id.name)
+    }
+
+    /// The Secret that other datacenters copy.
+    pub(crate) fn link_secret(&self) -> String {
+        format!("{}-link", self.id.name)
+    }
+
+    /// The Secret with the last valid link to each other datacenter.
+    pub(crate) fn link_record(&self) -> String {
+        format!("{}-link-record", self.id.name)
+    }
+
+    /// The `ConfigMap` that records the tokens beyond the cluster's life.
+    pub fn token_record(&self) -> String {
+        format!("{}-tokens", self.id.name)
+    }
+
+    pub fn ca_secret(&self) -> String {
+        format!("{}-ca", self.id.name)
+    }
+
+    pub fn node_secret(&self) -> String {
+        format!("{}-node-tls", self.id.name)
+    }
+
+    /// The Secret of the certificate with which people speak to nodes.
+    pub fn admin_secret(&self) -> String {
+        format!("{}-admin-tls", self.id.name)
+    }
+
+    /// The `ConfigMap` by which the operator notices that one of these three Secrets is deleted.
+    pub fn certificates_guard(&self) -> String {
+        format!("{}-certificates", self.id.name)
+    }
+
+    /// The Secret with which applications connect.
+    pub(crate) fn app_secret(&self) -> String {
+        format!("{}-app", self.id.name)
+    }
+
+    pub(crate) fn access_record(&self) -> String {
+        format!("{}-access-record", self.id.name)
+    }
+
+    /// The Secret of a generated password.
+    pub(crate) fn password_secret(&self) -> String {
+        format!("{}-password", self.id.name)
+    }
+
+    /// The Secret of the certificate that clients see, if the ring's CA issues it.
+    pub(crate) fn server_secret(&self) -> String {
+        format!("{}-server-tls", self.id.name)
+    }
+
+    /// The same if cert-manager issues it, and the name of its Certificate.
+    pub(crate) fn issued_secret(&self) -> String {
+        format!("{}-issued-tls", self.id.name)
+    }
+
+    /// The name of the `NetworkPolicy`. People's own policies often have the ring's name.
+    pub(crate) fn policy_name(&self) -> String {
+        format!("{}-nodes", self.id.name)
+    }
+
+    pub(crate) fn client_host(&self) -> String {
+        let (id, domain) = (&self.id, &self.spec.cluster_domain);
+        format!("{}.{}.svc.{domain}", self.client_service(), id.namespace)
+    }
+
+    /// The pod that loads backups to prove them. There is one at a time.
+    pub fn scratch_pod(&self) -> String {
+        format!("{}-scratch", self.id.name)
+    }
+
+    /// The backup that a REST call asks for without a name.
+    pub(crate) fn rest_backup(&self, at: Timestamp) -> String {
+        format!("{}-rest-{}", self.id.name, at.strftime("%Y%m%d-%H%M%S"))
+    }
+
+    /// The backup of a schedule, or the restore of the refresh, for one time. Names of clusters and
+    /// schedules have no `.`, so the names of two clusters never collide.
+    pub(crate) fn scheduled_name(&self, schedule: &str, at: Timestamp) -> String {
+        format!("{}.{schedule}-{}", self.id.name, at.strftime("%Y%m%d-%H%M"))
+    }
+
+    /// The restore for `spec.bootstrap`, if the ring has that field.
+    pub(crate) fn bootstrap_restore(&self) -> Option<String> {
+        let name = || format!("{}-bootstrap", self.id.name);
+        self.begins_with_backup().then(name)
+    }
+
+    /// The name of the restores for a value of the annotation, before their number. Names of
+    /// clusters have no `.`, so the names of two clusters never collide.
+    pub(crate) fn annotation_restore_stem(&self, value: &str) -> String {
+        format!("{}.{value}", self.id.name)
+    }
+
+    pub fn nodes_domain(&self) -> String {
+        format!(
+            "{}.{}.svc.{}",
+            self.nodes_service(),
+            self.id.namespace,
+            self.spec.cluster_domain
+        )
+    }
+
+    pub fn host(&self, node: &str) -> String {
+        format!("{node}.{}", self.nodes_domain())
+    }
+
+    /// The names of this cluster's objects, except pods and claims. Objects with these names must
+    /// be observed, even if they have another owner.
+    pub fn object_names(&self) -> Vec<String> {
+        let mut names = vec![
+            self.client_service(),
+            self.nodes_service(),
+            self.token_record(),
+        ];
+        names.extend(self.has_gateway().then(|| self.gateway_service()));
+        names.extend(self.racks.iter().map(|rack| self.rack_name(&rack.name)));
+        names
+    }
+}
+
+/// The kinds of objects that are applied or deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ObjectKind {
+    StatefulSet,
+    Service,
+    ConfigMap,
+    PodDisruptionBudget,
+    PersistentVolumeClaim,
+    Pod,
+    Secret,
+    DynomiteBackup,
+    DynomiteRestore,
+}
+
+impl ObjectKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::StatefulSet => "StatefulSet",
+            Self::Service => "Service",
+            Self::ConfigMap => "ConfigMap",
+            Self::PodDisruptionBudget => "PodDisruptionBudget",
+            Self::PersistentVolumeClaim => "PersistentVolumeClaim",
+            Self::Pod => "Pod",
+            Self::Secret => "Secret",
+            Self::DynomiteBackup => "DynomiteBackup",
+            Self::DynomiteRestore => "DynomiteRestore",
+        }
+    }
+}

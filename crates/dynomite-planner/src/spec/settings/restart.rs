@@ -1,0 +1,116 @@
+//! Decides which settings are applied live, and which need a new pod.
+
+use dynomite_api::contract::SettingsByName;
+use dynomite_protocol::store::Ability;
+use dynomite_protocol::store::lifted_limits::MAX_CLIENTS_RECORD;
+use serde::Serialize;
+
+use super::runs_our_engine;
+use crate::helpers::digest;
+use crate::spec::cluster::Cluster;
+
+/// Lines of a store's configuration that Redis and Valkey read only when they
+/// start. A line that is missing here is still not lost: the node reports it as
+/// waiting for a restart.
+const STORE_RESTART: &[&str] = &[
+    "aclfile",
+    "always-show-logo",
+    "aof_rewrite_cpulist",
+    "aof-rewrite-cpulist",
+    "appenddirname",
+    "appendfilename",
+    "bgsave_cpulist",
+    "bgsave-cpulist",
+    "bio_cpulist",
+    "bio-cpulist",
+    "databases",
+    "disable-thp",
+    "enable-debug-command",
+    "enable-module-command",
+    "enable-protected-configs",
+    "io-threads",
+    "io-threads-do-reads",
+    "server_cpulist",
+    "server-cpulist",
+    "set-proc-title",
+    "socket-mark-id",
+    "syslog-enabled",
+    "syslog-facility",
+    "syslog-ident",
+    "tcp-backlog",
+];
+
+/// The name under which a node reports its budget of memory.
+const MEMORY: &str = "maxmemory";
+
+/// Whether one of these settings changes the pod's revision. A new pod that reports such a
+/// setting as pending started with the old document on its volume.
+pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool {
+    reported.iter().any(|name| match name.split_once('.') {
+        Some(("dynomite", _)) => true,
+        Some(("store", key)) => key == "persistence" || is_read_at_start(cluster, key),
+        _ => false,
+    })
+}
+
+/// The fields of the resource for the settings that a node reports as waiting for a restart.
+pub(crate) fn field_names(reported: &[String]) -> Vec<String> {
+    let has_max_clients = reported
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case("store.maxclients"));
+    let field = |name: &String| match name.split_once('.') {
+        Some(("store", MAX_CLIENTS_RECORD)) if has_max_clients => None,
+        Some(("store", "persistence")) | None => Some(name.clone()),
+        Some(("store", MEMORY)) => Some("store.resources.limits.memory".to_owned()),
+        Some(("dynomite", "timeout")) => Some("dynomite.timeoutMilliseconds".to_owned()),
+        Some((part, key)) => Some(format!("{part}.settings.{key}")),
+    };
+    reported.iter().filter_map(field).collect()
+}
+
+fn is_read_at_start(cluster: &Cluster, key: &str) -> bool {
+    !cluster.store.kind.has(Ability::LiveSettings)
+        || STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
+}
+
+/// The digest's value for a timeout that is applied live. It equals the default, so that digests of
+/// earlier operators still match.
+const UNCHANGED_TIMEOUT_MS: u32 = 5000;
+
+/// The settings that change the pod's revision.
+#[derive(Serialize)]
+struct NeedsRestart<'a> {
+    engine_timeout_ms: u32,
+    engine: &'a SettingsByName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    netflix: Option<&'a dynomite_api::crd::NetflixSpec>,
+    store: SettingsByName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_memory: Option<u64>,
+}
+
+/// A digest of the settings that need a restart: all engine settings, and the store settings that
+/// are read at the start. Our engine takes its timeout live.
+pub(crate) fn restart_digest(cluster: &Cluster) -> String {
+    let store = &cluster.store.settings;
+    let live = runs_our_engine(&cluster.spec, &cluster.defaults);
+    digest(&NeedsRestart {
+        engine_timeout_ms: if live {
+            UNCHANGED_TIMEOUT_MS
+        } else {
+            cluster.engine.timeout_ms
+        },
+        engine: &cluster.engine.settings,
+        netflix: cluster
+            .spec
+            .tls
+            .as_ref()
+            .and_then(|tls| tls.netflix.as_ref()),
+        store_memory: is_read_at_start(cluster, MEMORY).then_some(cluster.store.max_memory_bytes),
+        store: store
+            .iter()
+            .filter(|(key, _)| is_read_at_start(cluster, key))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect(),
+    })
+}

@@ -1,0 +1,148 @@
+//! The names of the objects that access is made from, such as the Secrets with passwords.
+
+use std::collections::BTreeSet;
+
+use dynomite_api::crd::{ClientTlsMode, TlsSpec};
+use dynomite_protocol::store::Ability;
+
+use super::cluster::Cluster;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SourceKind {
+    Secret,
+    ConfigMap,
+    NetworkPolicy,
+    Certificate,
+}
+
+/// An object in the cluster's namespace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SourceName {
+    pub kind: SourceKind,
+    pub name: String,
+}
+
+impl SourceName {
+    pub fn secret(name: impl Into<String>) -> Self {
+        Self::new(SourceKind::Secret, name)
+    }
+
+    pub(crate) fn new(kind: SourceKind, name: impl Into<String>) -> Self {
+        let name = name.into();
+        Self { kind, name }
+    }
+}
+
+impl std::fmt::Display for SourceName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} {}", self.kind, self.name)
+    }
+}
+
+impl Cluster {
+    pub fn has_access(&self) -> bool {
+        self.spec.access.is_some() || self.spec.tls.is_some()
+    }
+
+    pub fn has_gateway(&self) -> bool {
+        self.spec.home.is_some() || self.spec.gateway.is_some()
+    }
+
+    /// The linked datacenters, each with the copy of its link Secret.
+    pub(crate) fn link_sources(&self) -> impl Iterator<Item = (&str, SourceName)> {
+        let remotes = self.spec.remote_datacenters.iter();
+        remotes.filter_map(|it| {
+            Some((
+                it.name.as_str(),
+                SourceName::secret(it.link_secret.as_ref()?),
+            ))
+        })
+    }
+
+    /// `spec.tls`, if clients may speak TLS.
+    pub(crate) fn client_tls(&self) -> Option<&TlsSpec> {
+        let tls = self.spec.tls.as_ref();
+        tls.filter(|tls| tls.clients != ClientTlsMode::Disabled)
+    }
+
+    /// The Secret with the default user's password, if there is to be one.
+    pub(crate) fn password_source(&self) -> Option<SourceName> {
+        let given = self.spec.access.as_ref()?.password_secret.clone();
+        let name = given.unwrap_or_else(|| self.password_secret());
+        self.store
+            .kind
+            .has(Ability::Passwords)
+            .then(|| SourceName::secret(name))
+    }
+
+    /// The Secret with the certificate that clients see, if there is to be one.
+    pub(crate) fn certificate_source(&self) -> Option<SourceName> {
+        let tls = self.client_tls()?;
+        Some(SourceName::secret(match &tls.certificate_secret {
+            Some(name) => name.clone(),
+            None if tls.issuer_ref.is_some() => self.issued_secret(),
+            None => self.server_secret(),
+        }))
+    }
+
+    /// The files of users, each with its entry.
+    pub(crate) fn user_sources(&self) -> impl Iterator<Item = (SourceName, &str)> {
+        let files = self.spec.access.iter().flat_map(|access| &access.users);
+        files.map(|file| {
+            let name = match (&file.secret, &file.config_map) {
+                (Some(name), _) => SourceName::secret(name),
+                (None, name) => {
+                    SourceName::new(SourceKind::ConfigMap, name.clone().unwrap_or_default())
+                }
+            };
+            (name, file.key.as_str())
+        })
+    }
+
+    pub(crate) fn policy_source(&self) -> SourceName {
+        SourceName::new(SourceKind::NetworkPolicy, self.policy_name())
+    }
+
+    pub(crate) fn request_source(&self) -> SourceName {
+        SourceName::new(SourceKind::Certificate, self.issued_secret())
+    }
+
+    /// The objects that the operator must read for access. The policy and the record are always among
+    /// them, because an earlier spec may have needed them.
+    pub fn access_sources(&self) -> BTreeSet<SourceName> {
+        let mut names = BTreeSet::from([
+            SourceName::secret(self.app_secret()),
+            SourceName::secret(self.access_record()),
+            self.policy_source(),
+        ]);
+        let issuer = self.client_tls().and_then(|tls| tls.issuer_ref.as_ref());
+        names.extend(issuer.map(|_| self.request_source()));
+        if self.has_gateway() {
+            names.extend([self.link_secret(), self.link_record()].map(SourceName::secret));
+            names.extend(self.link_sources().map(|(_, name)| name));
+        }
+        names.extend(self.credential_sources());
+        names
+    }
+
+    /// The objects with passwords, users, tokens and certificates. The record has their last good content.
+    pub fn credential_sources(&self) -> BTreeSet<SourceName> {
+        let mut names: BTreeSet<_> = self.user_sources().map(|(name, _)| name).collect();
+        names.extend(self.password_source());
+        names.extend(self.certificate_source());
+        if let Some(access) = &self.spec.access {
+            let tokens = [
+                &access.metrics_token_secret,
+                &access.description_token_secret,
+            ];
+            names.extend(tokens.into_iter().flatten().map(SourceName::secret));
+        }
+        if let Some(tls) = &self.spec.tls {
+            let of_clients = tls.client_certificates.iter().map(|it| &it.ca_secret);
+            let netflix = tls.netflix.iter().map(|it| &it.key_secret);
+            let all = of_clients.chain(netflix).chain(&tls.peer_ca_secrets);
+            names.extend(all.map(SourceName::secret));
+        }
+        names
+    }
+}

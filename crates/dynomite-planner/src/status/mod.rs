@@ -1,0 +1,229 @@
+//! Builds the status of a cluster from the observed state, the plan and its outcome.
+
+mod conditions;
+mod forwarding;
+pub(crate) mod grace;
+mod nodes;
+mod outage_cause;
+mod phase;
+mod plan_entries;
+mod replicas;
+mod rescale;
+mod token_availability;
+
+use dynomite_api::contract::PORT_CLIENT;
+use dynomite_api::crd::{
+    ClusterPhase, ConditionType, DynomiteCluster, DynomiteClusterStatus, PlanStatus, RackStatus,
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use crate::capabilities::provisioning::volume_size;
+use crate::capabilities::{access, backup, hibernation, restore};
+use crate::observed::Observed;
+use crate::plan::{Plan, StepName, Waiting};
+use crate::ring::{Node, Ring, home, remotes};
+use crate::spec::{Cluster, DeclaredRack, Violations};
+use crate::{objects, reason};
+use conditions::ConditionValue;
+use grace::{Calm, GracePeriods};
+use nodes::keep_remedies;
+
+/// Makes the status after a pass.
+///
+/// Pure, and quiet: with the same facts and its own result as `previous` it
+/// returns an equal status, whatever `now` is.
+pub fn status(
+    cluster: &Cluster,
+    observed: &Observed,
+    plan: &Plan,
+    previous: Option<&DynomiteClusterStatus>,
+    outcome: &Outcome,
+    now: Timestamp,
+) -> DynomiteClusterStatus {
+    let ring = Ring::new(cluster, observed);
+    let calm = Calm::new(&ring, previous, outcome.patience.as_ref(), now);
+    let mut view = StatusInput {
+        cluster,
+        observed,
+        ring: &ring,
+        plan,
+        waits: calm.waits(&plan.waits),
+        calm,
+        previous,
+        outcome,
+        now,
+    };
+    view.adjust_waits();
+    let ready = ring.nodes.iter().filter(|node| view.serves(node)).count();
+    let mut racks: Vec<RackStatus> = cluster.racks.iter().map(|rack| view.rack(rack)).collect();
+    if let Some(previous) = previous {
+        keep_remedies(&ring, previous, &mut racks);
+    }
+    let complete = |rack: &&DeclaredRack| ring.of_rack(&rack.name).all(|node| view.serves(node));
+    let racks_ready = cluster.racks.iter().filter(complete).count();
+    let mut conditions = previous.map(|p| p.conditions.clone()).unwrap_or_default();
+    if cluster.spec.home.is_none() {
+        conditions.retain(|c| c.type_ != ConditionType::DatacentersLevel.name());
+    }
+    if !cluster.is_durable() {
+        conditions.retain(|c| c.type_ != ConditionType::Durable.name());
+    }
+    if cluster.spec.backup.is_none() {
+        conditions.retain(|c| c.type_ != ConditionType::BackupHealthy.name());
+    }
+    if cluster.spec.remote_datacenters.is_empty() {
+        conditions.retain(|c| c.type_ != ConditionType::RemotesKnown.name());
+    }
+    for (of, value) in view.conditions() {
+        value.set(of, &mut conditions, Some(cluster.generation), now);
+    }
+    let missed_writes = forwarding::count(&ring, previous);
+    let of = ConditionType::WritesForwarded;
+    match forwarding::condition(cluster, &ring, &missed_writes) {
+        Some(value) => value.set(of, &mut conditions, Some(cluster.generation), now),
+        None => conditions.retain(|c| c.type_ != of.name()),
+    }
+    DynomiteClusterStatus {
+        observed_generation: Some(cluster.generation),
+        phase: Some(view.phase()),
+        nodes: format!("{ready}/{}", ring.nodes.len()),
+        racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
+        nodes_per_rack: ring.tokens.by_ordinal.len().try_into().ok(),
+        selector: scale_selector(cluster),
+        rescale: view.rescale(),
+        ranges: view.ranges(),
+        endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
+        binding: access::condition::binding(cluster, observed),
+        access: access::condition::access(cluster, observed, &ring),
+        served_since: ring.served_since.map(Time),
+        volume_size: volume_size::reached(
+            &ring,
+            &cluster.storage.size,
+            previous.and_then(|status| status.volume_size.as_ref()),
+        ),
+        store_release: (ring.oldest_store().map(|it| it.to_string()))
+            .or_else(|| previous?.store_release.clone()),
+        conditions,
+        racks,
+        tokens: view.tokens(),
+        hash_tag: ring.tokens.hash_tag.clone(),
+        quorum_racks: ring.counted.wanted.clone(),
+        home: home::status::status(
+            cluster,
+            &ring,
+            previous.and_then(|it| it.home.as_ref()),
+            now,
+        ),
+        remote_datacenters: remotes::statuses(cluster, observed),
+        backup: backup::cluster_status(cluster, observed, now),
+        missed_writes,
+        refresh: restore::refresh_status(cluster, observed, now),
+        plan: view.plan_entries(),
+    }
+}
+
+/// A horizontal autoscaler takes the number of selected pods for `nodesPerRack`, so it must see one
+/// rack. A vertical autoscaler resizes only the selected pods, so it must see all racks.
+fn scale_selector(cluster: &Cluster) -> Option<String> {
+    let rack = match cluster.autoscaler.as_deref() {
+        Some("vertical") => None,
+        _ => Some(cluster.racks.first()?.name.as_str()),
+    };
+    let labels = objects::selector(cluster, rack);
+    let terms = labels.iter().map(|(key, value)| format!("{key}={value}"));
+    Some(terms.collect::<Vec<_>>().join(","))
+}
+
+/// The status of an invalid resource. The ring is left alone, and the rest of the status stays.
+pub fn invalid_status(
+    resource: &DynomiteCluster,
+    violations: &Violations,
+    now: Timestamp,
+) -> DynomiteClusterStatus {
+    let mut status = resource.status.clone().unwrap_or_default();
+    let generation = resource.metadata.generation;
+    status.observed_generation = generation;
+    status.phase = Some(ClusterPhase::Stalled);
+    let message = format!("the spec cannot be carried out: {violations}");
+    let mut set = |of, value, message: &str| {
+        let verdict = ConditionValue::new(value, reason::INVALID_SPEC, message);
+        verdict.set(of, &mut status.conditions, generation, now);
+    };
+    set(ConditionType::Ready, Some(false), &message);
+    set(ConditionType::Reconciling, Some(false), &message);
+    set(ConditionType::Stalled, Some(true), &message);
+    if status.served_since.is_some() {
+        let unwatched = "the nodes are left alone, and are not asked until the spec is corrected";
+        set(ConditionType::Available, None, unwatched);
+    }
+    if status.access.is_some() {
+        let unread = "no change of access is applied until the spec is corrected, so every user keeps its earlier rights";
+        set(ConditionType::Closed, None, unread);
+    }
+    status.plan = vec![PlanStatus {
+        step: StepName::Provision.name().to_owned(),
+        reason: reason::INVALID_SPEC.to_owned(),
+        message,
+    }];
+    status
+}
+
+struct StatusInput<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) observed: &'a Observed,
+    pub(crate) ring: &'a Ring<'a>,
+    pub(crate) plan: &'a Plan,
+    /// The waits, softened by [`Calm`].
+    waits: Vec<Waiting>,
+    calm: Calm<'a>,
+    previous: Option<&'a DynomiteClusterStatus>,
+    outcome: &'a Outcome,
+    now: Timestamp,
+}
+
+impl StatusInput<'_> {
+    /// Drops the notices about short lags, and adds the wait for a majority. No step reports that
+    /// wait, because it must also show while the steps are paused or stopped.
+    fn adjust_waits(&mut self) {
+        let mut waits = std::mem::take(&mut self.waits);
+        waits.retain(|it| !self.is_about_short_lag(&it.wait));
+        if hibernation::wait(self.plan).is_none()
+            && let Some(notice) = self.wait_for_majority()
+        {
+            let (step, wait) = (StepName::WarmUp, notice.into());
+            waits.insert(0, Waiting { step, wait });
+        }
+        self.waits = waits;
+    }
+
+    /// Whether a node is ready, or was ready before a short silence.
+    fn serves(&self, node: &Node<'_>) -> bool {
+        node.ready() || self.calm.kept(node).is_some()
+    }
+
+    fn all_serve(&self) -> bool {
+        self.ring.nodes.iter().all(|node| self.serves(node))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    pub failures: Vec<Failure>,
+    /// The grace periods of silences and waits. Without them, everything is reported at once.
+    pub patience: Option<GracePeriods>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub step: StepName,
+    /// Its [`Action::target`](crate::Action::target).
+    pub target: String,
+    /// One word, `CamelCase`, such as `Forbidden` or `QuotaExceeded`.
+    pub reason: String,
+    /// The error in words, without anything that changes from try to try.
+    pub message: String,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,77 @@
+//! Fails backups and restores that have no cluster, so that nobody waits for them.
+
+use dynomite_api::crd::{
+    DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, DynomiteRestoreStatus,
+};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::capabilities::backup;
+use crate::capabilities::restore::{self, Phases};
+use crate::reason;
+use crate::turns::{backups, restores};
+
+/// How long a new object waits for its cluster: tools apply objects in any order.
+const GRACE: SignedDuration = SignedDuration::from_mins(5);
+
+/// The decision about a backup or a restore without a cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Orphaned<Status> {
+    Stays,
+    /// The cluster may still be created until this time.
+    Waits(Timestamp),
+    /// It gets this status.
+    Fails(Status),
+}
+
+/// Decides about a backup without a cluster. An object that only shows a stored backup stays.
+pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<DynomiteBackupStatus> {
+    if !backups::is_taken(object) {
+        return Orphaned::Stays;
+    }
+    let (cluster, is_new) = (&object.spec.cluster, object.status.is_none());
+    decide(&object.metadata, cluster, is_new, now, |reason, message| {
+        let mut status = backup::status_of(object);
+        backup::fail(&mut status, reason, message, now);
+        status
+    })
+}
+
+pub fn orphaned_restore(
+    object: &DynomiteRestore,
+    now: Timestamp,
+) -> Orphaned<DynomiteRestoreStatus> {
+    if restores::phase(object).is_final() || object.metadata.deletion_timestamp.is_some() {
+        return Orphaned::Stays;
+    }
+    let (cluster, is_new) = (&object.spec.cluster, object.status.is_none());
+    decide(&object.metadata, cluster, is_new, now, |reason, message| {
+        let mut status = object.status.clone().unwrap_or_default();
+        let message = format!("{message}{}", restore::left_behind(object));
+        status.fail(reason, &message, now);
+        status
+    })
+}
+
+fn decide<Status>(
+    metadata: &ObjectMeta,
+    cluster: &str,
+    is_new: bool,
+    now: Timestamp,
+    fail: impl FnOnce(&str, &str) -> Status,
+) -> Orphaned<Status> {
+    if !is_new {
+        let message = format!("DynomiteCluster {cluster} was deleted");
+        return Orphaned::Fails(fail(reason::CLUSTER_DELETED, &message));
+    }
+    let created = metadata.creation_timestamp.as_ref().map_or(now, |at| at.0);
+    let until = created.checked_add(GRACE).unwrap_or(now);
+    if now < until {
+        return Orphaned::Waits(until);
+    }
+    let message = format!(
+        "there is no DynomiteCluster {cluster} in this namespace: create the cluster or correct \
+         spec.cluster, then delete this object and apply it again"
+    );
+    Orphaned::Fails(fail(reason::NO_SUCH_CLUSTER, &message))
+}

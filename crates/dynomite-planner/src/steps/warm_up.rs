@@ -1,0 +1,131 @@
+//! The warm-up step: says what each node waits for, and opens the serve gate of a new ring.
+
+use dynomite_api::contract::NodePhase;
+
+use super::node_documents;
+use crate::capabilities::warm_up::grants::remove_used_acceptances;
+use crate::capabilities::warm_up::queue::waits_for_turn;
+use crate::capabilities::warm_up::recovery;
+use crate::capabilities::warm_up::serve_gate::{Readiness, readiness};
+use crate::plan::{Action, Object, Pass, Step};
+use crate::ring::{Node, without_hasty_advice};
+use crate::spec::settings;
+use crate::wait::Wait;
+use crate::{objects, reason};
+
+/// Opens the gate when it is time, and says what every node waits for.
+pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    for node in &pass.ring.nodes {
+        progress(pass, node, &mut step);
+    }
+    // A ring that gets the data of a backup first begins to serve after that.
+    let restored = pass.underway.restore_at_nodes().is_some();
+    if pass.ring.served_since.is_none() && !restored {
+        gate(pass, &mut step);
+    }
+    recovery::tell(pass, &mut step);
+    remove_used_acceptances(pass, &mut step);
+    step
+}
+
+/// Reports why a node is not ready, unless it only waits for the gate.
+pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
+    if let Some(blocker) = node.external_cause() {
+        step.wait(Wait::Blocked {
+            rack: node.rack.name.clone(),
+            node: node.name.clone(),
+            reason: blocker.reason,
+            message: blocker.message.clone(),
+        });
+        return;
+    }
+    let name = node.name.clone();
+    let Ok(report) = &node.report else {
+        // No other step reports a terminating pod.
+        if node.live_address().is_none() {
+            step.wait(Wait::Starting {
+                node: name,
+                message: node.lacks(),
+            });
+        }
+        return;
+    };
+    match report.phase {
+        _ if node.ready() => {}
+        NodePhase::WarmingUp | NodePhase::CatchingUp => step.wait(Wait::WarmingUp {
+            node: name,
+            donor: node.warm_up().map(|w| w.donor.clone()).unwrap_or_default(),
+        }),
+        _ if node.held() => step.wait(Wait::NodeHeld {
+            node: name,
+            message: report.message.clone(),
+        }),
+        NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
+            node: name,
+            message: without_hasty_advice(&report.message).to_owned(),
+        }),
+        _ if pass.ring.served_since.is_none() && node.poised() => {}
+        _ if waits_for_turn(pass, node) => step.wait(Wait::WarmUpQueued {
+            node: name,
+            limit: pass.cluster.max_parallel,
+        }),
+        _ => step.wait(Wait::Starting {
+            node: name,
+            message: node.lacks(),
+        }),
+    }
+    if !report.restart_required.is_empty() {
+        step.wait(Wait::RestartRequired {
+            node: node.name.clone(),
+            settings: settings::field_names(&report.restart_required),
+            is_planned: settings::restart_is_decided(pass.cluster, &report.restart_required),
+        });
+    }
+}
+
+/// Opens the gate when all nodes are poised, or enough racks are and the others are blocked or
+/// late. No node may still hold a bootstrap grant: it could start empty after the others took
+/// writes.
+pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
+    let ring = pass.ring;
+    let missing: Vec<&Node<'_>> = ring.nodes.iter().filter(|node| !node.poised()).collect();
+    let holding = |node: &&Node<'_>| may_begin_empty(pass, node);
+    let opens = match readiness(pass) {
+        Readiness::All | Readiness::WithoutMissing => !ring.nodes.iter().any(|n| holding(&n)),
+        Readiness::NotBefore(at) => {
+            step.wake_all(at);
+            false
+        }
+    };
+    if !opens {
+        let late = ring.nodes.iter().filter(|n| !n.poised() || holding(n));
+        let missing = late.map(|node| node.name.clone()).collect();
+        step.wait(Wait::ServeGate { missing });
+        return;
+    }
+    let tag = ring.tokens.hash_tag.as_deref();
+    let record = objects::token_record(pass.cluster, pass.observed, ring, Some(pass.now), tag);
+    step.apply(
+        Object::ConfigMap(record),
+        "the nodes are ready: from now on the ring counts as holding data",
+    );
+    let message = if missing.is_empty() {
+        "every node is ready for the first time: the ring begins to serve"
+    } else {
+        "enough racks are complete: the ring begins to serve, the other nodes will copy their data"
+    };
+    let event = Action::normal(reason::RING_SERVES, message);
+    step.act(event, "the ring begins to serve");
+}
+
+/// Whether a node may still hold a bootstrap grant. A pod without an address never got a document,
+/// and a terminating pod will not use it. A silent pod may hold the grant.
+fn may_begin_empty(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    if node.live_address().is_none() {
+        return false;
+    }
+    let Ok(report) = node.report else { return true };
+    let held = node.document().filter(|it| it.pod_uid == node.pod_uid());
+    held.is_some_and(|held| held.digest != node_documents::desired(pass, node, report).digest())
+}

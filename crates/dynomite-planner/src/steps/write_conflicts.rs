@@ -1,0 +1,35 @@
+//! Tells of writes that were given up after a partition, and of clocks that differ.
+
+use crate::reason;
+use crate::ring::Ring;
+use crate::ring::write_order::facts;
+use crate::wait::Notice;
+
+pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
+    let mut notices = Vec::new();
+    for node in ring.all() {
+        let Some(facts) = facts(node) else { continue };
+        let name = &node.name;
+        if facts.clock_ahead_ms != 0 {
+            // The measured difference varies, and each new message would be another Event.
+            let side = if facts.clock_ahead_ms > 0 {
+                "ahead of"
+            } else {
+                "behind"
+            };
+            let message = format!(
+                "the clock of node {name} is more than a second {side} the clocks of its replicas, so copied keys expire at the wrong time: synchronise the clock of its machine"
+            );
+            notices.push(Notice::informs(reason::CLOCK_DIFFERS, message).about(name));
+        }
+        if facts.conflicts > 0 {
+            // No finding: nothing is wrong with the node.
+            let message = format!(
+                "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
+                facts.conflicts, node.token
+            );
+            notices.push(Notice::informs(reason::WRITES_CONFLICTED, message));
+        }
+    }
+    notices
+}

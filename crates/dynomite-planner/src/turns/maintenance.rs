@@ -1,0 +1,52 @@
+//! Whether a maintenance window is open. Work that waits for a roll also waits for the window.
+
+use dynomite_api::crd::BackupSchedule;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::spec::Cluster;
+use crate::spec::cron::{Due, due};
+
+/// Tells a person whose request waits for a roll how to get on.
+pub(crate) fn advice(cluster: &Cluster, now: Timestamp) -> String {
+    if is_open(cluster, now) {
+        return "status.plan of the DynomiteCluster shows how that roll goes".to_owned();
+    }
+    format!(
+        "that roll waits for a maintenance window, which `kubectl dynomite maintenance {} --namespace {}` opens now",
+        cluster.id.name, cluster.id.namespace
+    )
+}
+
+pub(super) fn is_open(cluster: &Cluster, now: Timestamp) -> bool {
+    cluster.spec.maintenance_windows.is_empty()
+        || opened_until(cluster).is_some_and(|end| now < end)
+        || windows(cluster, now).any(|window| matches!(window, Ok(Due::Now(_))))
+}
+
+pub(crate) fn opened_until(cluster: &Cluster) -> Option<Timestamp> {
+    cluster.maintenance_until.as_ref()?.parse().ok()
+}
+
+/// The state of each window. A window is open if its schedule was due within its duration.
+pub(crate) fn windows(
+    cluster: &Cluster,
+    now: Timestamp,
+) -> impl Iterator<Item = Result<Due, String>> {
+    let windows = cluster.spec.maintenance_windows.iter().enumerate();
+    windows.map(move |(index, window)| {
+        let schedule = BackupSchedule {
+            name: format!("spec.maintenanceWindows[{index}]"),
+            cron: window.cron.clone(),
+            time_zone: window.time_zone.clone(),
+            store: None,
+            starting_deadline_seconds: None,
+            suspend: false,
+        };
+        let duration = SignedDuration::from_mins(window.duration_minutes.into());
+        due(
+            &schedule,
+            now.checked_sub(duration).unwrap_or(Timestamp::MIN),
+            now,
+        )
+    })
+}

@@ -1,0 +1,21 @@
+//! When the owners of ranges are unsettled.
+
+use dynomite_protocol::rescale::RescaleTask;
+
+use crate::ring::rescale::has_saved;
+use crate::ring::{Node, Ring};
+
+/// The message of a backup or a restore that waits for a change of size.
+pub(crate) const AWAITS_MOVE: &str =
+    "waits until the move of a range has ended: see status.rescale of the ring";
+
+pub(super) fn changes_owners(ring: &Ring<'_>) -> bool {
+    ring.rescale.wish().is_some_and(|wish| {
+        let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &wish.map);
+        // A following ring takes the home's map before its earlier groups get the keys that have moved.
+        let awaits_keys = ring.home.is_followed() && !ring.rescale.is_swept();
+        matches!(wish.task, Some(RescaleTask::HandOver(_)))
+            || awaits_keys
+            || ring.all().any(lacks_map)
+    })
+}

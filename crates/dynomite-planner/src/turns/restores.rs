@@ -1,0 +1,68 @@
+//! Which restore is under way. Among restores and backups, the earlier request goes first.
+
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
+
+use super::{Underway, backups, restore_mark};
+use crate::observed::Observed;
+use crate::ring::Ring;
+use crate::spec::Cluster;
+
+pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
+    let phase = restore.status.as_ref().and_then(|status| status.phase);
+    phase.unwrap_or(RestorePhase::Pending)
+}
+
+/// The ring's current restore: the restore that has begun, or else the oldest.
+pub(super) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a DynomiteRestore> {
+    let restores = observed.restores.values();
+    let open = restores.filter(|restore| is_open(cluster, observed, restore));
+    open.min_by_key(|restore| {
+        let meta = &restore.metadata;
+        let made = meta.creation_timestamp.as_ref().map(|time| time.0);
+        let is_pending = phase(restore) == RestorePhase::Pending;
+        (is_pending, made, meta.name.clone())
+    })
+}
+
+/// Whether a restore is of this ring and has not ended.
+pub(crate) fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
+    let begun = phase(restore) > RestorePhase::Pending;
+    let ours = restore
+        .status
+        .as_ref()
+        .is_none_or(|status| status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid);
+    let open = !phase(restore).is_final() && ours;
+    // A restore that is deleted before it has begun needs no work.
+    let wanted = begun || restore.metadata.deletion_timestamp.is_none();
+    open && wanted && !restore_mark::was_begun(cluster, observed, restore)
+}
+
+/// The earlier restore that a pending backup waits for. Otherwise a schedule could starve the restore.
+pub(crate) fn goes_before<'a>(underway: &Underway<'a>, backup: &DynomiteBackup) -> Option<&'a str> {
+    let begun = backups::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
+    let restore = underway
+        .restore()
+        .filter(|restore| is_older(restore, backup) && !begun);
+    restore?.metadata.name.as_deref()
+}
+
+fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
+    restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
+}
+
+/// The backup that a restore waits for.
+pub(crate) fn earlier_backup<'a>(
+    observed: &'a Observed,
+    ring: &Ring<'_>,
+    restore: &DynomiteRestore,
+) -> Option<&'a DynomiteBackup> {
+    let runs = |phase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
+    let mut backups = observed.backups.values();
+    // An earlier pending backup must get the data from before the restore.
+    let served = ring.served_since.is_some();
+    let goes_first = |backup: &&DynomiteBackup| {
+        let waits = || served && backups::is_taken(backup) && !is_older(restore, backup);
+        backups::phase(backup).is_some_and(runs) || waits()
+    };
+    backups.find(goes_first)
+}

@@ -1,0 +1,638 @@
+//! The operator's waits: each has a type, a reason for conditions, and a message for people.
+
+mod leave_refusal;
+
+use dynomite_api::Token;
+use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
+use dynomite_api::contract::FINDING_SETTING_REFUSED;
+use jiff::Timestamp;
+
+use crate::helpers::kubectl;
+use crate::reason;
+use crate::spec::ObjectKind;
+
+pub use leave_refusal::LeaveRefusal;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// A wait with the step's own reason and message.
+    Notice(Notice),
+    Paused,
+    BackingUp {
+        backup: String,
+    },
+    /// A restore exchanges the ring's data.
+    Restoring {
+        restore: String,
+        message: String,
+        /// Whether the message asks a person, and nothing goes on before.
+        for_person: bool,
+    },
+    /// An object of ours has a name that someone else's object holds.
+    NameTaken {
+        kind: ObjectKind,
+        name: String,
+        /// Its owner, in words.
+        owner: String,
+    },
+    /// An object of a deleted cluster of the same name is still being collected.
+    PreviousOwner {
+        kind: ObjectKind,
+        name: String,
+    },
+    CertificatesUnknown {
+        why: String,
+    },
+    TokenRecordUnreadable {
+        /// Name of the `ConfigMap`.
+        name: String,
+        why: String,
+    },
+    /// Recorded tokens contradict the spec or each other.
+    TokenMismatch {
+        node: String,
+        /// The recorded token and its source.
+        recorded: String,
+        wanted: String,
+    },
+    /// The spec places keys otherwise than the ring's data is placed.
+    PlacementMismatch {
+        /// `hash` or `hash_tag`.
+        setting: &'static str,
+        /// Its recorded value, if it had one.
+        recorded: Option<String>,
+    },
+    /// A node could not be asked.
+    ReportUnknown {
+        node: String,
+        why: String,
+    },
+    /// A node holds a document that was decided from a newer resource than this one.
+    NewerDocument {
+        node: String,
+    },
+    /// A node refuses the document that it should have.
+    DocumentRefused {
+        node: String,
+        /// The node's own words.
+        why: String,
+        remedy: String,
+    },
+    /// Something outside the ring keeps a pod from running.
+    Blocked {
+        rack: String,
+        node: String,
+        /// One word, `CamelCase`.
+        reason: &'static str,
+        /// The remedy.
+        message: String,
+    },
+    /// A pod is coming up.
+    Starting {
+        node: String,
+        /// Why it is not ready.
+        message: String,
+    },
+    /// The ring has never served and its nodes are not all there yet.
+    ServeGate {
+        /// The nodes that are not.
+        missing: Vec<String>,
+    },
+    /// A node copies its data.
+    WarmingUp {
+        node: String,
+        /// The donor; empty while there is none.
+        donor: String,
+    },
+    /// A node is to copy its data when fewer others do.
+    WarmUpQueued {
+        node: String,
+        /// How many may copy at once.
+        limit: usize,
+    },
+    /// A node was told to stay out of service.
+    NodeHeld {
+        node: String,
+        /// The origin of the hold, and how to end it.
+        message: String,
+    },
+    /// A node could not do what it should and tries again.
+    NodeFailed {
+        node: String,
+        /// The node's own words.
+        message: String,
+    },
+    /// No replica of a token has proven data, and a person decides.
+    NoProvenReplica(Box<Lost>),
+    MayNotLeave {
+        node: String,
+        refusal: LeaveRefusal,
+    },
+    /// A rack left the spec, and the others cannot do without it yet.
+    RackStays {
+        /// Its `StatefulSet`.
+        set: String,
+        refusal: LeaveRefusal,
+    },
+    /// A node is to get a fresh volume and a new pod, and may not yet.
+    MayNotReplace {
+        node: String,
+        /// Why it is to be replaced.
+        why: String,
+        refusal: LeaveRefusal,
+        /// The command that replaces it all the same; `None` while waiting can help.
+        command: Option<String>,
+    },
+    /// A node has not been heard for long: only a person knows whether it comes back.
+    Silent {
+        node: String,
+        host: String,
+        /// The command that replaces it, or does without it where its rack leaves.
+        command: String,
+    },
+    /// A node has missed writes that a replica has, and is to copy them.
+    Behind {
+        node: String,
+        /// Why it needs a copy, in words.
+        cause: String,
+        /// Why not yet; `None` when it has been told to.
+        refusal: Option<LeaveRefusal>,
+    },
+    /// Keys of a node's token are not the same on all its replicas.
+    ReplicasDiffer {
+        /// The node that compared them.
+        node: String,
+        keys: u64,
+        repairs: bool,
+    },
+    /// A node could not be compared with its replicas.
+    NotCompared {
+        node: String,
+        why: String,
+    },
+    /// A node does not hear a coordinator that its replicas hear.
+    CutOff {
+        node: String,
+        coordinator: String,
+    },
+    /// The `describe` request to a remote datacenter fails.
+    RemoteUnanswered {
+        datacenter: String,
+        why: String,
+        /// How many of its nodes are known from before.
+        known: usize,
+    },
+    /// The `StatefulSet` controller has not yet seen the newest spec.
+    RevisionPending {
+        name: String,
+    },
+    /// Settings are held that take effect only at a restart nobody asked for.
+    RestartRequired {
+        node: String,
+        settings: Vec<String>,
+        /// The operator replaces the pod without being asked.
+        is_planned: bool,
+    },
+    /// Settings of the spec are left out, because processes would not start
+    /// with them.
+    SettingRefused {
+        /// Which, why, and what to do.
+        message: String,
+    },
+    /// A pod is being given other resources.
+    Resizing {
+        node: String,
+        message: String,
+    },
+    /// A store is to have less memory than its data takes.
+    MemoryInUse {
+        node: String,
+        /// The `maxmemory` of the spec, bytes. The size of the data is left out, because it changes
+        /// with every write.
+        left: u64,
+    },
+    /// A volume was told to grow and has not yet.
+    VolumeGrowing {
+        claim: String,
+        from: String,
+        to: String,
+        /// Kubernetes' message; may be empty.
+        message: String,
+    },
+    /// Pods are made as an earlier operator made them, until a person approves.
+    UpgradeAwaitsApproval {
+        namespace: String,
+        cluster: String,
+        /// The sidecar's image that runs.
+        runs: String,
+        /// The image that is to be approved.
+        image: String,
+    },
+    /// Pods of a deleted cluster, or of a removed rack, are still leaving.
+    PodsLeaving {
+        pods: Vec<String>,
+    },
+}
+
+impl Wait {
+    /// One word for conditions, from the module `reason`.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Notice(notice) => notice.reason,
+            Self::Paused => reason::PAUSED,
+            Self::BackingUp { .. } => reason::BACKING_UP,
+            Self::Restoring { .. } => reason::RESTORING,
+            Self::NameTaken { .. } => reason::NAME_TAKEN,
+            Self::PreviousOwner { .. } => reason::PREVIOUS_OWNER,
+            Self::CertificatesUnknown { .. } => reason::CERTIFICATES_UNKNOWN,
+            Self::TokenRecordUnreadable { .. } => reason::TOKEN_RECORD_UNREADABLE,
+            Self::TokenMismatch { .. } => reason::TOKEN_MISMATCH,
+            Self::PlacementMismatch { .. } => reason::PLACEMENT_MISMATCH,
+            Self::ReportUnknown { .. } => reason::NODE_UNKNOWN,
+            Self::NewerDocument { .. } => reason::NEWER_DOCUMENT,
+            Self::DocumentRefused { .. } => reason::DOCUMENT_REFUSED,
+            Self::Blocked { reason, .. } => reason,
+            Self::Starting { .. } => reason::NODE_STARTING,
+            Self::ServeGate { .. } => reason::SERVE_GATE,
+            Self::WarmingUp { .. } => reason::WARMING_UP,
+            Self::WarmUpQueued { .. } => reason::WARM_UP_QUEUED,
+            Self::NodeHeld { .. } => reason::NODE_HELD,
+            Self::NodeFailed { .. } => reason::NODE_FAILED,
+            Self::NoProvenReplica(_) => reason::NO_PROVEN_REPLICA,
+            Self::MayNotLeave { refusal, .. }
+            | Self::RackStays { refusal, .. }
+            | Self::MayNotReplace { refusal, .. } => refusal.reason(),
+            Self::Silent { .. } => reason::NODE_SILENT,
+            Self::Behind { .. } => reason::NODE_BEHIND,
+            Self::CutOff { .. } => reason::NODE_CUT_OFF,
+            Self::RemoteUnanswered { .. } => reason::REMOTE_UNANSWERED,
+            Self::ReplicasDiffer { .. } => reason::REPLICAS_DIFFER,
+            Self::NotCompared { .. } => reason::NOT_COMPARED,
+            Self::RevisionPending { .. } => reason::REVISION_PENDING,
+            Self::RestartRequired { .. } => reason::RESTART_REQUIRED,
+            Self::SettingRefused { .. } => FINDING_SETTING_REFUSED,
+            Self::Resizing { .. } => reason::RESIZING,
+            Self::MemoryInUse { .. } => reason::MEMORY_IN_USE,
+            Self::VolumeGrowing { .. } => reason::VOLUME_GROWING,
+            Self::UpgradeAwaitsApproval { .. } => reason::UPGRADE_AWAITS_APPROVAL,
+            Self::PodsLeaving { .. } => reason::PODS_LEAVING,
+        }
+    }
+
+    /// The message for people, with the remedy. It must stay the same during the wait.
+    pub fn message(&self) -> String {
+        match self {
+            Self::Notice(notice) => notice.message.clone(),
+            Self::Paused => "spec.paused is true: set it to false to go on".to_owned(),
+            Self::BackingUp { backup } => format!("DynomiteBackup {backup} is under way"),
+            Self::Restoring {
+                restore, message, ..
+            } if message.is_empty() => {
+                format!("DynomiteRestore {restore} is under way")
+            }
+            Self::Restoring {
+                restore, message, ..
+            } => {
+                format!("DynomiteRestore {restore} is under way: {message}")
+            }
+            Self::NameTaken {
+                kind: kind @ (ObjectKind::PersistentVolumeClaim | ObjectKind::StatefulSet),
+                name,
+                owner,
+            } => format!(
+                "{} {name} is needed and {owner}: give this cluster or its rack another name, because removing that object can lose its data",
+                kind.name()
+            ),
+            Self::NameTaken { kind, name, owner } => format!(
+                "{} {name} is needed and {owner}: remove or rename it, or give this cluster another name",
+                kind.name()
+            ),
+            Self::PreviousOwner { kind, name } => format!(
+                "{} {name} of an earlier owner is still being removed; if it stays, delete it",
+                kind.name()
+            ),
+            Self::CertificatesUnknown { why } => format!("the certificates cannot be read: {why}"),
+            Self::TokenRecordUnreadable { name, why } => format!(
+                "the tokens recorded in ConfigMap {name} cannot be read ({why}): repair it, or delete it if the volumes carry their tokens"
+            ),
+            Self::TokenMismatch {
+                node,
+                recorded,
+                wanted,
+            } => format!(
+                "node {node} has token {recorded}, but it should be {wanted}: a node keeps its token for life; declare the racks and tokens as they were"
+            ),
+            Self::PlacementMismatch { setting, recorded } => {
+                let remedy = recorded.as_ref().map_or_else(
+                    || format!("without {setting}"),
+                    |value| format!("with {setting}: {value:?}"),
+                );
+                format!(
+                    "the ring's keys were placed with another {setting}, and would not be found: set storage.retention to Retain, and create the cluster again on its volumes, {remedy} in dynomite.settings"
+                )
+            }
+            Self::ReportUnknown { node, why } => {
+                format!("node {node} does not answer the operator: {why}")
+            }
+            Self::NewerDocument { node } => {
+                format!(
+                    "node {node} has a configuration from a newer spec than this operator has seen: the operator waits until its view is current"
+                )
+            }
+            Self::DocumentRefused { node, why, remedy } => format!(
+                "node {node} rejected its new configuration and keeps the old one: {why}. {remedy}"
+            ),
+            Self::Blocked { node, message, .. } => format!("node {node}: {message}"),
+            Self::Starting { node, message } => {
+                format!("node {node} does not serve yet: {message}")
+            }
+            Self::ServeGate { missing } => format!(
+                "the ring begins to serve when all nodes are ready for it; missing: {}",
+                missing.join(", ")
+            ),
+            Self::WarmingUp { node, donor } if donor.is_empty() => {
+                format!("node {node} looks for a donor")
+            }
+            Self::WarmingUp { node, donor } => format!("node {node} copies its data from {donor}"),
+            Self::WarmUpQueued { node, limit } => format!(
+                "node {node} waits for its turn to copy its data: {limit} may at once (spec.warmUp.maxParallel)"
+            ),
+            Self::NodeHeld { node, message } => format!("node {node} stays out: {message}"),
+            Self::NodeFailed { node, message } => format!("node {node} tries again: {message}"),
+            Self::NoProvenReplica(lost) => lost.message(),
+            Self::MayNotLeave { node, refusal } => {
+                format!("node {node} is to be replaced and may not leave yet: {refusal}")
+            }
+            Self::RackStays { set, refusal } => format!(
+                "StatefulSet {set} is of a rack that left the spec, and stays until the other racks can do without it: {refusal}"
+            ),
+            Self::MayNotReplace {
+                node,
+                why,
+                refusal,
+                command: None,
+            } => format!("node {node} is to be replaced ({why}) and may not yet: {refusal}"),
+            Self::MayNotReplace {
+                node,
+                why,
+                refusal,
+                command: Some(command),
+            } => format!(
+                "node {node} is to be replaced ({why}) and may not yet: {refusal}. To replace it all the same, and lose what only it has: {command}"
+            ),
+            Self::Silent {
+                node,
+                host,
+                command,
+            } => format!(
+                "node {node} has not been heard for some minutes, and only you know whether Kubernetes node {host} comes back. If it does not, you lose the writes that only this node has. Then delete that Kubernetes node or taint it with node.kubernetes.io/out-of-service=nodeshutdown:NoExecute, or act on this node alone: {command}"
+            ),
+            Self::Behind { cause, refusal, .. } => {
+                let when = refusal.as_ref().map_or_else(
+                    || "it leaves the endpoints and copies a replica".to_owned(),
+                    |refusal| format!("it will copy a replica, but not yet: {refusal}"),
+                );
+                format!("{cause}: {when}")
+            }
+            Self::CutOff { node, coordinator } => format!(
+                "node {node} does not hear node {coordinator}, although its replicas do: check the network between the two; the node is repaired when the connection returns"
+            ),
+            Self::RemoteUnanswered {
+                datacenter,
+                why,
+                known: 0,
+            } => format!(
+                "datacenter {datacenter} does not describe itself ({why}) and none of its nodes is known, so nothing is sent there: check spec.remoteDatacenters[].describe"
+            ),
+            Self::RemoteUnanswered {
+                datacenter,
+                why,
+                known,
+            } => format!(
+                "datacenter {datacenter} does not describe itself ({why}): its {known} nodes stay as they were last known; check spec.remoteDatacenters[].describe"
+            ),
+            Self::ReplicasDiffer {
+                node,
+                keys,
+                repairs: true,
+            } => format!(
+                "{keys} keys of node {node} or its replicas still differ, because they were being written, a store refused the value, the right value is unknown, or only a copy repairs them: the next comparison tries again, and the node's log says why"
+            ),
+            Self::ReplicasDiffer { node, keys, .. } => format!(
+                "{keys} keys of node {node} and its replicas differ: set spec.compare.repair to true, and the next comparison makes them equal"
+            ),
+            Self::NotCompared { node, why } => {
+                format!(
+                    "node {node} could not be compared with its replicas: {why}; it is tried again"
+                )
+            }
+            Self::RevisionPending { name } => {
+                format!("StatefulSet {name} has not taken over its newest spec yet")
+            }
+            Self::RestartRequired {
+                node,
+                settings,
+                is_planned,
+            } => format!(
+                "node {node} will take {} only when it restarts: {}",
+                settings.join(", "),
+                if *is_planned {
+                    "the operator replaces its pod in turn"
+                } else {
+                    "annotate the cluster with kubectl.kubernetes.io/restartedAt"
+                }
+            ),
+            Self::SettingRefused { message } | Self::Resizing { message, .. } => message.clone(),
+            Self::MemoryInUse { node, left } => format!(
+                "node {node} keeps the memory it has: its data takes more than the {} MiB that spec.store would leave it, with which it and its replicas would refuse every write. Give the stores more, delete keys, or set a maxmemory-policy that evicts them",
+                left >> 20
+            ),
+            Self::VolumeGrowing {
+                claim,
+                from,
+                to,
+                message,
+            } => {
+                let said = if message.is_empty() {
+                    "Kubernetes has not said how far it is"
+                } else {
+                    message
+                };
+                format!("volume claim {claim} grows from {from} to {to}: {said}")
+            }
+            Self::UpgradeAwaitsApproval {
+                namespace,
+                cluster,
+                runs,
+                image,
+            } => format!(
+                "the operator has changed, and the pods keep their template with image {runs}. To upgrade them one at a time: {}",
+                kubectl::annotate("dyn", cluster, namespace, ANNOTATION_UPDATE_IMAGES, image)
+            ),
+            Self::PodsLeaving { pods } => format!("still leaving: {}", pods.join(", ")),
+        }
+    }
+
+    /// The node that has a problem, if any. A node that only needs time has no problem.
+    pub fn wrong_with(&self) -> Option<&str> {
+        match self {
+            Self::Notice(notice) => notice.node.as_deref(),
+            Self::ReportUnknown { node, .. }
+            | Self::Blocked { node, .. }
+            | Self::NodeHeld { node, .. }
+            | Self::NodeFailed { node, .. }
+            | Self::DocumentRefused { node, .. }
+            | Self::RestartRequired { node, .. }
+            | Self::MemoryInUse { node, .. }
+            | Self::MayNotReplace { node, .. }
+            | Self::Silent { node, .. }
+            | Self::Behind { node, .. }
+            | Self::CutOff { node, .. }
+            | Self::ReplicasDiffer { node, .. }
+            | Self::NotCompared { node, .. } => Some(node),
+            _ => None,
+        }
+    }
+}
+
+/// A token without a proven replica, and the facts that a person needs to decide.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lost {
+    pub token: Token,
+    /// The node with the freshest data, and its pod's UID.
+    pub proposal: Option<(String, String)>,
+    /// Until when that data took writes, by the operator's clock, if that is known.
+    pub until: Option<Timestamp>,
+    /// Whether every volume is empty, although the ring has served.
+    pub empty: bool,
+    /// The last completed backup of the ring.
+    pub backup: Option<String>,
+    /// Nodes with clocks that are minutes off; their times are corrected.
+    pub corrected: Vec<String>,
+    /// Nodes that served later and have empty stores now.
+    pub emptied: Vec<String>,
+    /// Missing replicas that may have fresher data.
+    pub unheard: Vec<String>,
+    /// The command that accepts the data of the proposed node.
+    pub command: String,
+}
+
+impl Lost {
+    fn message(&self) -> String {
+        let begin = format!("no node of token {} has proven data", self.token);
+        let Some((node, _)) = &self.proposal else {
+            return format!(
+                "{begin}, and no store of it starts: {}; what is wrong with each stands in status.racks[].nodes[].findings",
+                self.unheard.join(", ")
+            );
+        };
+        let backup = self.backup.as_ref().map(|backup| {
+            format!(
+                " To have the data of the last completed backup, {backup}, and lose the later writes: create a DynomiteRestore with spec.nodes [{node}]."
+            )
+        });
+        let backup = backup.unwrap_or_default();
+        let (command, known) = (&self.command, self.known(node));
+        if self.empty {
+            return format!(
+                "{begin}; {known}.{backup} To start empty, and lose the earlier data: {command}"
+            );
+        }
+        format!(
+            "{begin}; {known}.{backup} To serve what node {node} has, and lose what it lacks: {command}"
+        )
+    }
+
+    /// Describes the proposed node and the missing replicas.
+    fn known(&self, node: &str) -> String {
+        let but_for = if self.emptied.is_empty() {
+            String::new()
+        } else {
+            let names = self.emptied.join(", ");
+            format!(" (except nodes with empty stores now: {names})")
+        };
+        let clocks = if self.corrected.is_empty() {
+            String::new()
+        } else {
+            let names = self.corrected.join(", ");
+            format!(" (the clock of {names} is minutes off, which is allowed for)")
+        };
+        let served = match self.until {
+            _ if self.empty => {
+                "every volume that was found is empty, although the ring has served".to_owned()
+            }
+            Some(until) => format!("node {node} served last, until {until}{but_for}{clocks}"),
+            None => {
+                format!("no node has noted when it served, and node {node} has most keys{but_for}")
+            }
+        };
+        if self.unheard.is_empty() {
+            return served;
+        }
+        let names = self.unheard.join(", ");
+        format!(
+            "of the stores that were heard, {served}. NOT heard, and may have fresher data: \
+             {names}; bring them back first if you can. Quorum requests may wait for them even \
+             after your decision (docs/runbooks/no-proven-replica.md)"
+        )
+    }
+}
+
+/// A step's message for people: a wait that carries its own reason and message, so that the text
+/// stays with the code that decides it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// One word for conditions, from the module `reason`.
+    pub reason: &'static str,
+    /// The problem, its place and its remedy. The text must stay the same during the wait, because
+    /// each new message is another Event.
+    pub message: String,
+    /// The node that has the problem.
+    pub node: Option<String>,
+    pub weight: Weight,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Weight {
+    /// The ring still matches its spec.
+    Informs,
+    /// The operator continues when the condition has passed.
+    Waits,
+    /// Nothing goes on before a person has acted.
+    AsksPerson,
+}
+
+impl Notice {
+    /// A notice with this weight, about no particular node.
+    pub(crate) fn new(weight: Weight, reason: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            reason,
+            message: message.into(),
+            node: None,
+            weight,
+        }
+    }
+
+    pub(crate) fn informs(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::Informs, reason, message)
+    }
+
+    pub(crate) fn waits(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::Waits, reason, message)
+    }
+
+    pub(crate) fn asks_person(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::AsksPerson, reason, message)
+    }
+
+    pub(crate) fn about(mut self, node: &str) -> Self {
+        self.node = Some(node.to_owned());
+        self
+    }
+}
+
+impl From<Notice> for Wait {
+    fn from(notice: Notice) -> Self {
+        Self::Notice(notice)
+    }
+}

@@ -1,0 +1,45 @@
+//! How much of a processor the engine and its store use.
+
+use std::time::{Duration, Instant};
+
+use dynomite_engine::ProcessorUse;
+
+use super::store_activity::StoreActivity;
+use crate::thread_count::processor_time;
+
+/// The store's time has steps of 10 ms, so this period measures whole percents.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The processor times at the last reading.
+pub(super) struct ProcessorMeter {
+    at: Instant,
+    engine: Duration,
+    store: Option<Duration>,
+}
+
+impl ProcessorMeter {
+    pub(super) fn new(at: Instant, store: Option<Duration>) -> Self {
+        Self {
+            at,
+            engine: processor_time(),
+            store,
+        }
+    }
+
+    /// Returns a reading once in each period.
+    pub(super) fn read(&mut self, now: Instant, store: &StoreActivity) -> Option<ProcessorUse> {
+        let passed = now.duration_since(self.at);
+        if passed < PERIOD {
+            return None;
+        }
+        let last = std::mem::replace(self, Self::new(now, store.processor_time()));
+        // The time of a store that has restarted goes back.
+        let percent = |(before, after): (Duration, Duration)| {
+            u32::try_from(100 * after.checked_sub(before)?.as_micros() / passed.as_micros()).ok()
+        };
+        Some(ProcessorUse {
+            engine: percent((last.engine, self.engine))?,
+            store: last.store.zip(self.store).and_then(percent),
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! Tells a hung sidecar from a slow sidecar. Both miss their heartbeat.
+//!
+//! | the silent sidecar | counts as hung |
+//! |---|---|
+//! | sleeps, or is stopped | after [`PATIENCE`] checks, and twice as many after each kill |
+//! | waits for a disk, or is starting | after [`LONGEST_PATIENCE`] checks |
+//! | computes, or waits for a processor | after it has used [`PROCESSOR_LIMIT`] |
+//!
+//! Checks are counted instead of time, because a frozen machine neither beats nor checks.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use dynomite_protocol::store::main_thread::ThreadSample;
+use tokio::sync::oneshot;
+
+use super::thread_stat::{all_threads, stat_field};
+
+/// Time from a request for a beat to the first check, which sends the next request.
+pub(super) const BEAT: Duration = Duration::from_millis(200);
+/// Time between further checks for an overdue beat.
+const RECHECK: Duration = Duration::from_millis(100);
+
+/// These checks and a restart take less time than a probe's timeout.
+pub(super) const PATIENCE: u32 = 8;
+pub(super) const LONGEST_PATIENCE: u32 = 300;
+/// After this many beats, which take a minute, earlier kills no longer count.
+const STEADY_BEATS: u32 = 300;
+/// No step of a sidecar takes this much processor time, so a silent sidecar is in an endless loop.
+const PROCESSOR_LIMIT: Duration = Duration::from_secs(3);
+
+/// What a silent sidecar does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// With the processor time that the sidecar has used since its start.
+    Runnable(Duration),
+    AwaitsDisk,
+    Idle,
+}
+
+impl Activity {
+    /// All threads count, because the main thread may wait for a lock that a starved thread holds.
+    fn of(pid: i32) -> Option<Self> {
+        let mut activity = Self::Idle;
+        for thread in fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten() {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            match stat_field(&stat, 0) {
+                Some("R") => {
+                    let all = ThreadSample::parse(&fs::read(all_threads(pid)).ok()?)?;
+                    return Some(Self::Runnable(all.processor_time()));
+                }
+                Some("D") => activity = Self::AwaitsDisk,
+                // A stop holds for all threads, even if one has yet to return from the disk.
+                Some("T") => return Some(Self::Idle),
+                _ => {}
+            }
+        }
+        Some(activity)
+    }
+}
+
+/// The checks since the last beat.
+#[derive(Default)]
+struct Silence {
+    idle: u32,
+    awaiting_disk: u32,
+    first_processor_time: Option<Duration>,
+}
+
+/// The heartbeat of one run of the sidecar.
+pub(super) struct Heartbeat {
+    patience: u32,
+    beats: u32,
+    silence: Silence,
+}
+
+impl Heartbeat {
+    pub(super) fn new(patience: u32) -> Self {
+        Self {
+            patience,
+            beats: 0,
+            silence: Silence::default(),
+        }
+    }
+
+    /// Reports a hung sidecar, with the patience for its successor. A sleeping thread wakes half as
+    /// often as a timer of the runtime.
+    pub(super) fn watch(
+        mut self,
+        mut stream: UnixStream,
+        pid: i32,
+    ) -> io::Result<oneshot::Receiver<u32>> {
+        let (report, hung) = oneshot::channel();
+        std::thread::Builder::new().spawn(move || {
+            while !report.is_closed() {
+                let mut beats = [0; LONGEST_PATIENCE as usize];
+                let has_beaten = stream.read(&mut beats).is_ok_and(|read| read > 0);
+                if has_beaten {
+                    self.beat();
+                } else if self.miss(Activity::of(pid).unwrap_or(Activity::Idle)) {
+                    break;
+                }
+                // The request comes last, because it makes the sidecar runnable. If the socket is
+                // full, the sidecar has enough requests to read.
+                let _ = stream.write(&[0]);
+                std::thread::sleep(if has_beaten { BEAT } else { RECHECK });
+            }
+            // Nobody listens if the sidecar has ended.
+            let _ = report.send(self.next_patience());
+        })?;
+        Ok(hung)
+    }
+
+    fn beat(&mut self) {
+        self.silence = Silence::default();
+        self.beats = self.beats.saturating_add(1);
+        if self.beats >= STEADY_BEATS {
+            self.patience = PATIENCE;
+        }
+    }
+
+    /// Counts a check without a beat, and returns whether the sidecar hangs.
+    fn miss(&mut self, activity: Activity) -> bool {
+        let silence = &mut self.silence;
+        match activity {
+            Activity::Runnable(used) => {
+                used >= *silence.first_processor_time.get_or_insert(used) + PROCESSOR_LIMIT
+            }
+            Activity::AwaitsDisk => {
+                silence.awaiting_disk += 1;
+                silence.awaiting_disk >= LONGEST_PATIENCE
+            }
+            Activity::Idle => {
+                silence.idle += 1;
+                let limit = if self.beats == 0 {
+                    LONGEST_PATIENCE
+                } else {
+                    self.patience
+                };
+                silence.idle >= limit
+            }
+        }
+    }
+
+    fn next_patience(&self) -> u32 {
+        (2 * self.patience).min(LONGEST_PATIENCE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of the check that finds the sidecar hung, within an hour of silence.
+    fn hung_at(heartbeat: &mut Heartbeat, activity: impl Fn(u32) -> Activity) -> Option<u32> {
+        (1..36_000).find(|check| heartbeat.miss(activity(*check)))
+    }
+
+    #[test]
+    fn a_starved_sidecar_is_spared_and_a_hung_sidecar_is_not() {
+        let mut heartbeat = Heartbeat::new(PATIENCE);
+        let starting = hung_at(&mut heartbeat, |_| Activity::Idle);
+        assert_eq!(starting, Some(LONGEST_PATIENCE));
+        let mut after_beat = |activity: fn(u32) -> Activity| {
+            heartbeat.beat();
+            hung_at(&mut heartbeat, activity)
+        };
+        assert_eq!(after_beat(|_| Activity::Idle), Some(PATIENCE));
+        assert_eq!(after_beat(|_| Activity::AwaitsDisk), Some(LONGEST_PATIENCE));
+        assert_eq!(
+            after_beat(|check| Activity::Runnable(RECHECK * check)),
+            Some(31)
+        );
+        assert_eq!(
+            after_beat(|_| Activity::Runnable(Duration::from_hours(1))),
+            None
+        );
+    }
+
+    #[test]
+    fn patience_grows_with_each_kill_until_a_sidecar_is_steady() {
+        let mut heartbeat = Heartbeat::new(PATIENCE);
+        for expected in [8, 16, 32, 64, 128, 256, 300, 300] {
+            heartbeat.beat();
+            assert_eq!(hung_at(&mut heartbeat, |_| Activity::Idle), Some(expected));
+            heartbeat = Heartbeat::new(heartbeat.next_patience());
+        }
+        for _ in 0..STEADY_BEATS {
+            heartbeat.beat();
+        }
+        assert_eq!(hung_at(&mut heartbeat, |_| Activity::Idle), Some(PATIENCE));
+    }
+
+    #[test]
+    fn a_process_is_runnable_if_any_of_its_threads_is() {
+        let pid = i32::try_from(std::process::id()).unwrap();
+        let seen = std::thread::spawn(move || Activity::of(pid))
+            .join()
+            .unwrap();
+        assert!(matches!(seen, Some(Activity::Runnable(_))), "{seen:?}");
+    }
+}

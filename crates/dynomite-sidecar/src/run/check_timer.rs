@@ -1,0 +1,124 @@
+//! The timeout of a health check, which also finds out whether the silent process works.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use dynomite_lifecycle::ProcessName;
+use tokio::time::Instant;
+
+use crate::launch::thread_stat::StatReader;
+use crate::site::Site;
+
+/// The longest pause between two samples of a silent process.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Extra time for a process that was busy during the last check. Otherwise a process that is always
+/// a little late would never be heard. With more, the lifecycle's last observation could expire.
+const OVERTIME: Duration = Duration::from_secs(2);
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Timeout {
+    /// The process has computed or waited for a processor, and has used this much processor time.
+    Busy(Duration),
+    Idle,
+}
+
+pub(super) struct CheckTimer {
+    stat: StatReader,
+    overtime: Duration,
+}
+
+impl CheckTimer {
+    pub(super) fn new(site: &Site, process: ProcessName) -> Self {
+        Self {
+            stat: StatReader::new(site, process),
+            overtime: Duration::ZERO,
+        }
+    }
+
+    /// Waits for a check. A prompt answer costs no sample. Pauses are counted instead of time, so
+    /// that a starved sidecar does not blame its own delay on the process.
+    pub(super) async fn wait<T>(
+        &mut self,
+        timeout: Duration,
+        check: impl Future<Output = T>,
+    ) -> Result<T, Timeout> {
+        let mut check = pin!(check);
+        let pause = (timeout / 8).clamp(Duration::from_millis(1), PAUSE);
+        let mut left = timeout + std::mem::take(&mut self.overtime);
+        let (mut last, mut has_worked, mut used) = (None, false, Duration::ZERO);
+        while !left.is_zero() {
+            if let Ok(answer) = tokio::time::timeout(pause.min(left), &mut check).await {
+                return Ok(answer);
+            }
+            left = left.saturating_sub(pause);
+            if let Some(sample) = self.stat.sample().await
+                && let Some((earlier, at)) = last.replace((sample, Instant::now()))
+            {
+                has_worked |= sample.has_worked_since(earlier, at.elapsed());
+                used += sample
+                    .processor_time()
+                    .saturating_sub(earlier.processor_time());
+            }
+        }
+        if !has_worked {
+            return Err(Timeout::Idle);
+        }
+        self.overtime = OVERTIME;
+        Err(Timeout::Busy(used))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::net::UnixListener;
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+    use crate::launch::thread_stat;
+    use crate::run::tests::site_in;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starved_process_gets_more_time_even_if_its_launcher_is_silent() {
+        let directory = tempfile::tempdir().unwrap();
+        let site = site_in(directory.path());
+        let stat = directory.path().join("stat");
+        let enter = |state: char| {
+            std::fs::write(&stat, format!("7 (a) {state} 1 7 7 0 -1 4 9 0 0 0 3 3")).unwrap();
+        };
+        std::fs::create_dir_all(site.run_dir.join("launch")).unwrap();
+        let launcher = UnixListener::bind(site.run_dir.join("launch/dynomite.stat")).unwrap();
+        let mut timer = CheckTimer::new(&site, ProcessName::Engine);
+        assert_eq!(
+            timer.wait(SECOND, pending::<()>()).await,
+            Err(Timeout::Idle)
+        );
+
+        // The launcher answers once, and late.
+        enter('R');
+        thread_stat::send(&launcher.accept().await.unwrap().0, &stat).unwrap();
+        let busy = Err(Timeout::Busy(Duration::ZERO));
+        assert_eq!(timer.wait(SECOND, pending::<()>()).await, busy);
+        assert_eq!(timer.wait(SECOND, sleep(2 * SECOND)).await, Ok(()));
+        enter('T');
+        assert_eq!(
+            timer.wait(SECOND, sleep(2 * SECOND)).await,
+            Err(Timeout::Idle)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_of_the_sidecar_fails_no_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut timer = CheckTimer::new(&site_in(directory.path()), ProcessName::Store);
+        let check = async {
+            advance(3 * SECOND).await;
+            sleep(PAUSE).await;
+        };
+        assert_eq!(timer.wait(SECOND, check).await, Ok(()));
+    }
+}

@@ -1,0 +1,55 @@
+//! The task that mends the store's files before each start. That takes too long for the driver's thread.
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_api::contract::NodeDesired;
+use tokio::sync::mpsc;
+
+use crate::launch::LauncherClient;
+use crate::site::Site;
+use crate::store;
+
+pub(super) enum LaunchRequest {
+    Start(Arc<NodeDesired>),
+    /// It takes the same way, so that it cannot overtake a start.
+    Stop(Duration),
+}
+
+/// Passes the requests on to the store's launcher, until the driver ends.
+pub(super) async fn attend(
+    site: Arc<Site>,
+    launcher: LauncherClient,
+    mut requests: mpsc::Receiver<LaunchRequest>,
+) {
+    while let Some(first) = requests.recv().await {
+        let mut repeated = 0;
+        if let LaunchRequest::Start(desired) = &first {
+            let (site, desired) = (Arc::clone(&site), Arc::clone(desired));
+            let mended = tokio::task::spawn_blocking(move || mend(&site, &desired)).await;
+            if let Err(error) = mended.unwrap_or_else(|error| Err(error.into())) {
+                tracing::warn!(%error, "cannot prepare the store's files: check the data volume");
+            }
+            repeated = requests.len();
+        }
+        // No store has run since the files were mended.
+        let waiting = std::iter::from_fn(|| requests.try_recv().ok()).take(repeated);
+        for request in std::iter::once(first).chain(waiting) {
+            match request {
+                LaunchRequest::Start(_) => launcher.start(),
+                LaunchRequest::Stop(grace) => launcher.stop(grace),
+            }
+        }
+    }
+}
+
+fn mend(site: &Site, desired: &NodeDesired) -> io::Result<()> {
+    store::of(desired.store.kind).mend_files(site, desired)?;
+    if desired.log.is_durable {
+        // The folders of the store and of the node's record may be new.
+        File::open(&site.data_dir)?.sync_all()?;
+    }
+    Ok(())
+}

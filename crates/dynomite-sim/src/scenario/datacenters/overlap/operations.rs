@@ -1,0 +1,150 @@
+//! The operations that may overlap. A new operation needs one row here.
+
+use serde_json::json;
+
+use crate::federation::Federation;
+use crate::store::NEWER_IMAGE;
+use crate::time::moment;
+use crate::world::{RACKS, World};
+
+/// The rings with which a run must begin.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rings {
+    Any,
+    Linked,
+    RoomForOneMore,
+}
+
+/// Both functions get the ring that the person has chosen.
+pub(super) struct Operation {
+    pub name: &'static str,
+    pub needs: Rings,
+    pub begin: fn(&mut Federation, usize),
+    /// Asked when all rings are ready, and no operator acts or waits.
+    pub is_done: fn(&mut Federation, usize) -> bool,
+}
+
+pub(super) const OPERATIONS: &[Operation] = &[
+    Operation {
+        name: "a change of size",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, |it| it.set_size(other_size(it))),
+        // Linked rings may refuse it.
+        is_done: |all, ring| {
+            let size = all.status(ring).and_then(|it| it.nodes_per_rack);
+            size == Some(all.at(ring, |it| other_size(it))) || all.all().len() > 1
+        },
+    },
+    Operation {
+        name: "a roll",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, |it| it.change_settings(300_000)),
+        is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
+    },
+    Operation {
+        name: "an upgrade of the stores",
+        needs: Rings::Any,
+        begin: |all, _| {
+            for ring in all.all() {
+                all.at(ring, |it| {
+                    it.edit(|spec| NEWER_IMAGE.clone_into(&mut spec.store.image));
+                });
+            }
+        },
+        is_done: |all, _| {
+            all.all()
+                .all(|ring| all.nodes(ring).all(|it| it.has_newer_image))
+        },
+    },
+    Operation {
+        name: "a roll behind a closed window",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, close_window),
+        is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
+    },
+    Operation {
+        name: "a hibernation",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, |it| it.edit(|spec| spec.hibernated = true)),
+        // The person wakes a ring only after it has stopped.
+        is_done: |all, ring| all.at(ring, |it| !it.server.resource.spec.hibernated),
+    },
+    Operation {
+        name: "the removal of a rack",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, remove_rack),
+        is_done: |all, ring| all.at(ring, |it| it.server.objects.stateful_sets.len() == 2),
+    },
+    Operation {
+        name: "a join",
+        needs: Rings::RoomForOneMore,
+        begin: |all, _| join(all),
+        is_done: |all, _| all.all().all(|ring| all.has_home(ring, all.home())),
+    },
+    Operation {
+        name: "a switchover",
+        needs: Rings::Linked,
+        begin: |all, _| all.name_home(1, 1, 2, false),
+        is_done: |all, _| all.all().all(|ring| all.has_home(ring, 1)),
+    },
+    Operation {
+        name: "a new resource over the volumes",
+        needs: Rings::Any,
+        begin: |all, ring| all.at(ring, recreate),
+        is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
+    },
+];
+
+fn other_size(world: &World) -> u32 {
+    if world.config.nodes == 1 { 2 } else { 1 }
+}
+
+fn has_current_pods(world: &World) -> bool {
+    let objects = &world.server.objects;
+    let statuses = objects.stateful_sets.values().flat_map(|it| &it.status);
+    let revisions = statuses
+        .flat_map(|it| &it.update_revision)
+        .collect::<Vec<_>>();
+    let mut labels = objects.pods.values().flat_map(|it| &it.metadata.labels);
+    labels.all(|it| revisions.contains(&&it["controller-revision-hash"]))
+}
+
+fn close_window(world: &mut World) {
+    let windows = json!([{"cron": "0 12 1 7 *", "durationMinutes": 60}]);
+    let windows = serde_json::from_value(windows).expect("a field of the schema");
+    world.edit(|spec| spec.maintenance_windows = windows);
+    world.change_settings(400_000);
+}
+
+fn remove_rack(world: &mut World) {
+    let leaving = world.random.choose(&RACKS);
+    world.set_racks(
+        &RACKS
+            .into_iter()
+            .filter(|it| *it != leaving)
+            .collect::<Vec<_>>(),
+    );
+}
+
+/// The new ring gets the size and the store that the home's spec names.
+fn join(all: &mut Federation) {
+    let (home, new) = (all.home(), all.all().len());
+    let spec = all.at(home, |it| it.server.resource.spec.clone());
+    let mut config = all.config(home).clone();
+    config.nodes = spec.nodes_per_rack;
+    all.add(config);
+    all.at(new, |it| it.edit(|own| own.store = spec.store));
+    for ring in all.all() {
+        all.list_remotes(ring);
+    }
+    let epoch = spec.home.map_or(1, |it| it.epoch);
+    for ring in [home, new] {
+        all.name_home(ring, home, epoch, false);
+    }
+}
+
+fn recreate(world: &mut World) {
+    world.server.recreate(moment(world.now));
+    world.oracle.learn_new_resource(&world.server.resource);
+    world.operator_dies(0);
+}

@@ -1,0 +1,108 @@
+//! A person who does what a ring's status says. None of these steps may lose data.
+
+use dynomite_api::annotations::ANNOTATION_MAINTENANCE_UNTIL;
+
+use super::super::growth::copy_secret;
+use crate::federation::Federation;
+use crate::scenario::SETTLES_MS;
+use crate::time::moment;
+use crate::world::{RACKS, World};
+
+/// How often the person looks, milliseconds.
+const LOOKS_MS: u64 = 5000;
+
+type Remedy = fn(&mut Federation, usize);
+
+/// Words of a wait's reason or message, each with the step that the message names.
+const REMEDIES: [(&str, Remedy); 6] = [
+    ("ClockDiffers", |all, ring| {
+        all.at(ring, World::synchronise_clocks);
+    }),
+    ("Hibernated", |all, ring| {
+        all.at(ring, |it| it.edit(|spec| spec.hibernated = false));
+    }),
+    ("OutsideWindow", |all, ring| all.at(ring, open_window)),
+    ("RescaleUnsupported", |all, _| set_size_back(all)),
+    (EARLIER_SIZE, |all, ring| {
+        all.at(ring, |it| it.set_size(it.config.nodes));
+    }),
+    (EARLIER_RACKS, |all, ring| {
+        all.at(ring, |it| it.set_racks(&RACKS));
+    }),
+];
+/// A new resource must first serve in the shape of its volumes.
+const EARLIER_SIZE: &str = "set nodesPerRack to";
+const EARLIER_RACKS: &str = "to spec.racks";
+
+#[derive(Default)]
+pub(super) struct Person {
+    has_undone_a_change: bool,
+}
+
+impl Person {
+    /// Runs until all rings have settled.
+    pub(super) fn settle(&mut self, all: &mut Federation) -> Result<(), String> {
+        for ring in all.all() {
+            all.at(ring, |world| world.operator.idle = 0);
+        }
+        all.until("settled with a person's help", 2 * SETTLES_MS, |all| {
+            copy_secrets(all);
+            !self.follow_advice(all) && all.all().all(|it| all.is_settled(it))
+        })
+    }
+
+    /// Such a change must be asked for again.
+    pub(super) fn has_undone_a_change(&self) -> bool {
+        self.has_undone_a_change
+    }
+
+    /// Returns whether a ring waits for the person.
+    fn follow_advice(&mut self, all: &mut Federation) -> bool {
+        let mut is_asked = false;
+        for (ring, (words, remedy)) in all.all().flat_map(|ring| REMEDIES.map(|it| (ring, it))) {
+            let mut plan = all.status(ring).into_iter().flat_map(|it| &it.plan);
+            if !plan.any(|it| it.reason == words || it.message.contains(words)) {
+                continue;
+            }
+            is_asked = true;
+            if all.now.is_multiple_of(LOOKS_MS) {
+                all.ring.say(format!(
+                    "a person follows the advice of ring {ring}: {words}"
+                ));
+                remedy(all, ring);
+                all.at(ring, |it| it.operator.idle = 0);
+                self.has_undone_a_change |= matches!(words, EARLIER_SIZE | EARLIER_RACKS);
+            }
+        }
+        is_asked
+    }
+}
+
+pub(super) fn copy_secrets(all: &mut Federation) {
+    if all.now.is_multiple_of(1000) {
+        for ring in all.all() {
+            copy_secret(all, ring);
+        }
+    }
+}
+
+fn open_window(world: &mut World) {
+    let end = moment(world.now + 3_600_000).to_string();
+    let annotations = world
+        .server
+        .resource
+        .metadata
+        .annotations
+        .get_or_insert_default();
+    annotations.insert(ANNOTATION_MAINTENANCE_UNTIL.to_owned(), end);
+    world.server.bump();
+}
+
+/// Linked rings must have the home's size.
+fn set_size_back(all: &mut Federation) {
+    if let Some(size) = all.status(all.home()).and_then(|it| it.nodes_per_rack) {
+        for ring in all.all() {
+            all.at(ring, |it| it.set_size(size));
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Power cuts in a durable ring. No loss is excused, and no person helps.
+
+use dynomite_api::contract::OrderRole;
+use dynomite_api::crd::Durability;
+use dynomite_lifecycle::ProcessName;
+
+use super::changes::set_zone;
+use super::{SETTLES_MS, Scenario};
+use crate::history::check;
+use crate::ring::{Disk, Freeze};
+use crate::store::LARGE_WRITE;
+use crate::time::ms;
+use crate::world::{RACKS, STEP_MS, World};
+
+type Play = fn(&mut World, Roles) -> Result<(), String>;
+
+/// Each leaves the last acknowledged writes on a single volume.
+const TROUBLES: [(&str, Play); 7] = [
+    ("only the leader", |world, it| world.outage(it, it.ahead)),
+    ("only a follower", |world, it| world.outage(it, it.leader)),
+    ("survivor behind", survivor_behind),
+    ("large write", large_write),
+    ("unwritten copy", unwritten_copy),
+    ("old volume", old_volume),
+    ("switch", switch),
+];
+
+/// What is going on when the power goes.
+const UPSETS: [Play; 6] = [
+    |world, it| world.fall_behind(it),
+    |world, it| {
+        world.ring.isolate(it.leader);
+        Ok(())
+    },
+    |world, it| {
+        let process = world.any_process();
+        world.ring.kill_process(it.leader, process);
+        Ok(())
+    },
+    |world, it| {
+        world.ring.freeze(it.leader, Freeze::Store);
+        world.ring.kill_process(it.ahead, ProcessName::Store);
+        Ok(())
+    },
+    |world, it| {
+        world.begin_deletion(&world.name_of(it.leader));
+        Ok(())
+    },
+    |world, it| {
+        world.fall_behind(it)?;
+        world.black_out(&it.all(), None);
+        Ok(())
+    },
+];
+
+/// The steps after an upset that [`every_step`] covers.
+const STEPS: u64 = 200;
+
+#[derive(Clone, Copy)]
+struct Roles {
+    leader: usize,
+    ahead: usize,
+    behind: usize,
+}
+
+impl Roles {
+    fn all(self) -> [usize; 3] {
+        [self.leader, self.ahead, self.behind]
+    }
+}
+
+/// The seeds of `durable_trouble` that have this trouble.
+pub fn seeds_of_durable_trouble(name: &str) -> impl Iterator<Item = u64> {
+    let index = TROUBLES.iter().position(|it| it.0 == name);
+    (index.expect("a trouble of that name") as u64..).step_by(TROUBLES.len())
+}
+
+/// Even seeds have unequal clocks, under which racing requests with lifetimes are not linearizable.
+pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
+    world.application.races.take_if(|_| seed.is_multiple_of(2));
+    if scenario == Scenario::DurableTrouble {
+        one_trouble(world, seed)
+    } else {
+        every_step(world, seed)
+    }
+}
+
+fn one_trouble(world: &mut World, seed: u64) -> Result<(), String> {
+    let index = usize::try_from(seed % TROUBLES.len() as u64).expect("a small number");
+    let (name, play) = TROUBLES[index];
+    world.say(format!("the trouble: {name}"));
+    // Any other ring would give a missing replica up within these runs.
+    world.edit(|spec| spec.recovery.wait_seconds = 10);
+    let roles = world.cast()?;
+    play(world, roles)
+}
+
+/// Any [`STEPS`] seeds in a row cut the power at every step after each upset.
+fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
+    for (round, upset) in (0..).zip(UPSETS) {
+        let roles = world.cast()?;
+        upset(world, roles)?;
+        // The factor spreads the first seeds, and shares no divisor with the number of steps.
+        world.steps((seed % STEPS * 13 + round * 3) % STEPS * STEP_MS)?;
+        world.ring.run(ms(world.random.below(STEP_MS)));
+        // Beside a replica that recovers, the loss of a volume would be a second fault.
+        let is_spare = |node: &usize| {
+            let mut others = world.own().filter(|it| it != node);
+            others.all(|it| world.ring.nodes[it].facts().is_durable && world.has_whole_files(it))
+        };
+        let spare: Vec<usize> = world.own().filter(is_spare).collect();
+        let lost = world.random.pick(&spare).copied();
+        let lost = lost.filter(|_| !world.random.one_in(3));
+        world.black_out(&roles.all(), lost);
+        world.recovers(lost)?;
+    }
+    Ok(())
+}
+
+/// Two zones lose their power, and the third goes on serving. The last holder's record tells it to copy.
+fn survivor_behind(world: &mut World, roles: Roles) -> Result<(), String> {
+    let holders = [roles.leader, roles.ahead];
+    let lost = world.random.choose(&holders);
+    world.fall_behind(roles)?;
+    world.black_out(&holders, Some(lost));
+    for node in holders {
+        world.ring.nodes[node].disk.record.resumable = false;
+    }
+    world.recovers(Some(lost))
+}
+
+fn large_write(world: &mut World, roles: Roles) -> Result<(), String> {
+    world.fall_behind(roles)?;
+    world.ring.tear_large_write(roles.ahead);
+    let client = world.ring.client(roles.leader);
+    let request = format!("SET large {}", "x".repeat(LARGE_WRITE));
+    world.ring.call(client, &request);
+    world.steps(300)?;
+    world.black_out(&roles.all(), Some(roles.leader));
+    world.recovers(Some(roles.leader))
+}
+
+/// A new copy serves before its store has rewritten its files, and the third replica is cut off.
+fn unwritten_copy(world: &mut World, roles: Roles) -> Result<(), String> {
+    world.remove_pod(&world.name_of(roles.ahead));
+    world.ring.nodes[roles.ahead].disk = Disk::default();
+    world.ring.pace.rewrite = 600_000;
+    world.until("the copy serves", SETTLES_MS, |it| {
+        it.ring.nodes[roles.ahead].is_ready()
+    })?;
+    world.ring.pace.rewrite = 1000;
+    world.steps(1000)?;
+    world.fall_behind(roles)?;
+    world.black_out(&roles.all(), None);
+    world.ring.nodes[roles.leader].disk = Disk::default();
+    world.recovers(None)
+}
+
+/// One holder returns with an old copy of its volume, and the other returns late.
+fn old_volume(world: &mut World, roles: Roles) -> Result<(), String> {
+    let pairs = [[roles.ahead, roles.leader], [roles.leader, roles.ahead]];
+    let [old, late] = world.random.choose(&pairs);
+    let snapshot = world.ring.snapshot_volume(old);
+    world.steps(6000)?;
+    world.fall_behind(roles)?;
+    world.black_out(&roles.all(), Some(late));
+    world.ring.nodes[old].disk = snapshot;
+    world.steps(45_000)?;
+    set_zone(world, RACKS[late], true);
+    world.recovers(None)
+}
+
+/// The field goes and comes back while the ring serves.
+fn switch(world: &mut World, _: Roles) -> Result<(), String> {
+    world.edit(|spec| spec.consistency.durability = None);
+    world.steps(1000)?;
+    world.settle()?;
+    let syncs = world.nodes().any(|it| it.syncs() || it.facts().is_durable);
+    check(!syncs, || "a store still syncs".to_owned())?;
+    let (pods, first) = (world.pod_uids(), world.ring.operations.len());
+    world.edit(|spec| spec.consistency.durability = Some(Durability::Disk));
+    let roles = world.cast()?;
+    let last = world.ring.operations.len();
+    world.steps(1000)?;
+    let failed = world.ring.operations[first..last]
+        .iter()
+        .find(|it| !it.is_acknowledged());
+    check(failed.is_none() && pods == world.pod_uids(), || {
+        format!("the switch has restarted a pod, or failed a request: {failed:?}")
+    })?;
+    world.outage(roles, roles.ahead)
+}
+
+impl World {
+    fn name_of(&self, node: usize) -> String {
+        self.ring.nodes[node].name.clone()
+    }
+
+    fn has_whole_files(&self, node: usize) -> bool {
+        let bookmark = self.ring.nodes[node].files(self.ring.now).bookmark();
+        bookmark.is_some_and(|it| it.is_whole())
+    }
+
+    fn leader_of_majority(&self) -> Option<usize> {
+        self.own().find(|node| {
+            let facts = self.ring.nodes[*node].facts();
+            facts.role == OrderRole::Leader && facts.majority
+        })
+    }
+
+    /// Waits until the promise holds, and gives the followers their roles.
+    fn cast(&mut self) -> Result<Roles, String> {
+        let holds = |it: &Self| {
+            it.all_ready()
+                && it.leader_of_majority().is_some()
+                && it.nodes().all(|it| it.facts().is_durable)
+        };
+        self.until("every replica syncs", SETTLES_MS, holds)?;
+        self.steps(2000)?;
+        self.until("every replica syncs", SETTLES_MS, holds)?;
+        let leader = self.leader_of_majority().ok_or("no leader")?;
+        let ahead = (leader + self.random.choose(&[1, 2])) % 3;
+        Ok(Roles {
+            leader,
+            ahead,
+            behind: 3 - leader - ahead,
+        })
+    }
+
+    fn fall_behind(&mut self, roles: Roles) -> Result<(), String> {
+        self.ring.isolate(roles.behind);
+        self.pause(400, 1500).map(drop)
+    }
+
+    fn outage(&mut self, roles: Roles, lost: usize) -> Result<(), String> {
+        self.fall_behind(roles)?;
+        self.black_out(&roles.all(), Some(lost));
+        self.recovers(Some(lost))
+    }
+
+    /// These machines lose their power, and some come back with a wrong clock. One zone may stay `away`.
+    fn black_out(&mut self, nodes: &[usize], away: Option<usize>) {
+        self.ring.break_blocked_connections();
+        for &node in nodes {
+            let pod = &self.ring.nodes[node];
+            let ballot = pod.disk.ballot.clone();
+            let synced = if pod.syncs() {
+                pod.files(self.ring.now)
+            } else {
+                pod.disk.files.clone()
+            };
+            self.ring.cut_power(node, synced);
+            // A torn ballot costs its volume, and the ring can spare only one.
+            if away.is_some() {
+                self.ring.nodes[node].disk.ballot = ballot;
+            }
+            self.remove_pod(&self.name_of(node));
+            if self.application.races.is_none() {
+                self.ring.nodes[node].clock_ms = self.random.choose(&[-7000, 0, 4000]);
+            }
+        }
+        if let Some(node) = away {
+            set_zone(self, RACKS[node], false);
+        }
+        self.ring.end_partitions();
+    }
+
+    /// A majority serves all acknowledged writes. Only then does the `lost` replica get a new volume.
+    fn recovers(&mut self, lost: Option<usize>) -> Result<(), String> {
+        // The last replies reach their clients first.
+        self.steps(100)?;
+        let before = self.now;
+        self.until("a majority is back", 90_000, |it| {
+            it.leader_of_majority().is_some()
+        })?;
+        let leader = &self.ring.nodes[self.leader_of_majority().ok_or("no leader")?];
+        if let Some(lack) = self.oracle.ledger.lack(leader, before) {
+            return Err(format!("{} leads and lacks {lack}", leader.name));
+        }
+        if let Some(node) = lost {
+            self.ring.nodes[node].disk = Disk::default();
+            set_zone(self, RACKS[node], true);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,69 @@
+//! `detach`: lets a following ring deliver its writes and close its links, and then takes it out of its home's spec.
+
+use anyhow::{Result, ensure};
+use dynomite_api::contract::HomeRole;
+use dynomite_api::crd::{ConditionType, condition};
+use serde_json::json;
+
+use super::links;
+use crate::arguments::{Consent, HomeRing, Waiting};
+use crate::output;
+use crate::progress::{self, Progress};
+use crate::ring::Ring;
+
+pub(super) async fn detach(
+    ring: &Ring,
+    from: &HomeRing,
+    consent: Consent,
+    waiting: Waiting,
+) -> Result<()> {
+    let home = &links::find(
+        ring,
+        &from.name,
+        from.namespace.as_deref(),
+        from.context.as_deref(),
+    )
+    .await?;
+    let (own, theirs) = (&ring.spec().datacenter, &home.spec().datacenter);
+    for (side, role) in [(ring, HomeRole::Following), (home, HomeRole::Home)] {
+        side.ensure_active()?;
+        let status = side.status().and_then(|it| it.home.as_ref());
+        ensure!(
+            status.is_some_and(|it| it.role == role && it.datacenter == *theirs),
+            "datacenter {own} does not follow {theirs}: detach a following ring, and name its home in --from"
+        );
+    }
+    let stake = format!(
+        "Datacenter {own} delivers its pending writes. Until it joins again, it refuses writes and quorum reads, answers DC_ONE reads with old data, and gets no writes of {theirs}."
+    );
+    output::confirm(&stake, consent.yes)?;
+    let changed = ring
+        .patch(json!({"spec": {"home": {"detached": true}}}))
+        .await?;
+    // The API server drops a field that the installed definition lacks.
+    ensure!(
+        changed["spec"]["home"]["detached"] == true,
+        "this operator cannot detach a ring: upgrade it and its definitions"
+    );
+    output::note(
+        "The home keeps its link until the writes are delivered. If this command ends earlier, run it again.",
+    );
+    progress::follow("the detachment", waiting, async || {
+        let now = ring.read_again().await?;
+        let level = now
+            .current_status()
+            .and_then(|it| condition(&it.conditions, ConditionType::DatacentersLevel));
+        if level.is_none_or(|it| it.reason != "Detached") {
+            let message = level.map_or("waiting for the operator", |it| &it.message);
+            return Ok(Progress::of(0, 1, message.to_owned()));
+        }
+        let mut remotes = home.read_again().await?.spec().remote_datacenters.clone();
+        remotes.retain(|it| it.name != *own);
+        home.patch(json!({"spec": {"remoteDatacenters": remotes}}))
+            .await?;
+        Ok(Progress::Done(format!(
+            "Datacenter {own} is detached. `kubectl dynomite join` lets it follow {theirs} again."
+        )))
+    })
+    .await
+}
