@@ -199,10 +199,17 @@ impl<'a> Scene<'a> {
 
     /// The name of the long list. It lies in the half that the first node gives away.
     fn long_list(&self) -> Result<String> {
+        self.key_in_tenth(4)
+    }
+
+    /// The name of a key in a tenth of the ring. The tenths count from the first node's token.
+    fn key_in_tenth(&self, wanted: u32) -> Result<String> {
         let first = self.group_of(FIRST_POD)?.0;
         let tenth = |key: &String| token_of(key.as_bytes()).0.wrapping_sub(first) / (u32::MAX / 10);
         let mut names = (0..1000).map(|number| format!("long:{number}"));
-        names.find(|key| tenth(key) == 4).context("no name fits")
+        names
+            .find(|key| tenth(key) == wanted)
+            .context("no name fits")
     }
 
     /// Runs `change` under both loads, and checks their answers and the stores.
@@ -307,6 +314,9 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-rescale")?;
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
+    // Under a rate limit, this key makes the second move to three nodes last until it is paused.
+    let ballast = scene.key_in_tenth(5)?;
+    scene.ask(&["SETRANGE", &ballast, "32000000", "x"])?;
 
     scene.ask(&["SUNIONSTORE", "canary-here", "canary-there"])?;
     scene.scale(2)?;
@@ -322,9 +332,15 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
         let owner = scene.owners()?.group_of(token_of(list.as_bytes()));
         assert_ne!(owner, scene.group_of(FIRST_POD)?, "the long list moves");
 
+        scene.set("maxBytesPerSecond", "2Mi")?;
         scene.scale(3)?;
         scene.wait("the first of two moves", |status| range_count(status) == 3)?;
         scene.set("paused", true)?;
+        scene.wait("the pause", |status| {
+            status["rescale"]["reason"] == "RescalePaused"
+        })?;
+        scene.ask(&["UNLINK", &ballast])?;
+        scene.set("maxBytesPerSecond", Value::Null)?;
         scene.back_up()?;
         let halfway = scene.owners()?;
         scene.set("paused", false)?;
