@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Namespace, TestCluster};
+use dynomite_e2e::TestCluster;
 use serde_json::{Value, json};
+
+use super::server::Server;
+use super::slips::narrowed;
 
 /// Two rings that use every field, with different values.
 const EXAMPLES: [&str; 2] = [
@@ -203,19 +206,13 @@ fn schema(cluster: &TestCluster) -> Result<Value> {
 
 #[test]
 fn every_field_has_two_values_that_are_accepted() -> Result<()> {
-    let cluster = super::cluster_with_definitions()?;
-    let namespace = Namespace::create(&cluster, "e2e-api-fields")?;
+    let server = Server::new("e2e-api-fields")?;
     let mut paths = BTreeSet::new();
-    leaves(&schema(&cluster)?, "spec", &mut paths);
+    leaves(&schema(&server.cluster)?, "spec", &mut paths);
     ensure!(paths.len() > 50, "the schema has {} leaves", paths.len());
     let examples = examples()?;
     for example in examples.iter().flatten() {
-        let refused = super::refusal(&cluster, &namespace.name, example)?;
-        ensure!(
-            refused.is_none(),
-            "refused: {}",
-            refused.unwrap_or_default()
-        );
+        server.try_create_strictly(example)??;
     }
     let [one, other] = [&examples[0], &examples[1]].map(|forms| found(forms, &paths));
     let mut wrong = Vec::new();
@@ -236,48 +233,27 @@ fn every_field_has_two_values_that_are_accepted() -> Result<()> {
 
 #[test]
 fn every_field_refuses_what_it_cannot_be() -> Result<()> {
-    let cluster = super::cluster_with_definitions()?;
-    let namespace = Namespace::create(&cluster, "e2e-api-impossible")?;
+    let server = Server::new("e2e-api-impossible")?;
     let mut paths = BTreeSet::new();
-    leaves(&schema(&cluster)?, "spec", &mut paths);
+    leaves(&schema(&server.cluster)?, "spec", &mut paths);
     let [forms, _] = examples()?;
-    let mut items = Vec::new();
-    let mut names = Vec::new();
-    for (path, (form, pointer, found)) in found(&forms, &paths) {
-        let mut document = form.clone();
-        let name = format!("impossible-{}", names.len());
-        document["metadata"]["name"] = json!(name);
-        let place = document.pointer_mut(&pointer);
-        *place.context("the pointer was made from the document")? = impossible(found[0]);
-        items.push(document);
-        names.push((name, path));
-    }
+    let found = found(&forms, &paths);
     ensure!(
-        names.len() == paths.len(),
+        found.len() == paths.len(),
         "not every field is in the example"
     );
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
-    // Test the server's validation, not kubectl's.
-    let args = ["apply", "--validate=false", "--dry-run=server"];
-    let args = [&args[..], &["-n", &namespace.name, "-f", "-"]].concat();
-    let output = cluster.try_kubectl(&args, Some(&list.to_string()))?;
-    let wrong: Vec<String> = names
-        .iter()
-        .filter_map(|(name, path)| {
-            let field = path
-                .rsplit('.')
-                .next()
-                .unwrap_or(path)
-                .trim_end_matches("[]");
-            let mut lines = output.stderr.lines();
-            let said = lines.find(|line| line.contains(&format!("\"{name}\"")));
-            match said {
-                None => Some(format!("{path}: nothing was said of it")),
-                Some(line) if line.contains(field) => None,
-                Some(line) => Some(format!("{path}: not named in: {line}")),
-            }
-        })
-        .collect();
+    let mut wrong = Vec::new();
+    for (path, (form, pointer, values)) in found {
+        let mut document = narrowed(form, &pointer);
+        let place = document.pointer_mut(&pointer);
+        *place.context("the pointer was made from the document")? = impossible(values[0]);
+        let field = path.rsplit('.').next().unwrap_or(&path);
+        match server.try_create(&document).context(path.clone())? {
+            Ok(_) => wrong.push(format!("{path}: was accepted")),
+            Err(said) if said.0.contains(field.trim_end_matches("[]")) => {}
+            Err(said) => wrong.push(format!("{path}: not named in: {said}")),
+        }
+    }
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     Ok(())
 }

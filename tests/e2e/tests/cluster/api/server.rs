@@ -127,6 +127,11 @@ impl Server {
         self.post(manifest, "?dryRun=All")
     }
 
+    /// Like [`Self::try_create`], but an unknown field is an error, as it is with kubectl.
+    pub fn try_create_strictly(&self, manifest: &Value) -> Result<Answer> {
+        self.post(manifest, "?dryRun=All&fieldValidation=Strict")
+    }
+
     /// Merges a patch into an object, or with `suffix` into its `/status`.
     pub fn patch(&self, object: &Value, suffix: &str, patch: &Value) -> Result<Answer> {
         let name = object["metadata"]["name"].as_str().context("a name")?;

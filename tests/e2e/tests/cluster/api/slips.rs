@@ -41,6 +41,43 @@ const FREE_TEXT: &[&str] = &[
     ".annotations",
 ];
 
+/// Large parts of a ring, each with the other parts that share a rule with it.
+const LARGE_PARTS: &[(&str, &[&str])] = &[
+    ("/spec/access", &[]),
+    ("/spec/backup", &["/spec/racks", "/spec/refresh"]),
+    ("/spec/bootstrap", &[]),
+    ("/spec/dynomite", &[]),
+    ("/spec/networkPolicy", &[]),
+    ("/spec/networkPolicy/clientsFrom", &[]),
+    ("/spec/networkPolicy/egress", &[]),
+    ("/spec/networkPolicy/monitoringFrom", &[]),
+    ("/spec/networkPolicy/peersFrom", &[]),
+    ("/spec/pod", &[]),
+    ("/spec/pod/affinity/nodeAffinity", &[]),
+    ("/spec/pod/affinity/podAffinity", &[]),
+    ("/spec/pod/affinity/podAntiAffinity", &[]),
+    ("/spec/service", &[]),
+    ("/spec/tls", &[]),
+];
+
+/// The manifest without the large parts that have no bearing on the field at `pointer`. The server
+/// would validate them again for each of a thousand slips.
+pub fn narrowed(manifest: &Value, pointer: &str) -> Value {
+    let mut manifest = manifest.clone();
+    for (part, related) in LARGE_PARTS {
+        if !related
+            .iter()
+            .chain([part])
+            .any(|it| pointer.starts_with(it))
+            && let Some((parent, name)) = part.rsplit_once('/')
+            && let Some(Value::Object(fields)) = manifest.pointer_mut(parent)
+        {
+            fields.remove(name);
+        }
+    }
+    manifest
+}
+
 /// A field in a valid manifest.
 pub struct Field {
     /// As in `spec.racks[].name`.
@@ -107,7 +144,7 @@ pub fn all_fields() -> Result<Vec<Field>> {
             let (manifest, pointer, values) = found
                 .remove(&path)
                 .with_context(|| format!("no {kind} of the tests has {path}"))?;
-            let (manifest, right) = (manifest.clone(), values[0].clone());
+            let (manifest, right) = (narrowed(manifest, &pointer), values[0].clone());
             all.push(Field {
                 path,
                 pointer,
