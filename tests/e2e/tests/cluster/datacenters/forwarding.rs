@@ -48,6 +48,29 @@ fn wait_level(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize
     )
 }
 
+/// Waits until all writes of a load through `ring` get from one node to the others. Each attempt
+/// has keys of its own, because a write that an earlier attempt has missed never arrives.
+fn wait_forwarded(ring: &TestRing, from: &str, to: &[&str], word: &str) -> Result<()> {
+    let mut attempt = 0;
+    wait_for(
+        &format!("{word} to reach {to:?}"),
+        REPLICATED_WITHIN,
+        || {
+            attempt += 1;
+            let word = format!("{word}-{attempt}");
+            write(ring, &word)?;
+            let there = keys(ring, from, &word)?;
+            for pod in to {
+                let here = keys(ring, pod, &word)?;
+                if here.is_empty() || here != there {
+                    return Ok(Err(format!("{pod} has {} of {}", here.len(), there.len())));
+                }
+            }
+            Ok(Ok(()))
+        },
+    )
+}
+
 #[test]
 fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     let (cluster, namespace) = prepare(NAMESPACE)?;
@@ -58,24 +81,13 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     let far = TestRing::manifest(&cluster, &namespace, far)?;
     near.wait_ready()?;
     far.wait_ready()?;
-    for target in near.rack_targets()? {
+    for target in [near.rack_targets()?, far.rack_targets()?].concat() {
         Load::wait_routed(&target)?;
     }
 
     // Until each has found the other, a write reaches its own datacenter only.
-    wait_for(
-        "the datacenters to find each other",
-        REPLICATED_WITHIN,
-        || {
-            write(&near, "hello")?;
-            Ok(if keys(&near, FAR, "hello")?.is_empty() {
-                Err("nothing has come over")
-            } else {
-                Ok(())
-            }
-            .map_err(str::to_owned))
-        },
-    )?;
+    wait_forwarded(&near, "near-dc1-a-0", &[FAR], "hello")?;
+    wait_forwarded(&far, FAR, &["near-dc1-a-0", "near-dc1-b-0"], "reply")?;
     for ring in [&near, &far] {
         let peers = ring.get()?["status"]["access"]["peerTls"].clone();
         anyhow::ensure!(
@@ -97,17 +109,7 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
         near.wait_ready()?;
     }
     far.wait_ready()?;
-    wait_for("writes to come over again", REPLICATED_WITHIN, || {
-        write(&near, "again")?;
-        let (there, here) = (
-            keys(&near, "near-dc1-a-0", "again")?,
-            keys(&near, FAR, "again")?,
-        );
-        Ok(holds(
-            there == here,
-            format!("{} of {}", here.len(), there.len()),
-        ))
-    })?;
+    wait_forwarded(&near, "near-dc1-a-0", &[FAR], "again")?;
 
     // A restarted store uses only its own datacenter's data, here its own volume. The
     // writes that it missed during the cut must not appear.
@@ -171,22 +173,7 @@ fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> 
     assert_ne!(before, after, "a new pod has a new address");
     let both = BTreeSet::from([after, other]);
     wait_followed(near, &both, "True")?;
-    wait_for(
-        "writes to reach both racks there",
-        REPLICATED_WITHIN,
-        || {
-            write(near, "followed")?;
-            let there = keys(near, "near-dc1-a-0", "followed")?;
-            let here = [
-                keys(near, FAR, "followed")?,
-                keys(near, "far-dc2-b-0", "followed")?,
-            ];
-            Ok(holds(
-                here.iter().all(|keys| *keys == there),
-                format!("{} keys, there {:?}", there.len(), here.map(|h| h.len())),
-            ))
-        },
-    )?;
+    wait_forwarded(near, "near-dc1-a-0", &[FAR, "far-dc2-b-0"], "followed")?;
 
     near.patch(&url("nobody"))?;
     wait_followed(near, &both, "False")?;

@@ -200,7 +200,10 @@ impl<'a> Region<'a> {
 }
 
 fn service(namespace: &Namespace, name: &str, port: u16) -> Result<String> {
-    let address =
-        namespace.kubectl(&["get", "service", name, "-o", "jsonpath={.spec.clusterIP}"])?;
+    let path = format!("/api/v1/namespaces/{}/services/{name}", namespace.name);
+    let service = TestCluster::from_env()?.read(&path)?;
+    let address = service["spec"]["clusterIP"]
+        .as_str()
+        .context("an address")?;
     Ok(format!("{address}:{port}"))
 }
