@@ -15,7 +15,7 @@ use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::{TestRing, prepare, wait_for};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to be in one order.
@@ -233,13 +233,26 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
     // An application's keys may all be on one token, so every token loses its leader.
     let leaders = wait_primaries(&ring, nodes, SETTLED_WITHIN)?;
     let uids = ring.pod_uids()?;
-    running.iter_mut().for_each(Running::resume);
-    thread::sleep(HEAD_START);
+    // The processes are looked up first, because that can take longer than an application works.
+    let mut victims = Vec::new();
     for leader in &leaders {
         // The whole node fails. An engine that saw its store die would fail the open scripts, because
         // one of them may be the cause.
-        harm::kill(&uids[leader], ENGINE)?;
-        harm::kill(&uids[leader], STORE)?;
+        for names in [ENGINE, STORE] {
+            let pids = harm::processes(&uids[leader], names)?;
+            ensure!(!pids.is_empty(), "{leader} has no process {names:?}");
+            victims.extend(pids);
+        }
+    }
+    running.iter_mut().for_each(Running::resume);
+    thread::sleep(HEAD_START);
+    for pid in victims {
+        let pid = Pid::from_raw(pid.try_into()?).context("a process id")?;
+        match kill_process(pid, Signal::KILL) {
+            // A store's child may have ended meanwhile.
+            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     for application in &mut running {
         if application.line("finished").is_some() {
