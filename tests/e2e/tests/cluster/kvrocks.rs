@@ -143,10 +143,18 @@ impl Scene<'_> {
     }
 
     fn roll(&self) -> Result<()> {
-        let pods = self.ring.pod_uids()?;
+        let mut pods = self.ring.pod_uids()?;
         self.ring
             .patch(&json!({"spec": {"store": {"settings": {"slowlog-max-len": 77}}}}))?;
-        for (pod, uid) in pods {
+        // The load adds to a pod's bytes, so the pods are measured in the order of the roll.
+        while !pods.is_empty() {
+            let (pod, uid) = wait_for("the next pod to go", SETTLED_WITHIN, || {
+                let now = self.ring.pod_uids()?;
+                let mut old = pods.clone().into_iter();
+                let gone = old.find(|(pod, uid)| now.get(pod) != Some(uid));
+                Ok(gone.ok_or_else(|| format!("{pods:?} stay")))
+            })?;
+            pods.remove(&pod);
             let percent = self.received_by_successor(&pod, uid)?;
             ensure!(percent < 5, "a clean restart took {percent} % of the data");
         }
