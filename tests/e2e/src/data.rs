@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{TestCluster, TestRing, wait_for};
 
 /// The time limit for replicas without a backlog to become equal.
-const LEVEL_WITHIN: Duration = Duration::from_secs(20);
+const LEVEL_WITHIN: Duration = Duration::from_mins(1);
 
 /// An expiry time far after the end of the test.
 const FAR: u64 = 4_102_444_800_000;

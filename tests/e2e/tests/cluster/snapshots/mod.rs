@@ -103,13 +103,13 @@ impl Fixture {
                 .unwrap_or_default()
         };
         ensure!(said.success, "{}\n{}", said.stderr, told());
-        wait_for("the pod to be gone", Duration::from_secs(30), || {
-            let pods = self.kubectl(&["get", "pods", "-o", "name"])?;
-            Ok(if pods.contains("scratch") {
-                Err(pods)
-            } else {
-                Ok(())
-            })
+        wait_for("the pod to be gone", DONE_WITHIN, || {
+            let pods = self
+                .cluster
+                .read(&format!("/api/v1/namespaces/{NAMESPACE}/pods"))?;
+            let mut pods = pods["items"].as_array().into_iter().flatten();
+            let is_there = pods.any(|pod| text(pod, "/metadata/name").contains("scratch"));
+            Ok(holds(!is_there, "a scratch pod is left"))
         })?;
         self.cluster.json(&["-n", NAMESPACE, "get", "dynb", name])
     }
@@ -236,19 +236,15 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
         "ring",
         "dynomite.io/backup=before-upgrade",
     ])?;
-    wait_for(
-        "the annotation to be taken off",
-        Duration::from_secs(20),
-        || {
-            let ring = ring.get()?;
-            let there = ring["metadata"]["annotations"]["dynomite.io/backup"].is_string();
-            Ok(if there {
-                Err("still there".to_owned())
-            } else {
-                Ok(())
-            })
-        },
-    )?;
+    wait_for("the annotation to be taken off", DONE_WITHIN, || {
+        let ring = ring.get()?;
+        let there = ring["metadata"]["annotations"]["dynomite.io/backup"].is_string();
+        Ok(if there {
+            Err("still there".to_owned())
+        } else {
+            Ok(())
+        })
+    })?;
     let made: Value = fixture.cluster.json(&["-n", NAMESPACE, "get", "dynb"])?;
     let names: Vec<&str> = made["items"]
         .as_array()
@@ -319,7 +315,7 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     let found = fixture.verified("harmed", "False")?;
     let reason = text(&found, "/status/verification/reason");
     ensure!(["Damaged", "DigestDiffers"].contains(&reason), "{found}");
-    wait_for("the ring to say so", Duration::from_secs(20), || {
+    wait_for("the ring to say so", DONE_WITHIN, || {
         let ring = ring.get()?;
         let all = ring["status"]["conditions"].as_array().cloned();
         let all = all.unwrap_or_default();
@@ -345,7 +341,7 @@ fn rest_status(fixture: &Fixture, pod: &str) -> Result<Value> {
 /// Waits until a node says that a process of it runs, or does not.
 fn wait_alive(fixture: &Fixture, pod: &str, process: &str, alive: bool) -> Result<()> {
     let what = format!("{process} of {pod} to be {alive}");
-    wait_for(&what, Duration::from_secs(30), || {
+    wait_for(&what, DONE_WITHIN, || {
         let status = rest_status(fixture, pod)?;
         Ok(holds(status["health"][process] == json!(alive), &status))
     })
@@ -356,7 +352,7 @@ fn wait_last_run(fixture: &Fixture, field: &str, object: &Value) -> Result<()> {
     let wanted = json!({"status": "completed", "time": object["status"]["completedAt"]});
     let what = format!("all nodes to report the {field} as {wanted}");
     let selector = "app.kubernetes.io/instance=ring,dynomite.io/rack";
-    wait_for(&what, Duration::from_secs(30), || {
+    wait_for(&what, DONE_WITHIN, || {
         let pods = fixture.kubectl(&["get", "pods", "-l", selector, "-o", "name"])?;
         ensure!(!pods.trim().is_empty(), "the ring has no pods");
         for pod in pods.lines() {
@@ -462,7 +458,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     let wish = format!("dynomite.io/restore={then}");
     fixture.kubectl(&["annotate", "dyn", "ring", &wish])?;
     let name = format!("ring.{}-0", then.to_lowercase().replace(['-', ':'], ""));
-    wait_for("the wish to be taken", Duration::from_secs(20), || {
+    wait_for("the wish to be taken", DONE_WITHIN, || {
         let asked = ring.get()?["metadata"]["annotations"]["dynomite.io/restore"].is_string();
         let made = fixture.kubectl(&["get", "dynr", "-o", "name"])?;
         Ok(holds(!asked && made.contains(&name), made))

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::holds;
-use dynomite_e2e::wait_for;
+use dynomite_e2e::{Load, holds, wait_for};
 use serde_json::{Value, json};
 
 use super::{Fixture, NAMESPACE, stores, text, whole};
@@ -75,6 +74,9 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
 
     // A cancelled backup leaves nothing behind, and neither does a backup that is
     // deleted with its resource.
+    let target = &ring.rack_targets()?[0];
+    // Without more data, even a limited backup could end between two polls.
+    Load::start_program("dynomite-history", &["bulk", target, "4"])?.output()?;
     backup["bandwidthLimit"] = "64Ki".into();
     fixture.ring("ring", &json!({"backup": backup}))?;
     let mut object = object;
