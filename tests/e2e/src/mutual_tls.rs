@@ -86,18 +86,8 @@ impl<'a> Person<'a> {
         let name = format!("{}-{secret}", ring.name);
         let files = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
         fs::create_dir_all(&files)?;
-        for file in ["ca.crt", "tls.crt", "tls.key"] {
-            let template = format!("go-template={{{{index .data {file:?} | base64decode}}}}");
-            let get = [
-                "get",
-                "secret",
-                &name,
-                "-n",
-                ring.namespace(),
-                "-o",
-                &template,
-            ];
-            fs::write(files.join(file), cluster.kubectl(&get)?)?;
+        for (file, content) in ring.secret(&name)? {
+            fs::write(files.join(file), content)?;
         }
         Ok(Self {
             cluster,

@@ -15,7 +15,7 @@ use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::mutual_tls::read_page;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, holds, wait_for,
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, holds, order, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -88,6 +88,8 @@ fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()
     scene.other.wait_ready()?;
     scene.wait_followed("Open")?;
     let (pods, anonymous) = (scene.ring.pod_uids()?, scene.secret("ring-app")?);
+    // The applications never retry, and the Service's rules follow the ring's status late.
+    Load::wait_routed(&Dial::by_secret(&anonymous).address)?;
 
     let close = || scene.under_load("closing", || scene.close());
     ensure!(
@@ -97,7 +99,7 @@ fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()
     ensure!(scene.ask_redis(&anonymous, "PING")?.starts_with('-'));
     ensure!(
         !scene.shows_data(&[8101, 8102, 8333, 8443], || scene
-            .warm_up_back_up_and_compare())?,
+            .warm_up_back_up_and_compare(policies_are_enforced))?,
         "a packet holds data in clear"
     );
     scene.connect_by_uri(clients)?;
@@ -190,9 +192,13 @@ impl Scene<'_> {
         self.wait_followed("AllClosed")
     }
 
-    fn warm_up_back_up_and_compare(&self) -> Result<()> {
+    fn warm_up_back_up_and_compare(&self, policies_are_enforced: bool) -> Result<()> {
         let (begin, uids) = (jiff::Timestamp::now(), self.ring.pod_uids()?);
         let report = |pod: &str| -> Result<Value> {
+            // A port-forward passes a policy, but starts two programs for each poll.
+            if !policies_are_enforced {
+                return order::report(self.cluster, &self.ring, pod);
+            }
             Ok(serde_json::from_str(&read_page(
                 self.cluster,
                 &self.ring,

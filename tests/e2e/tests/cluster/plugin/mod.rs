@@ -72,8 +72,10 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
     )?;
     output(PLUGIN.command("cli -- -x SET a{user:1}")?, Some("piped"))?;
     ensure!(PLUGIN.run("cli -- GET a{user:1}")?.trim() == "piped");
-    let binary = PLUGIN.json("key --hex 62696e617279ff")?;
-    ensure!(binary["verdict"] == "Agree", "{binary}");
+    wait_for("the last replica to have the key", LIMIT, || {
+        let binary = PLUGIN.json("key --hex 62696e617279ff")?;
+        Ok(holds(binary["verdict"] == "Agree", binary))
+    })?;
     ensure!(!PLUGIN.try_run("cli -- LPUSH user:1 v")?.success);
     for key in [KEY, "user:1", "user:2", "user:3", "a{user:1}"] {
         ensure!(

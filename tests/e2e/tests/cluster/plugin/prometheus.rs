@@ -2,6 +2,8 @@
 //! part: it turns each `PodMonitor` into targets, which are reached through the API server.
 
 use std::fs;
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +12,7 @@ use dynomite_e2e::operator::{NAMESPACE, RELEASE};
 use dynomite_e2e::{TestCluster, wait_for};
 use serde_json::{Value, json};
 
-use super::programs::{Background, LIMIT, artifact, curl, items, output, text};
+use super::programs::{Background, LIMIT, artifact, items, output, text};
 
 const VALUES: &str = "metrics:
   podMonitor: {enabled: true}
@@ -146,7 +148,16 @@ impl Prometheus {
             .replace("$ring", "ring")
             .replace("$__rate_interval", "1m");
         let url = format!("http://{}/api/v1/query", self.address);
-        Ok(curl(&[&url, "--data-urlencode", &format!("query={query}")])?["data"]["result"].take())
+        let url = reqwest::Url::parse_with_params(&url, [("query", &query)])?;
+        let (path, form) = (url.path(), url.query().unwrap_or_default());
+        // A test sends hundreds of queries, too many to start curl for each.
+        let mut stream = TcpStream::connect(&self.address)?;
+        stream.set_read_timeout(Some(LIMIT))?;
+        stream.write_all(format!("GET {path}?{form} HTTP/1.0\r\n\r\n").as_bytes())?;
+        let answer = io::read_to_string(stream)?;
+        ensure!(answer.split(' ').nth(1) == Some("200"), "{query}: {answer}");
+        let (_, body) = answer.split_once("\r\n\r\n").context("a body")?;
+        Ok(serde_json::from_str::<Value>(body)?["data"]["result"].take())
     }
 
     pub fn wait_result(&self, query: &str) -> Result<()> {
