@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::operator::NAMESPACE;
+use dynomite_e2e::ring::open_example;
 use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing};
 
 /// A pod's answer at `/metrics`.
@@ -45,7 +46,9 @@ fn metrics_pass_the_linter_and_are_documented() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-metrics")?;
-    let ring = TestRing::example(&cluster, &namespace, "memory-only.yaml")?;
+    // A second node in each rack would export the same metrics.
+    let manifest = open_example("memory-only.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest)?;
     ring.wait_ready()?;
     let mut pages = Vec::new();
     for pod in operator.pods()? {
