@@ -1,8 +1,10 @@
 //! The programs of stores. A test that finds no program prints why, and passes.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 /// The releases of Redis and Valkey that `DYNOMITE_STORES` names, with colons between the paths,
 /// or else those of this machine.
@@ -63,8 +65,16 @@ pub fn is_redis_6(program: &Path) -> bool {
 
 /// Whether the version of a Redis or Valkey begins with these numbers.
 pub fn is_release(program: &Path, numbers: &str) -> bool {
-    let version = Command::new(program).arg("--version").output().unwrap();
-    String::from_utf8_lossy(&version.stdout).contains(&format!(" v={numbers}."))
+    /// Each start of a store asks for its release, and would otherwise cost two processes.
+    static VERSIONS: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let known = VERSIONS.lock().unwrap().get(program).cloned();
+    let version = known.unwrap_or_else(|| {
+        let output = Command::new(program).arg("--version").output().unwrap();
+        let mut versions = VERSIONS.lock().unwrap();
+        versions.insert(program.to_owned(), output.stdout.clone());
+        output.stdout
+    });
+    String::from_utf8_lossy(&version).contains(&format!(" v={numbers}."))
 }
 
 /// The stores of two series such as `8.1`, among [`all`] and `DYNOMITE_OLDER_STORE`.

@@ -18,8 +18,9 @@ mod view;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-use dynomite_protocol::store::{Info, Vendor};
+use dynomite_protocol::store::{Info, Release, Vendor};
 use dynomite_rig::{Dir, Store, stores};
 
 pub(crate) use self::budget::seeds;
@@ -37,19 +38,18 @@ const DISTURBANCES: [Disturbance; 5] = [Takeover, Snapshot, Expiry, Restart, Lag
 
 /// The stores of this vendor, from this release on.
 pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
-    let mut programs = stores::all();
-    programs.retain(|program| {
-        let dir = Dir::fresh();
-        let info = Store::start(program, &dir, "bare")
-            .client()
-            .ask(&["INFO"])
-            .text();
-        Info::parse(&info)
-            .release()
-            .unwrap()
-            .is_at_least(vendor, series)
+    static RELEASES: LazyLock<Vec<(Release, PathBuf)>> = LazyLock::new(|| {
+        let with_release = |program: PathBuf| {
+            let dir = Dir::fresh();
+            let info = Store::start(&program, &dir, "bare").client().ask(&["INFO"]);
+            (Info::parse(&info.text()).release().unwrap(), program)
+        };
+        stores::all().into_iter().map(with_release).collect()
     });
-    programs
+    let found = RELEASES
+        .iter()
+        .filter(|it| it.0.is_at_least(vendor, series));
+    found.map(|(_, program)| program.clone()).collect()
 }
 
 /// The seed alone decides a round, so a failed round can be run again by itself.
