@@ -6,7 +6,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use dynomite_rig::{
-    REPLICA_BUFFER, Reply, Ring, Shape, StopOnDrop, alone, eventually, stores, usage,
+    Connection, REPLICA_BUFFER, Reply, Ring, Shape, StopOnDrop, alone, digest, eventually, stores,
+    usage,
 };
 use rustix::process::Signal;
 
@@ -53,6 +54,16 @@ pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Dur
 
 /// After `work`, no replica needs a copy, and the stores are equal.
 fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
+    harmlessly_by(ring, what, digest::of_store, work);
+}
+
+/// The same, with another digest of a store.
+fn harmlessly_by(
+    ring: &Ring,
+    what: &str,
+    digest: fn(&mut Connection) -> String,
+    work: impl FnOnce(),
+) {
     let start = Instant::now();
     let longest = beside_counters(ring, &ring.racks(), work);
     println!(
@@ -60,7 +71,15 @@ fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
         start.elapsed()
     );
     ring.wait_until_level();
-    ring.wait_until_equal();
+    ring.wait_until_equal_by(&[], digest);
+}
+
+/// The digest of a large key costs more than most cases, and no case writes to `original`.
+fn without_original(store: &mut Connection) -> String {
+    let mut keys = store.ask(&["KEYS", "*"]).texts();
+    keys.retain(|it| it != "original");
+    keys.sort();
+    format!("{keys:?} {:?}", digest::of_keys(store, &keys))
 }
 
 /// How many stores have executed a slow command for an engine, and not as a replica, since the
@@ -101,9 +120,9 @@ fn no_command_on_a_large_key_harms_the_ring() {
     for repertoire in &REPERTOIRES {
         let size = 100_000 * if is_long() { 1 + below(10) } else { 1 };
         // There is room for the keys of a case, and little more.
-        ring.client(0).ask(&["DEL", "original", "a", "b"]).text();
+        ring.client(0).ask(&["DEL", "original"]).text();
         ring.configure_stores("maxmemory", &((16 << 20) + 400 * size).to_string());
-        harmlessly(&ring, &format!("{size} elements"), || {
+        harmlessly_by(&ring, &format!("{size} elements"), without_original, || {
             repertoire.fill(&mut ring.client(0), size);
         });
         for (at, case) in repertoire.cases().enumerate() {
@@ -111,7 +130,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
                 continue;
             }
             let mut client = ring.client(below(3));
-            harmlessly(&ring, case, || {
+            harmlessly_by(&ring, case, without_original, || {
                 repertoire::prepare(&mut client);
                 ring.ask_stores(&["SLOWLOG", "RESET"]);
                 for request in case.split(", ") {
@@ -128,6 +147,10 @@ fn no_command_on_a_large_key_harms_the_ring() {
                 }
             });
         }
+        // This compares `original`, once for all its cases.
+        ring.client(0).ask(&["DEL", "a", "b"]).text();
+        ring.wait_until_level();
+        ring.wait_until_equal();
     }
     assert!(seen > 0, "the slow logs show no request");
     // A flush takes the counters too.
