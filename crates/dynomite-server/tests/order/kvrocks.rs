@@ -172,6 +172,7 @@ fn a_store_resumes_from_its_files_unless_it_has_crashed_as_a_leader() {
     let rack = ring.racks_without(leader)[0];
     run(&mut ring.client(rack), "FLUSHALL");
     write_each_type(&ring, rack, "", 2);
+    eventually("the ballot is saved", || ring.facts(rack).resumable);
     ring.restart(rack, &program, |volume| {
         let files = std::fs::read_dir(volume.join("db"))
             .unwrap()

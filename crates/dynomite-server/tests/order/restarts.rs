@@ -91,6 +91,7 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
             let rack = ring.racks_without(leader)[0];
             assert_eq!(ring.client(leader).ask(&["FLUSHALL"]), Reply::of("OK"));
             write(&ring, rack, 50);
+            eventually("the ballot is saved", || ring.facts(rack).resumable);
             wait_for_file(&ring, rack);
             ring.restart(rack, &program, |store| tear(store, lost));
             write(&ring, leader, 10);
