@@ -1,15 +1,18 @@
-//! Moves under a load.
+//! Moves under a load. The tests run alone, because an election ends a move.
 
 use std::thread;
 use std::time::Duration;
 
-use dynomite_rig::{BusyCollections, Load, NEW, OLD, fill_range, stores, tag_of, wait_for_range};
+use dynomite_rig::{
+    BusyCollections, Load, NEW, OLD, alone, fill_range, stores, tag_of, wait_for_range,
+};
 
 use super::start_groups;
 
 #[test]
 fn no_write_fails_during_a_move() {
     const KEYS: usize = 200;
+    let _alone = alone();
     let Some(store) = stores::first() else {
         return;
     };
@@ -25,6 +28,7 @@ fn no_write_fails_during_a_move() {
 
 #[test]
 fn busy_collections_keep_their_length() {
+    let _alone = alone();
     let Some(store) = stores::first() else {
         return;
     };
