@@ -248,7 +248,8 @@ fn a_damaged_or_deleted_node_copies_the_others_and_a_ring_without_data_asks() {
         return;
     };
     laptop.start(&any_port());
-    laptop.client(0).expect("SET kept 1", "+OK");
+    // Only the last node stays whole, so it must be among the nodes that have the write.
+    laptop.client(2).expect("SET kept 1", "+OK");
     assert!(laptop.signal(Signal::TERM));
     let data: Vec<_> = laptop
         .nodes()
