@@ -128,7 +128,6 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
             "spec": {
                 "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
                 "storage": {"medium": medium, "size": "64Mi"},
-                "recovery": {"waitSeconds": 10},
             },
         });
         TestRing::manifest(&place.cluster, &place.namespace, &ring.to_string())
@@ -157,6 +156,12 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     let off: Result<Vec<Off>> = harm::NODES.into_iter().map(Off::machine).collect();
     let mut off = off?;
     off.retain(|machine| machine.name() == host);
+    // The machines may start far apart. A short wait from the beginning would give the later one up too.
+    for ring in [&ring, &cache] {
+        let only_missing = format!("serves: {}-{rack}-0 may have the freshest data", ring.name);
+        ring.wait_status(&[&only_missing], 2 * BACK_WITHIN)?;
+        ring.patch(&json!({"spec": {"recovery": {"waitSeconds": 10}}}))?;
+    }
     for (ring, reason) in [(&ring, "FreshestServes"), (&cache, "BeganEmpty")] {
         let missing = format!("any longer: {}-{rack}-0", ring.name);
         wait_for("two racks to serve", BACK_WITHIN, || {
