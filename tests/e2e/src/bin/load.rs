@@ -93,7 +93,7 @@ enum Command {
     },
 }
 
-/// The polling interval of `probe`.
+/// The polling interval of `probe` and `read_back`.
 const PROBE_PERIOD: Duration = Duration::from_millis(100);
 
 fn main() -> Result<()> {
@@ -317,28 +317,41 @@ fn write_on(
 
 fn read_back(target: &str, keys: &[(String, u64)], tally: &mut Tally) -> Result<()> {
     let mut connection = once_routed(target, connect)?;
-    for (key, written) in keys {
+    let mut behind_since = None;
+    for batch in keys.chunks(usize::try_from(BATCH)?) {
+        let mut pipe = redis::pipe();
+        for (key, _) in batch {
+            pipe.cmd("GET").arg(key);
+        }
+        let is_behind = |found: &[Option<u64>]| {
+            let mut pairs = batch.iter().zip(found);
+            pairs.any(|((_, written), found)| *found < Some(*written))
+        };
         let begin = Instant::now();
-        let found: Option<u64> = loop {
-            match redis::cmd("GET").arg(key).query(&mut connection) {
+        let found = loop {
+            match pipe.query::<Vec<Option<u64>>>(&mut connection) {
+                // A read at DC_ONE may overtake the last writes. A target gets this time only once.
+                Ok(found)
+                    if is_behind(&found)
+                        && behind_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
                 Ok(found) => break found,
                 // A node that is being replaced closes its connections.
                 Err(_) if begin.elapsed() < PATIENCE => {
-                    thread::sleep(PAUSE);
                     connection = connect(target).unwrap_or(connection);
                 }
-                Err(error) => {
-                    return Err(error).with_context(|| format!("{key} through {target}"));
-                }
+                Err(error) => return Err(error).context(format!("reading through {target}")),
             }
+            thread::sleep(PROBE_PERIOD);
         };
-        if found.is_some_and(|found| found >= *written) {
-            tally.right += 1;
-        } else {
-            tally.lost += 1;
-            note(tally, || {
-                format!("{key} is {found:?} through {target}, {written} was acknowledged")
-            });
+        for ((key, written), found) in batch.iter().zip(found) {
+            if found >= Some(*written) {
+                tally.right += 1;
+            } else {
+                tally.lost += 1;
+                note(tally, || {
+                    format!("{key} is {found:?} through {target}, {written} was acknowledged")
+                });
+            }
         }
     }
     Ok(())
