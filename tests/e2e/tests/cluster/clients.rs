@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE};
-use dynomite_e2e::{Load, TestCluster, TestRing, data, prepare};
+use dynomite_e2e::ring::READY_WITHIN;
+use dynomite_e2e::{Load, TestCluster, TestRing, data, prepare, wait_for};
 
 /// A pod that stays, with Redis' own programs in it.
 fn client_pod(image: &str) -> String {
@@ -55,8 +56,12 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
         all.extend(args);
         cluster.kubectl(&all)
     };
-    redis_cli(&service, &client)?;
-    redis_cli_pipe(&cluster, &namespace.name, &service)?;
+    // The rules of a Service follow its endpoints a moment later.
+    wait_for("the Service to take connections", READY_WITHIN, || {
+        client(&["redis-cli", "-h", &service, "-p", "8102", "PING"]).map(Ok)
+    })?;
+    redis_cli(&cluster, &ring)?;
+    redis_cli_pipe(&cluster, &ring)?;
     redis_benchmark(&service, &client).with_context(|| {
         let pods = ring.pod_uids().unwrap_or_default().into_keys();
         pods.map(|pod| ring.logs(&pod)).collect::<String>()
@@ -67,7 +72,21 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
     readme_example_leaves_a_stopped_node(&ring, &python)
 }
 
-fn redis_cli(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) -> Result<()> {
+/// Gives a text to redis-cli in the client's pod, and returns what it prints.
+fn feed_redis_cli(
+    cluster: &TestCluster,
+    ring: &TestRing,
+    flags: &[&str],
+    text: &str,
+) -> Result<String> {
+    let exec = ["exec", "-i", "client", "-n", ring.namespace(), "--"];
+    let cli = ["redis-cli", "-h", &ring.name, "-p", "8102"];
+    let output = cluster.try_kubectl(&[&exec[..], &cli, flags].concat(), Some(text))?;
+    ensure!(output.success, "{}", output.stderr);
+    Ok(output.stdout)
+}
+
+fn redis_cli(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let rows: &[(&[&str], &str)] = &[
         (&["PING"], "PONG"),
         (&["SET", "greeting", "hello"], "OK"),
@@ -88,20 +107,22 @@ fn redis_cli(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) -> Resul
         (&["NOSUCHCOMMAND"], "unknown command"),
         (&["FLUSHALL"], "ERR"),
     ];
+    // The commands share a connection, because another one may reach a rack that lacks the last write.
+    let text: String = rows.iter().map(|row| row.0.join(" ") + "\n").collect();
+    let said = feed_redis_cli(cluster, ring, &[], &text)?;
+    let mut lines = said.lines().filter(|line| !line.is_empty());
     for (command, wanted) in rows {
-        let mut args = vec!["redis-cli", "-h", service, "-p", "8102"];
-        args.extend(*command);
-        let said = client(&args)?;
+        let answer: Vec<_> = lines.by_ref().take(wanted.lines().count()).collect();
         assert!(
-            said.trim().contains(wanted),
-            "{command:?}: {said:?} instead of {wanted:?}"
+            answer.join("\n").contains(wanted),
+            "{command:?}: {answer:?} instead of {wanted:?}"
         );
     }
     Ok(())
 }
 
 /// `redis-cli --pipe` loads commands like those that `dynomite-sidecar export` writes.
-fn redis_cli_pipe(cluster: &TestCluster, namespace: &str, service: &str) -> Result<()> {
+fn redis_cli_pipe(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     const KEYS: usize = 500;
     let mut commands = vec!["SELECT 0".to_owned()];
     for key in 0..KEYS {
@@ -122,23 +143,17 @@ fn redis_cli_pipe(cluster: &TestCluster, namespace: &str, service: &str) -> Resu
             write!(file, "${}\r\n{word}\r\n", word.len())?;
         }
     }
-    let cli = ["redis-cli", "-h", service, "-p", "8102"];
-    let into = |more: &[&str], text: &str| -> Result<String> {
-        let mut args = vec!["exec", "-i", "client", "-n", namespace, "--"];
-        args.extend(cli.iter().chain(more));
-        let output = cluster.try_kubectl(&args, Some(text))?;
-        ensure!(output.success, "{}", output.stderr);
-        Ok(output.stdout)
-    };
-    let said = into(&["--pipe"], &file)?;
+    let said = feed_redis_cli(cluster, ring, &["--pipe"], &file)?;
     let wanted = format!("errors: 0, replies: {}", commands.len());
     ensure!(said.contains(&wanted), "{said}");
     let last = KEYS - 1;
+    // At DC_ONE, the answers do not wait for the other racks.
+    data::level_of(ring, &format!("moved:*{last}"))?;
     let asked = format!(
         "GET moved:{last}\nLRANGE moved:list:{last} 0 -1\nSCARD moved:set:{last}\n\
          HGET moved:hash:{last} f\nZSCORE moved:sorted:{last} a\nPEXPIRETIME moved:{last}\n"
     );
-    let said = into(&[], &asked)?;
+    let said = feed_redis_cli(cluster, ring, &[], &asked)?;
     let wanted = format!("{last}\na\nb\nc\n2\n{last}\n1.5\n4102444800000");
     ensure!(said.trim() == wanted, "{said}");
     Ok(())
@@ -302,14 +317,13 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
 /// Closes the ring as the examples do, and returns a folder with its Secret for applications.
 fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
     ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
-    ring.wait_status(&["AllClosed"], dynomite_e2e::ring::READY_WITHIN)?;
-    let (cluster, name) = (TestCluster::from_env()?, format!("{}-app", ring.name));
+    ring.wait_status(&["AllClosed"], READY_WITHIN)?;
+    let name = format!("{}-app", ring.name);
     let folder = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     std::fs::create_dir_all(&folder)?;
+    let secret = ring.secret(&name)?;
     for entry in ["uri", "ca.crt"] {
-        let template = format!("-o=go-template={{{{index .data {entry:?} | base64decode}}}}");
-        let text = cluster.kubectl(&["get", "secret", &name, "-n", ring.namespace(), &template])?;
-        std::fs::write(format!("{folder}/{entry}"), text)?;
+        std::fs::write(format!("{folder}/{entry}"), &secret[entry])?;
     }
     Ok(folder)
 }

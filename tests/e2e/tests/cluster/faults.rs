@@ -479,9 +479,10 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
         ];
         // Its two nodes are of different tokens: the budgets let them go together.
         fixture.cluster.kubectl(&drain)?;
-        let names = ring.endpoints(&ring.name)?;
-        let left = names.iter().any(|name| name.contains("dc1-c"));
-        assert!(!left && names.len() == 4, "{}", ring.describe());
+        for pod in ["ring-dc1-c-0", "ring-dc1-c-1"] {
+            ring.wait_endpoint(pod, false, NOTICED_WITHIN)?;
+        }
+        assert_eq!(ring.endpoints(&ring.name)?.len(), 4, "{}", ring.describe());
         assert_eq!(ring.condition("Available")?.0, "True");
         for target in &ring.rack_targets()?[..2] {
             Load::verify(target, KEYS)?;

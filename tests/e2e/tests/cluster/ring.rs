@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_e2e::canary;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
+use dynomite_e2e::ring::READY_WITHIN;
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
 
@@ -26,6 +27,7 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
 
     check_tokens(&ring)?;
     check_data(&ring)?;
+    ring.wait_settled(6, READY_WITHIN)?;
     check_words(&cluster, &ring)?;
     check_differences(&cluster, &ring)?;
     check_tokens_survive(&cluster, &operator, &ring)?;
@@ -41,7 +43,9 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
         ring.patch(&json!({"spec": {"compare": spec}}))
     };
     let was_ordered = ring.condition("OneOrder")?.1 != "EngineUnaware";
-    ring.patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
+    // Repairs end in the same change, so the nodes know that before any key differs.
+    let spec = json!({"consistency": {"order": "Classical"}, "compare": {"repair": false}});
+    ring.patch(&json!({"spec": spec}))?;
     wait_primaries(ring, uids.len(), Duration::from_mins(1))?;
     compare(false)?;
     let racks = ["dc1-a", "dc1-b", "dc1-c"];
@@ -82,16 +86,10 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let metrics = cluster.kubectl(&["get", "--raw", &path])?;
     let repaired = "dynomite_compare_keys_repaired_total 1";
     ensure!(metrics.lines().any(|line| line == repaired), "{metrics}");
-    let told = [
-        "get",
-        "events",
-        "-n",
-        ring.namespace(),
-        "--field-selector",
-        "reason=KeysRepaired",
-    ];
-    let events = cluster.kubectl(&told)?;
-    ensure!(events.contains("2 of "), "no Event tells of it: {events}");
+    wait_for("an Event about the repair", limit, || {
+        let events = ring.events("KeysRepaired")?.concat();
+        Ok(holds(events.contains("2 of "), events))
+    })?;
     canary::check(cluster, ring.namespace(), &[])?;
     ring.patch(&json!({"spec": {"compare": null, "consistency": {"order": null}}}))?;
     if was_ordered {
@@ -129,6 +127,14 @@ fn check_data(ring: &TestRing) -> Result<()> {
     let keys = KEYS.to_string();
     let written = Load::run(&["fill", "--target", &targets[0], "--keys", &keys])?;
     assert_eq!(written.acknowledged, KEYS);
+    // A quorum does not wait for the third rack, whose reads are local.
+    wait_for("every rack to have the keys", READY_WITHIN, || {
+        let mut copies = 0;
+        for pod in ring.pod_uids()?.keys() {
+            copies += ring.redis_cli(pod, &["DBSIZE"])?.parse::<u64>()?;
+        }
+        Ok(holds(copies >= 3 * KEYS, copies))
+    })?;
     for target in &targets {
         let read = Load::run(&["verify", "--target", target, "--keys", &keys])?;
         assert_eq!(
@@ -189,7 +195,7 @@ fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestR
     }
     assert!(ring.tokens()?.is_empty(), "the status is wiped");
     operator.scale(1)?;
-    ring.wait_settled(6, Duration::from_mins(1))?;
+    ring.wait_settled(6, READY_WITHIN)?;
     assert_eq!(ring.tokens()?, before);
     for (name, uid) in ring.pod_uids()? {
         let same = pods.get(&name) == Some(&uid);
