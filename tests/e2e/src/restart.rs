@@ -28,14 +28,14 @@ impl Restart {
         limit: Duration,
     ) -> Result<Self> {
         wait_for(&format!("{pod} to serve again"), limit, || {
-            let log = cluster.kubectl(&[
-                "logs",
-                pod,
-                "-n",
-                ring.namespace(),
-                "--all-containers",
-                "--timestamps",
-            ])?;
+            let mut log = String::new();
+            for container in ["store", "sidecar"] {
+                let path = format!(
+                    "/api/v1/namespaces/{}/pods/{pod}/log?container={container}&timestamps=true",
+                    ring.namespace()
+                );
+                log += &cluster.kubectl(&["get", "--raw", &path])?;
+            }
             let first = |words: &str, after: Timestamp| {
                 let lines = log
                     .lines()

@@ -63,16 +63,16 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
             "--type=merge",
             edit,
         ])?;
-        let secrets = |verb| {
-            namespace.kubectl(&[verb, "secret", "ring-ca", "ring-node-tls", "ring-admin-tls"])
-        };
-        secrets("delete")?;
-        wait_for("the Secrets to be made again", WITHIN, || {
-            secrets("get").map(Ok)
-        })?;
+        let secrets = ["ring-ca", "ring-node-tls", "ring-admin-tls"];
+        namespace.kubectl(&[&["delete", "secret"], &secrets[..]].concat())?;
+        for name in secrets {
+            wait_for("the Secrets to be made again", WITHIN, || {
+                ring.secret(name).map(Ok)
+            })?;
+        }
         wait_for("the foreign field to leave the status", WITHIN, || {
-            let left = namespace.kubectl(&["get", "dyn/ring", "-o=jsonpath={.status.refresh}"])?;
-            Ok(holds(left.trim().is_empty(), left))
+            let left = ring.get()?["status"]["refresh"].take();
+            Ok(holds(left.is_null(), left))
         })?;
         is_whole_without(ring, &alarms)?;
         ensure!(ring.pod_uids()? == pods, "a pod was replaced");

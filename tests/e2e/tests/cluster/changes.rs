@@ -113,11 +113,13 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
             .context("a number")
     };
     for pod in before.keys() {
-        let path =
-            "jsonpath={.status.containerStatuses[?(@.name=='store')].resources.limits.memory}";
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}");
         wait_for("the kubelet to grant the memory", ROLLED_WITHIN, || {
-            let limit = fixture.kubectl(&["get", "pod", pod, "-o", path])?;
-            Ok(if limit == "320Mi" { Ok(()) } else { Err(limit) })
+            let all = fixture.cluster.read(&path)?["status"]["containerStatuses"].take();
+            let mut all = all.as_array().into_iter().flatten();
+            let store = all.find(|it| it["name"] == "store").context("a store")?;
+            let limit = &store["resources"]["limits"]["memory"];
+            Ok(holds(limit == "320Mi", limit))
         })
         .map_err(|error| error.context(ring.describe()))?;
         wait_for("the store to use it", REPAIRED_WITHIN, || {

@@ -51,6 +51,12 @@ impl World {
         self.namespace.kubectl(args)
     }
 
+    fn read(&self, path: &str) -> Result<Value> {
+        let namespace = &self.namespace.name;
+        self.cluster
+            .read(&format!("/api/v1/namespaces/{namespace}/{path}"))
+    }
+
     fn apply(&self, object: &Value) -> Result<()> {
         self.cluster
             .apply(&self.namespace.name, &object.to_string())?;
@@ -64,9 +70,9 @@ impl World {
     /// Waits until an Event with this reason has these words.
     fn wait_event(&self, reason: &str, words: &[&str]) -> Result<()> {
         wait_for(&format!("an Event {reason}"), TOLD_WITHIN, || {
-            let field = format!("reason={reason}");
-            let said =
-                self.kubectl(&["get", "events", "--field-selector", &field, "-o", "json"])?;
+            let said = self
+                .read(&format!("events?fieldSelector=reason%3D{reason}"))?
+                .to_string();
             let told = words.iter().all(|word| said.contains(word));
             Ok(if told { Ok(()) } else { Err(said) })
         })
@@ -217,11 +223,6 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
     ring.wait_settled(1, CHANGED_WITHIN)
 }
 
-fn memory_of(world: &World) -> Result<String> {
-    let path = "jsonpath={.spec.containers[0].resources.limits.memory} {.spec.containers[0].resources.requests.memory}";
-    world.kubectl(&["get", "pod", POD, "-o", path])
-}
-
 #[test]
 fn writes_of_other_tools_are_kept() -> Result<()> {
     let world = World::new("e2e-others")?;
@@ -241,8 +242,10 @@ fn writes_of_other_tools_are_kept() -> Result<()> {
     for amount in ["200Mi", "180Mi"] {
         ring.patch(&json!({"spec": {"store": {"resources": {"limits": {"memory": amount}}}}}))?;
         wait_for("the pod to have the memory", CHANGED_WITHIN, || {
-            let has = memory_of(&world)?;
-            Ok(holds(has == format!("{amount} {amount}"), has))
+            let pod = world.read(&format!("pods/{POD}"))?;
+            let has = &pod["spec"]["containers"][0]["resources"];
+            let is_set = has["limits"]["memory"] == amount && has["requests"]["memory"] == amount;
+            Ok(holds(is_set, has))
         })
         .map_err(|error| error.context(ring.describe()))?;
         ring.wait_settled(1, CHANGED_WITHIN)?;
@@ -285,7 +288,7 @@ fn a_size_that_was_mistyped_is_taken_back_and_a_local_store_reaches_the_pods() -
         &json!({"spec": {"backup": {"stores": [{"name": "l", "local": {"claimName": "bk"}}]}}}),
     )?;
     wait_for("the pod to have the volume", CHANGED_WITHIN, || {
-        let volumes = world.kubectl(&["get", "pod", POD, "-o", "jsonpath={.spec.volumes}"])?;
+        let volumes = world.read(&format!("pods/{POD}"))?["spec"]["volumes"].to_string();
         let now = ring.pod_uids()?;
         Ok(holds(volumes.contains("\"bk\"") && now != before, volumes))
     })
