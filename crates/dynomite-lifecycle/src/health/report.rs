@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::View;
 use crate::effect::Why;
 use crate::process::{Process, complains};
-use crate::proof::unused_grant;
+use crate::proof::{Opening, unused_grant};
 use crate::reason;
 use crate::rescale::Rescale;
 use crate::state::State;
@@ -90,7 +90,7 @@ impl View<'_> {
                 let message = "the proof is being written to disk".to_owned();
                 (self.opening_phase(), (reason::RECORDING, message), None)
             }
-            State::Opening(_) => (self.opening_phase(), self.opening_why(now), None),
+            State::Opening(it) => (self.opening_phase(), self.opening_why(it, now), None),
             State::Open(_) => self.open_phase(now),
             State::Held(_) => {
                 let why = self.check_ready(now).err().unwrap_or_default();
@@ -139,12 +139,19 @@ impl View<'_> {
         }
     }
 
-    fn opening_why(&self, now: Timestamp) -> Why {
+    fn opening_why(&self, opening: &Opening, now: Timestamp) -> Why {
         let cx = self.cx;
         for process in [&cx.store_process, &cx.engine_process] {
             if !process.is_up() {
                 return process.why_down();
             }
+        }
+        // The engine is on standby meanwhile, so its refusal of `PING` is no fault.
+        if opening.is_continuation() && cx.desired.is_durable() {
+            let message = "the engine goes on from the store's files. A former leader first waits for \
+                           another replica, which would notice an old copy of this volume. If no other \
+                           replica can return, replace one; that loses any writes which only it has";
+            return (reason::OPENING, message.to_owned());
         }
         if let Err(why) = cx.engine.health(now, &cx.desired.health()) {
             return (reason::ENGINE_UNRESPONSIVE, format!("the engine {why}"));

@@ -73,6 +73,10 @@ impl Opening {
         matches!(self.cause, OpeningCause::Copy { .. })
     }
 
+    pub(crate) fn is_continuation(&self) -> bool {
+        matches!(self.cause, OpeningCause::Continuation { .. })
+    }
+
     /// The next state of a node that is proven and not open yet.
     pub(crate) fn advance(
         &mut self,

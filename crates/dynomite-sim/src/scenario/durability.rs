@@ -1,8 +1,9 @@
-//! Power cuts in a durable ring. No loss is excused, and no person helps.
+//! Power cuts in a durable ring. No loss is excused, and a person helps only when two volumes are gone.
 
 use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::Durability;
 use dynomite_lifecycle::ProcessName;
+use dynomite_planner::Wait;
 
 use super::changes::set_zone;
 use super::{SETTLES_MS, Scenario};
@@ -78,11 +79,36 @@ pub fn seeds_of_durable_trouble(name: &str) -> impl Iterator<Item = u64> {
 /// Even seeds have unequal clocks, under which racing requests with lifetimes are not linearizable.
 pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
     world.application.races.take_if(|_| seed.is_multiple_of(2));
-    if scenario == Scenario::DurableTrouble {
-        one_trouble(world, seed)
-    } else {
-        every_step(world, seed)
+    match scenario {
+        Scenario::DurableTrouble => one_trouble(world, seed),
+        Scenario::DurableLoneLeader => lone_leader(world),
+        _ => every_step(world, seed),
     }
+}
+
+/// The leader's files have every write, but it must hear a replica before it serves them.
+fn lone_leader(world: &mut World) -> Result<(), String> {
+    world.edit(|spec| spec.recovery.wait_seconds = 10);
+    let roles = world.cast()?;
+    world.black_out(&roles.all(), Some(roles.ahead));
+    set_zone(world, RACKS[roles.behind], false);
+    world.until("a person is asked", SETTLES_MS, |it| {
+        let mut waits = it.operator.last.waits.iter();
+        waits.any(|it| matches!(it.wait, Wait::NoProvenReplica(_)))
+    })?;
+    world.accept_proposals();
+    // Every node passes through this state, so the message must last.
+    world.steps(20_000)?;
+    let outline = world.ring.nodes[roles.leader].outline();
+    let message = outline.map_or("", |it| &it.message);
+    check(message.contains("another replica"), || {
+        format!("the leader does not say what it waits for: {message}")
+    })?;
+    for node in [roles.ahead, roles.behind] {
+        world.ring.nodes[node].disk = Disk::default();
+        set_zone(world, RACKS[node], true);
+    }
+    world.recovers(None)
 }
 
 fn one_trouble(world: &mut World, seed: u64) -> Result<(), String> {

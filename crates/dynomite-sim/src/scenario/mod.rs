@@ -123,6 +123,8 @@ pub enum Scenario {
     DurablePowerCut,
     /// A durable ring has its last writes on a single volume, by a trouble that the seed names.
     DurableTrouble,
+    /// Only the leader's volume outlasts a power cut, and a person follows the manual.
+    DurableLoneLeader,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -175,6 +177,7 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("overlap", Scenario::Overlap),
     ("durable_power_cut", Scenario::DurablePowerCut),
     ("durable_trouble", Scenario::DurableTrouble),
+    ("durable_lone_leader", Scenario::DurableLoneLeader),
 ];
 
 impl Scenario {
@@ -187,7 +190,7 @@ impl Scenario {
     /// Every eighth seed runs with `durability: Disk`, unless the scenario contradicts that.
     fn is_durable(self, seed: u64) -> bool {
         match self {
-            Self::DurablePowerCut | Self::DurableTrouble => true,
+            Self::DurablePowerCut | Self::DurableTrouble | Self::DurableLoneLeader => true,
             Self::KillThings
             | Self::Roll
             | Self::CalmRoll
@@ -377,7 +380,7 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         | Scenario::RescaleOtherWork => {
             rescale::configure(scenario, seed, &mut chance, &mut config);
         }
-        Scenario::DurablePowerCut | Scenario::DurableTrouble => {
+        Scenario::DurablePowerCut | Scenario::DurableTrouble | Scenario::DurableLoneLeader => {
             (config.nodes, config.write_every, config.misses_writes) = (1, 2, true);
         }
         _ => {}
@@ -423,7 +426,7 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
         Scenario::RescaleStaleReads => rescale::stale_reads(world),
         Scenario::RescaleSecondThoughts => rescale::second_thoughts(world),
         Scenario::RescaleOtherWork => rescale::other_work(world),
-        Scenario::DurablePowerCut | Scenario::DurableTrouble => {
+        Scenario::DurablePowerCut | Scenario::DurableTrouble | Scenario::DurableLoneLeader => {
             durability::play(scenario, seed, world)
         }
         _ => unreachable!("{scenario:?} makes its own worlds"),

@@ -98,6 +98,11 @@ fn durable_trouble() {
     seeds(Scenario::DurableTrouble, 7);
 }
 
+#[test]
+fn durable_lone_leader() {
+    seeds(Scenario::DurableLoneLeader, 2);
+}
+
 /// A long run reaches these seeds in all scenarios.
 #[test]
 fn durable_rings_roll_change_their_size_and_move_their_home() {
