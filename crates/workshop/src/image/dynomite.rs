@@ -85,7 +85,7 @@ fn add_certificates(tree: &mut Tree) -> Result<()> {
 /// Packs the programs of the development build.
 pub fn build_quick(stage: &Stage) -> Result<()> {
     compile(&workspace::root(), &workspace::target(), stage)?;
-    let tree = development_tree(&workspace::target(), stage)?;
+    let tree = development_tree(&workspace::target())?;
     pack("dynomite-operator", OURS, tree, Compression::fast(), stage).map(drop)
 }
 
@@ -99,7 +99,7 @@ pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
     // In our own directory, its programs would replace those that tests run.
     let target = earlier_checkout(commit).join("target");
     compile(&check_out(commit, stage)?, &target, stage)?;
-    let tree = development_tree(&target, stage)?;
+    let tree = development_tree(&target)?;
     pack(
         "dynomite-earlier",
         EARLIER,
@@ -146,18 +146,11 @@ fn compile(source: &Path, target: &Path, stage: &Stage) -> Result<()> {
 }
 
 /// The image's files, from the development build in `target`.
-fn development_tree(target: &Path, stage: &Stage) -> Result<Tree> {
+fn development_tree(target: &Path) -> Result<Tree> {
     let scratch = target.join("images/quick");
-    fs::create_dir_all(&scratch)?;
     let mut tree = base();
     for (_, name) in BINARIES {
-        let built = target.join("debug").join(name);
-        let stripped = scratch.join(name);
-        process::run(
-            // Symbols are a large part of a binary.
-            Command::new("strip").arg("-o").arg(&stripped).arg(&built),
-            stage,
-        )?;
+        let stripped = elf::stripped(&target.join("debug").join(name), &scratch)?;
         // `.cargo/development-rustc` says why the engine is not static here.
         if name == "dynomite" {
             elf::add_libraries(&mut tree, &stripped)?;

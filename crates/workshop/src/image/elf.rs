@@ -68,6 +68,14 @@ fn number(content: &[u8], offset: usize, width: usize) -> Result<usize> {
     Ok(usize::try_from(value)?)
 }
 
+/// Copies a program into `directory` without its symbols, which every node would have to unpack.
+pub(super) fn stripped(program: &Path, directory: &Path) -> Result<PathBuf> {
+    std::fs::create_dir_all(directory)?;
+    let copy = directory.join(program.file_name().context("a program has a name")?);
+    process::read(Command::new("strip").arg("-o").arg(&copy).arg(program))?;
+    Ok(copy)
+}
+
 /// Fails unless `path` runs in an empty image.
 pub fn ensure_static(path: &Path) -> Result<()> {
     let content = filesystem::read(path)?;

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use super::{redis, store, unchanged};
+use super::{directory, elf, redis, store, unchanged};
 use crate::prebuilt::SEAWEEDFS;
 use crate::stage::Stage;
 
 /// Raise it when the recipe changes: kept archives are then packed again.
-const RECIPE: u32 = 3;
+const RECIPE: u32 = 4;
 
 /// The server itself, from the cache once it was fetched.
 pub fn program(stage: &Stage) -> Result<PathBuf> {
@@ -24,7 +24,7 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
         return Ok(());
     }
     let mut tree = redis::base("weed");
-    let server = program(stage)?;
+    let server = elf::stripped(&program(stage)?, &directory().join("seaweedfs"))?;
     tree.add_copy("usr/local/bin/weed", &server)?;
     redis::programs(stage)?.add_libraries(&mut tree, &server)?;
     let references = vec!["localhost/seaweedfs:dev".to_owned()];
