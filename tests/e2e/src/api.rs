@@ -71,6 +71,25 @@ impl Api {
     }
 }
 
+/// The path that these arguments of kubectl read, if they name one of our own resources or all of a kind.
+pub(crate) fn own_path(args: &[&str]) -> Option<String> {
+    let (["get", what @ .., "-n", namespace] | ["-n", namespace, "get", what @ ..]) = args else {
+        return None;
+    };
+    let kind = match *what.first()? {
+        "dyn" => "dynomiteclusters",
+        "dynb" => "dynomitebackups",
+        "dynr" => "dynomiterestores",
+        _ => return None,
+    };
+    let all = format!("/apis/dynomite.io/v1alpha1/namespaces/{namespace}/{kind}");
+    match what {
+        [_] => Some(all),
+        [_, name] if !name.starts_with('-') => Some(format!("{all}/{name}")),
+        _ => None,
+    }
+}
+
 /// Does what `kubectl get --raw` does; `None` where the kubeconfig holds no certificate.
 pub(crate) fn get(kubeconfig: &Path, path: &str) -> Option<Result<CommandOutput>> {
     static API: OnceLock<Option<Api>> = OnceLock::new();

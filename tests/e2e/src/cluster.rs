@@ -3,11 +3,12 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::api;
+use crate::{api, wait_for};
 
 /// The cluster, as `cargo xtask test` describes it in the environment.
 #[derive(Clone, Debug)]
@@ -78,29 +79,22 @@ impl TestCluster {
     /// Deletes pods and waits until they are gone. kubectl's own wait goes by name, and may wait for
     /// ever for the successor of a pod.
     fn delete_pods(&self, args: &[&str]) -> Result<String> {
-        const UIDS: &str =
-            r#"-o=jsonpath={range .items[*]}pod/{.metadata.name} {.metadata.uid}{"\n"}{end}"#;
         let namespace = args.windows(2).find(|pair| pair[0] == "-n");
-        let list = [&["get", "pods", UIDS], namespace.unwrap_or_default()].concat();
-        let before = self.kubectl(&list)?;
-        let deleted = self.kubectl(&[args, &["--wait=false", "-o=name"]].concat())?;
-        let is_deleted = |pod: &&str| {
-            deleted
-                .lines()
-                .any(|name| pod.split(' ').next() == Some(name))
+        let namespace = namespace.context("name the pods' namespace with -n")?[1];
+        let list = || -> Result<Vec<Value>> {
+            let mut pods = self.read(&format!("/api/v1/namespaces/{namespace}/pods"))?;
+            let pods = pods["items"].as_array_mut().into_iter().flatten();
+            Ok(pods.map(|pod| pod["metadata"].take()).collect())
         };
-        crate::wait_for(
-            "deleted pods to be gone",
-            std::time::Duration::from_mins(3),
-            || {
-                let now = self.kubectl(&list)?;
-                let left = before
-                    .lines()
-                    .filter(is_deleted)
-                    .find(|pod| now.contains(pod));
-                Ok(left.map_or(Ok(()), |pod| Err(pod.to_owned())))
-            },
-        )?;
+        let mut going = list()?;
+        let deleted = self.kubectl(&[args, &["--wait=false", "-o=name"]].concat())?;
+        let names = deleted.lines().filter_map(|it| it.strip_prefix("pod/"));
+        going.retain(|pod| names.clone().any(|name| pod["name"] == name));
+        wait_for("deleted pods to be gone", Duration::from_mins(3), || {
+            let mut left = list()?.into_iter();
+            let left = left.find(|pod| going.iter().any(|it| it["uid"] == pod["uid"]));
+            Ok(left.map_or(Ok(()), |pod| Err(pod["name"].to_string())))
+        })?;
         Ok(deleted)
     }
 
@@ -120,8 +114,12 @@ impl TestCluster {
         Ok(output.stdout)
     }
 
-    /// Runs kubectl with `-o json` and reads what it prints.
+    /// Runs kubectl with `-o json` and reads what it prints. Tests poll our own resources, so those
+    /// are read without kubectl.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
+        if let Some(path) = api::own_path(args) {
+            return self.read(&path);
+        }
         let mut args = args.to_vec();
         args.extend(["-o", "json"]);
         Ok(serde_json::from_str(&self.kubectl(&args)?)?)

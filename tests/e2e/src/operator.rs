@@ -129,7 +129,8 @@ impl Operator {
 
     /// The operator's Deployment, as `deployment/<name>`.
     pub fn deployment(&self) -> Result<String> {
-        let list = self.cluster.json(&["get", "deployment", "-n", NAMESPACE])?;
+        let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments");
+        let list = self.cluster.read(&path)?;
         let name = list["items"][0]["metadata"]["name"].as_str();
         Ok(format!(
             "deployment/{}",
