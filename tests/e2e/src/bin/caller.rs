@@ -54,10 +54,14 @@ fn main() -> Result<()> {
 
 fn ask(dial: &Dial, message: &str) -> String {
     let mut answer = Vec::new();
-    let asked = dial.connect(QUIET).and_then(|mut stream| {
-        stream.write_all(message.as_bytes())?;
-        Ok(stream.read_to_end(&mut answer)?)
-    });
+    // The server closes these connections, so a longer patience costs time only if the server stalls.
+    let closes = message.ends_with("QUIT\r\n") || message.contains("Connection: close");
+    let asked = dial
+        .connect(if closes { PATIENCE } else { QUIET })
+        .and_then(|mut stream| {
+            stream.write_all(message.as_bytes())?;
+            Ok(stream.read_to_end(&mut answer)?)
+        });
     match asked {
         Err(error) if answer.is_empty() => format!("no answer: {error:#}"),
         _ => String::from_utf8_lossy(&answer).into_owned(),

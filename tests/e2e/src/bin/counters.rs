@@ -52,7 +52,8 @@ fn main() -> Result<()> {
     let (mut seen, mut answered) = (Counters::default(), Instant::now());
     let (mut errors, mut count) = (0_u64, 0);
     let mut plain = plain_writes(&prefix, &target);
-    while !ended.load(Ordering::Relaxed) {
+    // The input may end at once, and the caller expects a write.
+    while seen.keys.is_empty() || !ended.load(Ordering::Relaxed) {
         let began = Instant::now();
         let keys: Vec<_> = (0..width)
             .map(|slot| format!("{prefix}:{errors}:{slot}"))

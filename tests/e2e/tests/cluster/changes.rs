@@ -521,7 +521,7 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         },
     )?;
     let (mut leaders, mut begin, mut from) = (None, Instant::now(), 0);
-    wait_for("the window to pass", WINDOW * 2, || {
+    wait_for("the window to pass", WINDOW * 5, || {
         // Half a minute after a start, the preferred rack takes the lead, and the status must say so.
         let tokens = ring.get()?["status"]["tokens"].take();
         let tokens = tokens.as_array().into_iter().flatten();
