@@ -1,6 +1,7 @@
 //! Merges the answers to the parts of a request.
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::memcached::MetaForm;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::cursor::Continuation;
@@ -22,6 +23,8 @@ pub(crate) enum Merge {
     Array(Vec<(u32, u32)>),
     /// The hits of memcached.
     Hits(Box<HitOrder>),
+    /// One part, for a meta command of memcached.
+    Meta(Box<MetaForm>),
     /// One list of all elements.
     Lists,
     /// The first non-null answer, starting at this index.
@@ -110,6 +113,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
 
         Merge::Page(continuation) => continuation.apply(answers)?,
         Merge::Hits(order) => order.merge(answers),
+        Merge::Meta(form) => form.answer(answers.first()?)?,
         Merge::Sum => {
             let numbers = answers.iter().map(|answer| reply::integer(answer));
             write::integer_reply(numbers.sum::<Option<i64>>()?)

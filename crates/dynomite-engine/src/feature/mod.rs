@@ -13,7 +13,7 @@
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
 //! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, or cache |
 //! | `wait` | clients that wait for replicas |
-//! | `client_list/`, `census`, `used_keys` | the clients of all nodes; reads that count against eviction in all racks and at the home |
+//! | `client_list/`, `census`, `used_keys`, `used_items` | the clients of all nodes; reads that count against eviction in all racks and at the home |
 
 mod blocking;
 mod census;
@@ -31,6 +31,7 @@ mod script;
 mod separable;
 mod tracking;
 mod transaction;
+mod used_items;
 mod used_keys;
 mod wait;
 
@@ -45,6 +46,7 @@ use self::pubsub::Topics;
 use self::script::Scripts;
 use self::tracking::Tracker;
 use self::transaction::{Transactions, exec_answer};
+use self::used_items::UsedItems;
 use self::used_keys::UsedKeys;
 use self::wait::Waits;
 use crate::answer::Merge;
@@ -67,6 +69,7 @@ pub(crate) struct Features {
     tracker: Tracker,
     client_lists: ClientLists,
     used_keys: UsedKeys,
+    used_items: UsedItems,
     separable: separable::Separable,
 }
 
@@ -81,6 +84,7 @@ impl Features {
             tracker: Tracker::new(store.clone()),
             client_lists: ClientLists::default(),
             used_keys: UsedKeys::new(store.clone()),
+            used_items: UsedItems::default(),
             separable: separable::Separable::default(),
         }
     }
@@ -142,6 +146,7 @@ impl Features {
             }
             Notice::Listen(..) | Notice::Sync(_) => self.topics.take_notice(cx, Some(peer), notice),
             Notice::Track(_) => self.tracker.take_notice(cx, Some(peer), notice),
+            Notice::Used(keys) if cx.settings.speaks_memcached() => used_items::touch(cx, &keys),
             Notice::Used(keys) => self.used_keys.touch(cx, &keys),
             Notice::UsedForHome(keys) => self.used_keys.send_home(cx, keys),
             Notice::ListClients(number) => {
@@ -242,6 +247,7 @@ impl Features {
         self.waits.tick(cx);
         self.topics.tick(cx);
         self.used_keys.tick(cx);
+        self.used_items.tick(cx);
         self.client_lists.tick(cx);
         self.begin_list_round(cx);
         self.tracker.tick(cx);

@@ -21,8 +21,10 @@ impl Features {
         let request = match request {
             AnyRequest::Resp(ref request) => request,
             AnyRequest::Memcached(request) => {
-                let command = cx.sessions.admit_memcached(id, request);
-                return command.map_or(RequestPlan::Later, |it| memcached::plan(cx, id, it));
+                let admitted = cx.sessions.admit_memcached(id, request);
+                return admitted.map_or(RequestPlan::Later, |it| {
+                    memcached::plan(cx, &mut self.used_items, id, it)
+                });
             }
         };
         if let Some(header) = header {
@@ -53,7 +55,9 @@ impl Features {
         match request {
             AnyRequest::Resp(request) if is_forwarded => self.plan_for_forward(cx, id, &request),
             AnyRequest::Resp(request) => self.plan_for_client(cx, id, &request),
-            AnyRequest::Memcached(request) => memcached::plan(cx, id, request.command),
+            AnyRequest::Memcached(request) => {
+                memcached::plan(cx, &mut self.used_items, id, request)
+            }
         }
     }
 }

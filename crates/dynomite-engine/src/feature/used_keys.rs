@@ -302,7 +302,7 @@ fn bytes_of(keys: &[Bytes]) -> u64 {
     keys.iter().map(|it| (it.len() + KEY_BYTES) as u64).sum()
 }
 
-fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>> {
+pub(super) fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>> {
     let mut groups: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
     for key in keys {
         if let Ok(segment) = cx.router().segment_of(&key) {
@@ -312,11 +312,11 @@ fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>>
     groups
 }
 
-fn keeps_up(link: &Link) -> bool {
+pub(super) fn keeps_up(link: &Link) -> bool {
     link.is_trusted() && link.backlog() < MAX_WAITING_BYTES
 }
 
-fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Bytes]) {
+pub(super) fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Bytes]) {
     let topology = cx.ring.topology();
     for (rack, &node) in topology.segment(segment).local.iter().enumerate() {
         if rack != topology.local_rack() && cx.links.get(node).is_some_and(keeps_up) {

@@ -48,6 +48,8 @@ pub(crate) enum Purpose {
         has_succeeded: bool,
     },
     Probe,
+    /// A read that only protects an item of memcached from eviction.
+    Use,
     /// The `INFO` that asks for the store's offset; the moment it is sent is a cut.
     Cut(CutId),
 }

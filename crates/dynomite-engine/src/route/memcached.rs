@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::memcached::{Change, words};
+use dynomite_protocol::memcached::{Change, Inspection, words};
 use dynomite_protocol::resp::write;
 use dynomite_protocol::store::Ability;
 use smallvec::smallvec;
@@ -35,8 +35,15 @@ impl Router<'_> {
 
     pub(crate) fn plan_gets(&self, id: SessionId, line: Bytes) -> JobOrAnswer {
         self.plan_retrieval(line, |line, segment| {
-            self.decided_part(id, &READ, Decision::of_gets(line), segment)
+            self.decided_part(id, &READ, Decision::of_read(line), segment)
         })
+    }
+
+    pub(crate) fn plan_inspection(&self, id: SessionId, inspection: Inspection) -> JobOrAnswer {
+        self.ring.check_known()?;
+        let segment = self.segment_of(&inspection.key)?;
+        let part = self.decided_part(id, &READ, Decision::of_read(inspection.line), segment);
+        Ok(JobPlan::new(&READ, vec![part], Merge::Only))
     }
 
     /// Splits a line by the segments of its keys, unless they all share one segment.

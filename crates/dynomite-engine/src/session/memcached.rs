@@ -26,8 +26,8 @@ pub(super) struct MemcachedSession {
 }
 
 impl Sessions {
-    /// Returns the command of the newest request if it may start now. Otherwise parks the client.
-    pub(crate) fn admit_memcached(&mut self, id: SessionId, request: Request) -> Option<Command> {
+    /// Returns the newest request if it may start now. Otherwise parks the client.
+    pub(crate) fn admit_memcached(&mut self, id: SessionId, request: Request) -> Option<Request> {
         let session = &mut self.by_id[id];
         if request.noreply {
             session.set_newest_muted(true);
@@ -39,7 +39,7 @@ impl Sessions {
             self.park_request(id, AnyRequest::Memcached(request), false);
             return None;
         }
-        Some(request.command)
+        Some(request)
     }
 }
 
@@ -52,6 +52,7 @@ impl MemcachedSession {
         let (key, is_write) = match command {
             Command::Get(line) => (digest(&line["get ".len()..line.len() - 2]), false),
             Command::Gets(line) => (digest(&line["gets ".len()..line.len() - 2]), false),
+            Command::Inspect(inspection) => (digest(&inspection.key), false),
             Command::Stats(_) => (ALL_KEYS, false),
             Command::Change(change) => (digest(&change.key), true),
             Command::GetAndTouch(changes) if changes.len() == 1 => (digest(&changes[0].key), true),

@@ -5,23 +5,23 @@
 //! and reaches a store only in its plainest spelling.
 
 use std::fmt::{Arguments, Write as _};
+use std::num::IntErrorKind;
 
 use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use super::{MAX_KEY, MAX_TOUCHED_KEYS, number, words};
+use super::{Inspection, MAX_TOUCHED_KEYS, MetaForm, is_key, meta, number, words};
 
 pub const TOO_LARGE: &str = "SERVER_ERROR object too large for cache\r\n";
 
 const UNKNOWN: &str = "ERROR\r\n";
-const BAD_LINE: &str = "CLIENT_ERROR bad command line format\r\n";
+pub(super) const BAD_LINE: &str = "CLIENT_ERROR bad command line format\r\n";
 const BAD_DELETE: &str = "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]\r\n";
 const BAD_DELTA: &str = "CLIENT_ERROR invalid numeric delta argument\r\n";
 const BAD_LIFETIME: &str = "CLIENT_ERROR invalid exptime argument\r\n";
 const MANY_KEYS: &str =
     "CLIENT_ERROR Dynomite: gat takes at most 256 keys: send several requests\r\n";
-const META: &str = "CLIENT_ERROR Dynomite: meta commands are not supported: \
-                    set the client to the classic text protocol\r\n";
+const DEBUGGING: &str = "CLIENT_ERROR Dynomite: me is not supported: use mg\r\n";
 const ADMINISTRATION: &str = "CLIENT_ERROR Dynomite: this command would reach only one store \
                               of the ring: change the settings of all stores instead\r\n";
 const OTHER_STATS: &str =
@@ -36,6 +36,8 @@ pub struct Request {
     pub command: Command,
     /// The client reads no answer, not even an error.
     pub noreply: bool,
+    /// Only a meta command has a form.
+    pub form: Option<Box<MetaForm>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub enum Command {
     Get(Bytes),
     /// The line of a `gets`.
     Gets(Bytes),
+    Inspect(Box<Inspection>),
     /// `gat` or `gats`, as one change for each key.
     GetAndTouch(Vec<Change>),
     Change(Box<Change>),
@@ -55,6 +58,8 @@ pub enum Command {
     Version,
     /// A request with a fixed answer, which is mostly an error.
     Answer(&'static str),
+    /// An error that names a part of the request.
+    Refusal(Bytes),
     /// The connection ends with this answer.
     Close(Bytes),
 }
@@ -82,7 +87,7 @@ pub enum ChangeKind {
 
 impl Change {
     /// `name` and `rest` stand before and after the key.
-    fn new(kind: ChangeKind, name: &[u8], key: &[u8], rest: Arguments<'_>) -> Self {
+    pub(super) fn new(kind: ChangeKind, name: &[u8], key: &[u8], rest: Arguments<'_>) -> Self {
         let mut line = BytesMut::with_capacity(key.len() + 64);
         for piece in [name, b" ", key] {
             line.extend_from_slice(piece);
@@ -127,6 +132,7 @@ impl From<Command> for Request {
         Self {
             command,
             noreply: false,
+            form: None,
         }
     }
 }
@@ -136,6 +142,7 @@ impl Command {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Get(line) | Self::Gets(line) => line.len(),
+            Self::Inspect(inspection) => inspection.line.len(),
             Self::GetAndTouch(changes) => changes.iter().map(|it| it.line.len()).sum(),
             Self::Change(change) => change.line.len() + change.data.len(),
             _ => 0,
@@ -152,6 +159,9 @@ pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
     let Some((&name, args)) = all.split_first() else {
         return (Command::Answer(UNKNOWN).into(), None);
     };
+    if let Some(verb) = meta::Verb::named(name) {
+        return meta::read(verb, args);
+    }
     let is_storage = matches!(
         name,
         b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas"
@@ -164,14 +174,18 @@ pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
     };
     let noreply = may_be_silent && matches!(args, [.., b"noreply"]);
     let args = &args[..args.len() - usize::from(noreply)];
-    let (command, length) = match name {
-        _ if is_storage => (storage(name, args), args.get(3)),
-        b"ms" => (Err(META), args.get(1)),
-        _ => (without_value(name, args), None),
+    let (command, length) = if is_storage {
+        (storage(name, args), args.get(3))
+    } else {
+        (without_value(name, args), None)
     };
     let command = command.unwrap_or_else(Command::Answer);
     (
-        Request { command, noreply },
+        Request {
+            command,
+            noreply,
+            form: None,
+        },
         length.and_then(|word| value_length(word)),
     )
 }
@@ -187,14 +201,25 @@ fn is_plain_get(line: &[u8]) -> bool {
     })
 }
 
-/// Like memcached, this accepts most control characters. NUL and CR could end a store's line.
-fn checked(key: &[u8]) -> Result<&[u8], &'static str> {
-    let is_valid =
-        (1..=MAX_KEY).contains(&key.len()) && !key.iter().any(|byte| matches!(byte, 0 | b'\r'));
-    is_valid.then_some(key).ok_or(BAD_LINE)
+pub(super) fn checked(key: &[u8]) -> Result<&[u8], &'static str> {
+    is_key(key).then_some(key).ok_or(BAD_LINE)
 }
 
-fn value_length(word: &[u8]) -> Option<usize> {
+/// A time beyond January 2038 becomes the last time that memcached can read. Refusing the write would
+/// leave the former value, and a client that sends `noreply` would not notice.
+pub(super) fn lifetime_of(word: &[u8]) -> Option<i32> {
+    match std::str::from_utf8(word).ok()?.parse::<i32>() {
+        Ok(lifetime) => Some(lifetime),
+        Err(_) if !word.iter().skip(1).all(u8::is_ascii_digit) => None,
+        Err(error) => match error.kind() {
+            IntErrorKind::PosOverflow => Some(i32::MAX),
+            IntErrorKind::NegOverflow => Some(-1),
+            _ => None,
+        },
+    }
+}
+
+pub(super) fn value_length(word: &[u8]) -> Option<usize> {
     number::<i32>(word)
         .filter(|length| *length <= i32::MAX - 2)?
         .try_into()
@@ -209,7 +234,7 @@ fn storage(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
     };
     let key = checked(args[0])?;
     let flags: u32 = number(args[1]).ok_or(BAD_LINE)?;
-    let lifetime: i32 = number(args[2]).ok_or(BAD_LINE)?;
+    let lifetime = lifetime_of(args[2]).ok_or(BAD_LINE)?;
     let length = value_length(args[3]).ok_or(BAD_LINE)?;
     let kind = if name == b"set" {
         ChangeKind::Overwrite
@@ -239,7 +264,7 @@ fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
             )
         }
         (b"touch", [key, lifetime]) => {
-            let (key, lifetime) = (checked(key)?, number::<i32>(lifetime).ok_or(BAD_LIFETIME)?);
+            let (key, lifetime) = (checked(key)?, lifetime_of(lifetime).ok_or(BAD_LIFETIME)?);
             Command::Change(
                 Change::new(ChangeKind::Touch, name, key, format_args!(" {lifetime}")).into(),
             )
@@ -256,7 +281,9 @@ fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
         (b"version", _) => Command::Version,
         (b"verbosity", [_]) => Command::Answer("OK\r\n"),
         (b"quit", _) => Command::Close(Bytes::new()),
-        (b"mg" | b"md" | b"ma" | b"mn" | b"me", _) => return Err(META),
+        // Answers keep their order, so this answer follows those of a quiet pipeline.
+        (b"mn", _) => Command::Answer("MN\r\n"),
+        (b"me", _) => return Err(DEBUGGING),
         (b"cache_memlimit" | b"shutdown" | b"slabs" | b"lru" | b"lru_crawler" | b"watch", _) => {
             return Err(ADMINISTRATION);
         }
@@ -267,7 +294,7 @@ fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
 }
 
 fn get_and_touch(name: &[u8], lifetime: &[u8], keys: &[&[u8]]) -> Result<Command, &'static str> {
-    let lifetime: i32 = number(lifetime).ok_or(BAD_LIFETIME)?;
+    let lifetime = lifetime_of(lifetime).ok_or(BAD_LIFETIME)?;
     let head = [name, format!(" {lifetime}").as_bytes()].concat();
     let touch = |key: &&[u8]| {
         Ok(Change::new(

@@ -16,7 +16,7 @@ pub const TOO_LARGE: &[u8] = b"SERVER_ERROR Dynomite: the answer is too large to
 #[error("unexpected reply of memcached")]
 pub struct BrokenReply;
 
-/// An incremental parser of the replies to classic commands, `mg` and `mn`.
+/// An incremental parser of the replies to classic commands and meta commands.
 #[derive(Debug, Default)]
 pub struct ReplyParser {
     /// Where the next line begins. That may be beyond the bytes that have arrived.

@@ -1,3 +1,5 @@
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -29,6 +31,7 @@ fn for_store(command: &Command) -> Option<Vec<u8>> {
     match command {
         Command::Get(line) | Command::Gets(line) | Command::Stats(line) => Some(line.to_vec()),
         Command::Change(change) => Some([&change.line[..], &change.data].concat()),
+        Command::Inspect(inspection) => Some(inspection.line.to_vec()),
         _ => None,
     }
 }
@@ -37,6 +40,20 @@ fn for_store(command: &Command) -> Option<Vec<u8>> {
 fn a_store_gets_the_plainest_spelling() {
     for (sent, plain, noreply) in [
         ("  get  a   b \n", "get a b\r\n", false),
+        ("touch a 2147483648\r\n", "touch a 2147483647\r\n", false),
+        (
+            "set a 0 99999999999999999999 0 noreply\r\n\r\n",
+            "set a 0 2147483647 0\r\n\r\n",
+            true,
+        ),
+        ("mg a v f k q s\r\n", "get a\r\n", false),
+        ("mg YQ== b v c q O1\r\n", "mg a v c k\r\n", false),
+        ("md YSBi b T30 I q\r\n", "md \x01=YSBi k\r\n", false),
+        (
+            "ms a 02 c F07 T-9999999999 MS q\nxy\r\n",
+            "ms a 2 c F7 T-1 MS k\r\nxy\r\n",
+            false,
+        ),
         ("get noreply\r\n", "get noreply\r\n", false),
         ("delete noreply\r\n", "delete noreply 0\r\n", false),
         ("delete a 0 noreply\r\n", "delete a 0\r\n", true),
@@ -61,12 +78,21 @@ fn the_value_of_a_refused_line_is_never_a_command() {
         "set a x 0 9",
         "set a 4294967296 0 9",
         "cas a 0 0 9",
-        "ms a 9",
+        "set a 0 99999999999x 9",
+        "ms a 9 I",
+        "ms a 9 b",
+        "ms a 9 MI",
+        "ms a 9 T1 T1",
+        "ms a 9 qq",
+        "ms a 9 F4294967296",
     ] {
         let found = parse(format!("{line}\r\nflush_all\r\nversion\r\n").as_bytes(), 3);
         let found: Vec<_> = found.into_iter().map(|it| it.command).collect();
         assert!(
-            matches!(found[..], [Command::Answer(_), Command::Version]),
+            matches!(
+                found[..],
+                [Command::Answer(_) | Command::Refusal(_), Command::Version]
+            ),
             "{line}: {found:?}"
         );
     }
@@ -80,6 +106,18 @@ fn each_limit_has_its_error_and_takes_no_memory() {
     assert_eq!(store("set"), Command::OversizedSet("a".into()));
     assert_eq!(store("add"), Command::Answer(TOO_LARGE));
     assert!(matches!(first(format!("get {huge}")), Command::Close(_)));
+    let meta_set = |mode| first(format!("ms a {} {mode}\r\n{huge}\r\n", huge.len()));
+    assert_eq!(meta_set("MS"), Command::OversizedSet("a".into()));
+    assert_eq!(meta_set("ME"), Command::Answer(TOO_LARGE));
+    for (start, piece, most) in [
+        ("mg ", "k", MAX_KEY),
+        ("mg a O", "x", MAX_OPAQUE),
+        ("mg a", " v", 1),
+    ] {
+        let meta_get = |count| first(format!("{start}{}\r\n", piece.repeat(count)));
+        assert!(matches!(meta_get(most), Command::Get(_)));
+        assert!(matches!(meta_get(most + 1), Command::Refusal(_)));
+    }
     let gat = |keys| first(format!("gat 0{}\r\n", " k".repeat(keys)));
     assert!(matches!(gat(MAX_TOUCHED_KEYS), Command::GetAndTouch(_)));
     assert!(
@@ -101,6 +139,31 @@ fn a_reply_that_breaks_the_order_is_an_error() {
     }
 }
 
+#[test]
+fn a_meta_command_gets_its_own_flags_back_and_q_hides_no_failure() {
+    let hit = "VALUE a 7 1\r\nx\r\nEND";
+    for (sent, reply, answer) in [
+        ("mg YQ== b v f k q s", hit, "VA 1 f7 kYQ== b s1\r\nx\r\n"),
+        ("mg a", hit, "HD\r\n"),
+        ("mg a f k O1", "END", "EN ka O1\r\n"),
+        ("mg a v q", "END", ""),
+        ("mg a v c N9", "VA 0 c5 ka W\r\n", "VA 0 c5 W\r\n\r\n"),
+        ("md a q", "HD ka", ""),
+        ("md a q", "NF ka", "NF\r\n"),
+        ("ma a q", "CLIENT_ERROR no", "CLIENT_ERROR no\r\n"),
+    ] {
+        let form = parse(format!("{sent}\r\n").as_bytes(), 1)
+            .remove(0)
+            .form
+            .unwrap();
+        assert_eq!(
+            form.answer(&format!("{reply}\r\n").into()).unwrap(),
+            answer,
+            "{sent}"
+        );
+    }
+}
+
 /// Lines that are often valid, and otherwise nearly so.
 fn streams() -> impl Strategy<Value = Vec<u8>> {
     let names: Vec<_> = "get gets gat set cas append delete incr touch stats ms"
@@ -118,6 +181,8 @@ fn streams() -> impl Strategy<Value = Vec<u8>> {
     let line = line.prop_map(|(name, words, end)| {
         [name.as_bytes(), b" ", &words.join(&b' '), end.as_bytes()].concat()
     });
+    let meta = "(m[gdan] (a|YSBi)|ms (a|YSBi) 2)( [bcfkqtuvI]| [CDFJNORT](-1|02|4294967296)| M[SED]| .){0,4}\r\n(xy\r\n)?";
+    let line = prop_oneof![line, meta.prop_map(String::into_bytes)];
     prop::collection::vec(line, 1..30).prop_map(|lines| lines.concat())
 }
 
@@ -131,9 +196,22 @@ proptest! {
     fn a_store_gets_exactly_one_command_that_it_must_answer(stream in streams()) {
         for request in parse(&stream, usize::MAX) {
             if let Some(text) = for_store(&request.command) {
-                prop_assert_eq!(parse(&text, usize::MAX), [request.command.into()]);
+                let again: Vec<_> = parse(&text, usize::MAX).into_iter().map(|it| (it.command, it.noreply)).collect();
+                prop_assert_eq!(again, [(request.command, false)]);
+                let mut flags = words(reply::first_line(&text).unwrap()).skip(2);
+                prop_assert!(request.form.is_none() || flags.all(|flag| flag[0] != b'q'));
             }
         }
+    }
+
+    #[test]
+    fn any_bytes_in_base64_become_a_plain_key(key in prop::collection::vec(any::<u8>(), 1..=186)) {
+        let sent = STANDARD.encode(&key);
+        let command = parse(format!("md {sent} b\r\n").as_bytes(), usize::MAX).remove(0).command;
+        let Command::Change(change) = command else { panic!("{command:?}") };
+        prop_assert!(is_key(&change.key));
+        let stored = if is_key(&key) { key } else { format!("\x01={sent}").into() };
+        prop_assert_eq!(change.key, stored);
     }
 
     #[test]

@@ -25,7 +25,7 @@ impl Client {
                 "the connection has ended"
             );
             let length: u64 = match answer[start..].split_whitespace().collect::<Vec<_>>()[..] {
-                ["VALUE", _, _, length, ..] => length.parse().unwrap(),
+                ["VALUE", _, _, length, ..] | ["VA", length, ..] => length.parse().unwrap(),
                 ["STAT", ..] => continue,
                 _ => return answer,
             };
@@ -34,6 +34,9 @@ impl Client {
                 .take(length + 2)
                 .read_to_string(&mut answer)
                 .unwrap();
+            if answer.starts_with("VA ") {
+                return answer;
+            }
         }
     }
 

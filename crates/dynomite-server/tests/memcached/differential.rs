@@ -15,7 +15,12 @@ pub(super) fn requests() -> impl Strategy<Value = String> {
     let value = "[5-8][0-9]{2}|(END\r\n|-|é){0,3}";
     let line = "(set|set|add|replace|append|prepend) k[0-7] (0|7|4294967295) (0|0|9000|-1|2592001|2147483000)";
     let storage = (line, value, "( noreply)?");
+    let meta_set = ("k[0-7]", value, "( F7)?( T0| T9000| T-1)?( M[SERAP])?( q)?");
     prop_oneof![
+        15 => meta_set.prop_map(|(key, value, flags)| format!("ms {key} {}{flags}\r\n{value}", value.len())),
+        // Releases differ in whether a miss repeats the key and the opaque token.
+        15 => "mg k[0-7]( v)? f( u| T9000)?( k q s Oab)?|mn",
+        8 => "md k[0-7]( C99999999999)?|ma k[0-7]( v)?( D5)?( J600 N9000)?( MI| MD)?",
         40 => storage.prop_map(|(line, value, end)| format!("{line} {}{end}\r\n{value}", value.len())),
         30 => "(get|get|gets|gat 9000|gats 0)( {1,2}k[0-7]){1,5}",
         20 => "((incr|decr) k[0-7] (1|5|x|-1)|delete k[0-7]( 0)?|touch k[0-7] (0|9000|-1|x))( noreply)?",

@@ -5,6 +5,7 @@ mod client;
 mod differential;
 mod faults;
 mod hunt;
+mod meta;
 mod out_of_step;
 mod outside;
 mod refusals;

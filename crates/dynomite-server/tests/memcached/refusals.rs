@@ -43,8 +43,8 @@ fn a_refused_command_says_why_and_changes_nothing() {
     let mut client = client_of(&ring, 0);
     client.set("k", "1");
     for (request, why) in [
-        ("mg k v", "meta commands are not supported"),
-        ("ms k 8\r\ndelete k", "meta commands are not supported"),
+        ("md k x", "md does not support the flag x"),
+        ("ms k 8 I\r\ndelete k", "ms does not support the flag I"),
         ("flush_all noreply\r\nflush_all", "set allow_flush"),
         ("flush_all 10", "without a delay"),
         ("shutdown", "only one store"),

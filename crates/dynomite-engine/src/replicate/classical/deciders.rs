@@ -129,7 +129,10 @@ impl Classical {
                     cx.finish_part(id, error);
                 }
             }
-            Vote::Bad(error) => cx.finish_part(id, error),
+            Vote::Bad(error) => {
+                let error = deciding.decision.rejection(error);
+                cx.finish_part(id, error);
+            }
             Vote::Doubtful if !has_successor() => {}
             Vote::Doubtful | Vote::Gone(_) => {
                 abandon_decider(cx, leg, part.targets[rank], &vote);

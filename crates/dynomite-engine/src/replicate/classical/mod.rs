@@ -204,7 +204,7 @@ impl Classical {
             Purpose::Leg(leg) => self.vote(cx, replica, leg, Vote::from_reply(answer)),
             Purpose::Cut(cut) => self.cuts.finish(cut, &answer),
             Purpose::Probe => self.take_probe(&answer),
-            Purpose::Copy { .. } => {}
+            Purpose::Copy { .. } | Purpose::Use => {}
         }
     }
 
@@ -235,7 +235,7 @@ impl Classical {
                 self.vote(cx, replica, leg, vote);
             }
             Purpose::Cut(cut) => self.cuts.abandon(cut),
-            Purpose::Copy { .. } | Purpose::Probe => {}
+            Purpose::Copy { .. } | Purpose::Probe | Purpose::Use => {}
         }
     }
 

@@ -2,11 +2,11 @@
 //!
 //! Every memcached counts from 1, so after a failover or a restart an old number could match another
 //! value. Clients therefore see the store's numbers mixed with a mask, which differs for each engine
-//! and each of its connections to the store. A number with another mask matches nothing.
+//! and each of its connections to the store. A number with another mask matches once in 2^31 times.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{identify, identify_bytes};
-use dynomite_protocol::memcached::reply::{END, items};
+use dynomite_protocol::memcached::reply::{END, first_line, items};
 use dynomite_protocol::memcached::{number, words};
 
 #[derive(Debug, Clone, Copy)]
@@ -17,9 +17,10 @@ impl CasMask {
         Self(identify_bytes(incarnation.as_bytes())).next()
     }
 
-    /// The mask has 63 bits, because some clients read CAS numbers as signed.
+    /// The mask has 31 bits, because some clients keep a CAS number in a float or in 32 bits.
+    /// meta-memcache drops a larger number, and then writes without a condition.
     pub(super) fn next(self) -> Self {
-        Self(identify(&[self.0]) >> 1)
+        Self(identify(&[self.0]) >> 33)
     }
 
     /// Appends a line that ends in a CAS number, with the mask put on or taken off.
@@ -33,8 +34,29 @@ impl CasMask {
         out.extend_from_slice(format!("{}\r\n", cas ^ self.0).as_bytes());
     }
 
+    /// A meta command, with the store's own number in its flag `C`.
+    pub(super) fn uncover_meta(self, command: &Bytes) -> Bytes {
+        self.with_flag_masked(command, 2, b'C')
+            .unwrap_or_else(|| command.clone())
+    }
+
+    /// The flags begin at the word `first`. `None` without the flag, and for 0, which no item has.
+    fn with_flag_masked(self, message: &[u8], first: usize, letter: u8) -> Option<Bytes> {
+        let line = first_line(message)?;
+        let mut blanks = memchr::memchr_iter(b' ', line).skip(first - 1);
+        let start = blanks.find(|at| line[at + 1] == letter)? + 2;
+        let digits = words(&line[start..]).next()?;
+        let masked = (number::<u64>(digits).filter(|cas| *cas != 0)? ^ self.0).to_string();
+        let rest = &message[start + digits.len()..];
+        Some([&line[..start], masked.as_bytes(), rest].concat().into())
+    }
+
     /// Any reply, with its CAS numbers as clients see them.
     pub(super) fn cover(self, reply: Bytes) -> Bytes {
+        // Only the reply to a meta command begins with a code of two letters.
+        if reply.get(2) == Some(&b' ') {
+            return self.with_flag_masked(&reply, 1, b'c').unwrap_or(reply);
+        }
         if items(&reply)
             .next()
             .is_none_or(|item| words(item.line).count() < 5)

@@ -6,11 +6,14 @@ use dynomite_protocol::memcached::{
     Change, ChangeKind, MAX_RELATIVE_LIFETIME, TOO_LARGE, number, words,
 };
 
-use super::operation::{Action, Operation, Ruling};
+use super::operation::{Action, Envelope, Operation, Ruling, is_meta};
 use super::pipe::NO_OP;
 use super::stamps::WriteStamp;
 use crate::error_text;
 use crate::interface::Now;
+
+const EARLIER_DECIDER: &str = "-ERR Dynomite: Not executed: this key's decider has an earlier release \
+                               without meta commands: finish the upgrade of the ring\r\n";
 
 #[derive(Debug)]
 pub(crate) struct Decision {
@@ -42,7 +45,7 @@ impl Decision {
         }
     }
 
-    pub(crate) fn of_gets(line: Bytes) -> Self {
+    pub(crate) fn of_read(line: Bytes) -> Self {
         let change = Change {
             kind: ChangeKind::Touch,
             key: Bytes::new(),
@@ -106,6 +109,15 @@ impl Decision {
         match self.answer.as_deref() {
             Some(error_text::OUT_OF_STEP) => error_text::OUT_OF_STEP,
             _ => error_text::UNKNOWN_OUTCOME,
+        }
+    }
+
+    /// The client's error if a decider has rejected the request with this error.
+    pub(crate) fn rejection(&self, error: Bytes) -> Bytes {
+        if error == Envelope::UNKNOWN && is_meta(&self.change.line) {
+            EARLIER_DECIDER.into()
+        } else {
+            error
         }
     }
 

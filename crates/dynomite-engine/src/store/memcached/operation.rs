@@ -13,9 +13,19 @@ use crate::buffer::Outgoing;
 /// The name of the RESP request around a payload. Another format needs another name.
 const ENVELOPE: &str = "mc1";
 
+/// The name around a meta command for a decider. An earlier engine would not mask its CAS numbers, and
+/// would take its reply for a fault of the store. This name makes that engine refuse the command.
+/// Replicas get only an unconditional `ms` or `md`, whose one-line reply every engine accepts.
+const META_ENVELOPE: &str = "mc2";
+
+/// Whether a command for a store is a meta command with a key.
+pub(super) fn is_meta(command: &[u8]) -> bool {
+    matches!(command, [b'm', _, b' ', ..])
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// The decider answers `gets`.
+    /// The decider answers `gets`, or an `mg` that needs more than the value.
     Consult = 1,
     /// The decider executes a write, and gives it a stamp.
     Order,
@@ -142,10 +152,21 @@ pub(crate) struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
+    /// The answer to a request in no known envelope. Earlier engines send the same text.
+    pub(crate) const UNKNOWN: &'static str =
+        "-ERR Dynomite: a peer's store is memcached: give all nodes the same data_store\r\n";
+
     /// `None` for a probe, which is RESP already.
     pub(crate) fn of_request(content: &'a Bytes) -> Option<Self> {
+        let decides_meta = Operation::read(content).is_some_and(|(operation, command)| {
+            operation.action.is_for_decider() && is_meta(command)
+        });
         (!content.starts_with(b"*")).then_some(Self {
-            prefix: b"*2\r\n$3\r\nmc1\r\n",
+            prefix: if decides_meta {
+                b"*2\r\n$3\r\nmc2\r\n"
+            } else {
+                b"*2\r\n$3\r\nmc1\r\n"
+            },
             content,
         })
     }
@@ -160,7 +181,7 @@ impl<'a> Envelope<'a> {
 
     /// The payload in a peer's request.
     pub(crate) fn open(request: &Request) -> Option<Bytes> {
-        (request.len() == 2 && request.arg_is(0, ENVELOPE))
+        (request.len() == 2 && (request.arg_is(0, ENVELOPE) || request.arg_is(0, META_ENVELOPE)))
             .then(|| request.raw().slice_ref(request.arg(1)))
     }
 

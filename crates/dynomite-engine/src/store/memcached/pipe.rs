@@ -12,7 +12,7 @@ use dynomite_protocol::memcached::Change;
 use dynomite_protocol::memcached::reply::{ReplyParser, first_line};
 
 use super::cas::CasMask;
-use super::operation::{Action, Operation, Ruling};
+use super::operation::{Action, Operation, Ruling, is_meta};
 use super::shape::{Fit, Shape};
 use super::stamps::{Age, RecentStamps, WriteStamp};
 use crate::buffer::Outgoing;
@@ -186,6 +186,10 @@ impl MemcachedPipe {
                 out.push(&command.slice(line.len()..));
                 self.expected
                     .push_back((Shape::Status, Expected::ReplyBeforeItem));
+            }
+            None if is_meta(command) => {
+                let command = self.mask.uncover_meta(command);
+                self.send(&command, Expected::ReplyBeforeItem, out);
             }
             None => self.send(command, Expected::ReplyBeforeItem, out),
         }

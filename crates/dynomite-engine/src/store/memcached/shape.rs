@@ -9,7 +9,7 @@ use dynomite_protocol::memcached::words;
 pub(super) enum Shape {
     /// Hits among these keys, which have blanks between them.
     Hits(Bytes),
-    /// The reply to `mg` for this key.
+    /// The reply to `mg` or `ma` for this key.
     Item(Bytes),
     /// One word or a number, as in the reply to a write.
     Status,
@@ -28,14 +28,13 @@ pub(super) enum Fit {
     Impossible,
 }
 
-const STATUSES: [&[u8]; 7] = [
+const STATUSES: [&[u8]; 6] = [
     b"STORED",
     b"NOT_STORED",
     b"EXISTS",
     b"NOT_FOUND",
     b"DELETED",
     b"TOUCHED",
-    b"OK",
 ];
 
 impl Shape {
@@ -51,6 +50,9 @@ impl Shape {
             [b's', b't', b'a', ..] => Self::Stats,
             [b'v', ..] => Self::Version,
             [b'm', b'n', ..] => Self::NoOp,
+            [b'm', b'g' | b'a', ..] => {
+                Self::Item(command.slice_ref(words(command).nth(1).unwrap_or_default()))
+            }
             _ => Self::Status,
         }
     }
@@ -83,6 +85,7 @@ impl Shape {
         match words.next().unwrap_or_default() {
             b"VALUE" | b"VA" | b"MN" | b"STAT" | b"ITEM" => false,
             b"EN" => matches!(self, Self::Item(_)),
+            b"OK" | b"HD" | b"NS" | b"EX" | b"NF" => matches!(self, Self::Item(_) | Self::Status),
             b"VERSION" => matches!(self, Self::Version),
             word if STATUSES.contains(&word) || word.iter().all(u8::is_ascii_digit) => {
                 matches!(self, Self::Status)

@@ -1,0 +1,98 @@
+//! Makes an item of memcached that is read in one rack count as used in all racks.
+//!
+//! Each store evicts by the reads that it sees, so the other racks would lack the hot items after a
+//! failure. The keys travel as in [`used_keys`](super::used_keys), and an earlier engine ignores them.
+//! memcached always evicts, so a busy node reports only a sample, in which hot keys are frequent.
+
+use bytes::Bytes;
+use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::memcached::{Command, is_key, words};
+
+use super::context::Context;
+use super::used_keys::{by_segment, keeps_up, tell_other_racks};
+use crate::command::Access;
+use crate::interface::{LinkId, SessionId};
+use crate::link::{Link, Message, Notice, Purpose};
+
+/// The reads that a node reports in a tick: on average, and after a calm period.
+const KEYS_PER_TICK: usize = 100;
+const BURST_KEYS: usize = 2000;
+
+/// Open requests of the store at which it gets no more keys.
+const MAX_WAITING_REQUESTS: usize = 5000;
+
+#[derive(Debug, Default)]
+pub(super) struct UsedItems {
+    read_in_rack: Vec<Bytes>,
+    read_at_decider: Vec<Bytes>,
+    /// How much of [`BURST_KEYS`] is used up.
+    spent: usize,
+}
+
+impl UsedItems {
+    /// Remembers the keys of a client's command, if only one store reads them.
+    pub(super) fn note(&mut self, cx: &Context<'_>, id: SessionId, command: &Command) {
+        if self.spent == BURST_KEYS || cx.ring.topology().racks().len() < 2 {
+            return;
+        }
+        let asks_one_store = || cx.router().reach_of(id, Access::Read).level == Consistency::DcOne;
+        let (batch, keys) = match command {
+            Command::Get(line) if asks_one_store() => {
+                (&mut self.read_in_rack, &line["get".len()..])
+            }
+            Command::Gets(line) => (&mut self.read_at_decider, &line["gets".len()..]),
+            Command::Inspect(read) if read.is_use => (&mut self.read_at_decider, &read.key[..]),
+            _ => return,
+        };
+        for key in words(keys).take(BURST_KEYS - self.spent) {
+            // A slice would keep the whole receive buffer alive.
+            batch.push(Bytes::copy_from_slice(key));
+            self.spent += 1;
+        }
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.spent = self.spent.saturating_sub(KEYS_PER_TICK);
+        let [in_rack, at_decider] =
+            [&mut self.read_in_rack, &mut self.read_at_decider].map(take_distinct);
+        if in_rack.is_empty() && at_decider.is_empty() || cx.ring.check_known().is_err() {
+            return;
+        }
+        for (segment, keys) in by_segment(cx, in_rack) {
+            tell_other_racks(cx, segment, &keys);
+        }
+        for (segment, keys) in by_segment(cx, at_decider) {
+            tell_other_racks(cx, segment, &keys);
+            tell_own_rack(cx, segment, keys);
+        }
+    }
+}
+
+fn take_distinct(batch: &mut Vec<Bytes>) -> Vec<Bytes> {
+    batch.sort_unstable();
+    batch.dedup();
+    std::mem::take(batch)
+}
+
+fn tell_own_rack(cx: &mut Context<'_>, segment: usize, keys: Vec<Bytes>) {
+    let topology = cx.ring.topology();
+    let node = topology.segment(segment).local[topology.local_rack()];
+    if node == LinkId::STORE {
+        touch(cx, &keys);
+    } else if cx.links.get(node).is_some_and(keeps_up) {
+        cx.links.notify(cx.now, node, Notice::Used(keys));
+    }
+}
+
+/// Reads items in the own store, without their values.
+pub(super) fn touch(cx: &mut Context<'_>, keys: &[Bytes]) {
+    let has_room = |store: &Link| keeps_up(store) && store.in_flight().len() < MAX_WAITING_REQUESTS;
+    if !cx.links.get(LinkId::STORE).is_some_and(has_room) {
+        return;
+    }
+    for key in keys.iter().take(BURST_KEYS).filter(|key| is_key(key)) {
+        let line = [b"mg ", &key[..], b" s\r\n"].concat().into();
+        let message = Message::unnumbered(Purpose::Use, &line);
+        let _ = cx.links.send(cx.now, LinkId::STORE, message, cx.counters);
+    }
+}
