@@ -515,7 +515,7 @@ impl Ring {
         self.dir.join(name_of(rack))
     }
 
-    /// Replaces a rack's engine and store of an ordered ring. The new node is empty and on standby.
+    /// Replaces a rack's engine and store of an ordered ring, or of memcached. The new node is empty and on standby.
     pub fn replace(&mut self, rack: usize, program: &Path) {
         self.restart(rack, program, |_| ());
     }
@@ -540,7 +540,7 @@ impl Ring {
             *relay = Relay::start(member.node.peers, Duration::ZERO);
         }
         self.members.insert(rack, member);
-        self.provide(true);
+        self.provide(!self.has_memcached);
     }
 
     /// Copies a store with an exact cut, and lets the newcomer serve.

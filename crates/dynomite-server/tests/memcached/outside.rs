@@ -1,10 +1,11 @@
-//! The tests of two client libraries, against three racks of two nodes.
+//! Real client libraries and their own tests, against three racks.
 
 use std::process::Command;
 
-use dynomite_rig::{eventually, stores};
+use dynomite_rig::{Ring, eventually, stores};
 
-use super::start;
+use super::client::hit;
+use super::{await_peers, await_service, client_of, start, store_of};
 use crate::{FLUSH, is_long};
 
 /// Runs a program against a node that decides nothing. The options name its host and its port.
@@ -68,4 +69,68 @@ fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
     eventually("test_touch passes between two ticks", || {
         pytest("test_touch").unwrap().contains("6 passed")
     });
+}
+
+/// Lets a new node take writes, as a sidecar does before it copies the items.
+fn begin_warm_up(ring: &Ring, newcomer: usize, donor: usize) {
+    let node = ring.node(newcomer);
+    await_peers(ring, newcomer, 2);
+    node.get("/state/writes_only");
+    eventually("the new node takes a cut", || {
+        let cut = ring.node(donor).get("/cut").unwrap_or_default();
+        let cut: serde_json::Value = serde_json::from_str(&cut).unwrap_or_default();
+        node.post("/capture/commit", &cut["received"].to_string()).0 == 200
+    });
+}
+
+/// Waits until these stores have all earlier writes of a coordinator.
+fn await_writes(ring: &Ring, coordinator: usize, stores: &[usize], mark: &str) {
+    eventually("the stores have followed", || {
+        client_of(ring, coordinator).set("mark", mark);
+        stores
+            .iter()
+            .all(|it| store_of(ring, *it).ask("get mark") == hit("mark", mark))
+    });
+}
+
+/// Each round checks the items of the round before, and writes all of them again, in place of a copy.
+#[test]
+fn meta_memcache_keeps_its_items_through_a_roll_in_long_runs() {
+    let packages = is_long().then(|| stores::named_by("DYNOMITE_PYMEMCACHE"));
+    let Some(packages) = packages.flatten() else {
+        return;
+    };
+    let Some(mut ring) = start(3, 1, "") else {
+        return;
+    };
+    let mut rounds = 0..;
+    let mut run_round = |ring: &Ring, node: usize, stores: &[usize]| {
+        let (address, round) = (ring.node(node).clients, rounds.next().unwrap().to_string());
+        await_writes(ring, node, stores, &format!("before-{round}"));
+        let output = Command::new("python3")
+            .env("PYTHONPATH", &packages)
+            .args([
+                "-c",
+                include_str!("meta_round.py"),
+                &address.to_string(),
+                &round,
+            ])
+            .output()
+            .unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "round {round}: {error}");
+        await_writes(ring, node, stores, &round);
+    };
+    run_round(&ring, 0, &[0, 1, 2]);
+    for rack in 0..3 {
+        let others = [(rack + 1) % 3, (rack + 2) % 3];
+        ring.node(rack).get("/state/standby");
+        run_round(&ring, others[0], &others);
+        ring.replace(rack, &stores::memcached().unwrap());
+        begin_warm_up(&ring, rack, others[0]);
+        run_round(&ring, others[1], &[0, 1, 2]);
+        ring.node(rack).get("/state/normal");
+        await_service(&ring);
+        run_round(&ring, rack, &[0, 1, 2]);
+    }
 }
