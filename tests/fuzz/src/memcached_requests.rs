@@ -67,11 +67,13 @@ impl CannedMemcached {
                     _,
                     size,
                 ]
-                | [b"cas", _, _, _, size, _] => {
+                | [b"cas", _, _, _, size, _]
+                | [b"ms", _, size, ..] => {
                     length += number::<usize>(size).expect("the size is valid") + 2;
                     "STORED\r\n".into()
                 }
-                [b"mg", ..] => "VA 1 f0 t9\r\n1\r\n".into(),
+                [b"md", ..] => "HD\r\n".into(),
+                [b"mg" | b"ma", ..] => "VA 1 f0 t9\r\n1\r\n".into(),
                 [b"mn"] => "MN\r\n".into(),
                 [b"version"] => "VERSION 1\r\n".into(),
                 [b"stats", ..] => "END\r\n".into(),
@@ -96,6 +98,7 @@ pub(crate) fn starting_inputs() -> Vec<Vec<u8>> {
         "add a 0 9 0; ; replace b 0 0 1; x; append a 0 0 1; ``x; prepend a 0 0 1; x",
         "incr a 1; decr a 2 noreply; touch a 5; `gat 5 a b; gats 0 c; delete a 0",
         "flush_all 0; stats cachedump 1 1; version; verbosity 1; ms a 1; x; quit",
+        "mg a v f k q s; mg YSBi b c N9; `ms a 1 c C7 T9 ME; x; md a I q; ma a v D2 J0 N0 O1; mn",
         "VALUE a 0 1 7; x; END; VA 1 t1; x; STAT a 1; END",
     ];
     let sessions = sessions.map(|session| session.replace("; ", "\r\n"));

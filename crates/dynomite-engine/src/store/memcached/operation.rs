@@ -205,6 +205,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_meta_command_for_a_decider_has_the_envelope_that_earlier_engines_refuse() {
+        for (action, line, name) in [
+            (Action::Consult, "mg k c k\r\n", META_ENVELOPE),
+            (Action::Order, "md k k\r\n", META_ENVELOPE),
+            (Action::Decide, "ma k v k\r\n", META_ENVELOPE),
+            (Action::Decide, "mn\r\n", ENVELOPE),
+            (Action::Consult, "gets k\r\n", ENVELOPE),
+            (Action::Apply, "md k k\r\n", ENVELOPE),
+        ] {
+            let payload = Operation::new(action, b"k").payload(line.as_bytes(), b"");
+            let prefix = Envelope::of_request(&payload).unwrap().prefix;
+            assert!(prefix.trim_ascii_end().ends_with(name.as_bytes()), "{line}");
+        }
+    }
+
+    #[test]
     fn the_format_between_peers_is_the_recorded_format() {
         let operation = Operation {
             stamp: WriteStamp(258),
