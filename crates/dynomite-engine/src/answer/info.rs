@@ -11,6 +11,14 @@ use crate::error_text;
 
 const HEADING: &str = "# Keyspace\r\n";
 
+/// A primary without replicas and without a history, as `ROLE` describes every node.
+const REPLICATION: &str = "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\
+    master_failover_state:no-failover\r\n\
+    master_replid:0000000000000000000000000000000000000000\r\n\
+    master_replid2:0000000000000000000000000000000000000000\r\n\
+    master_repl_offset:0\r\nsecond_repl_offset:-1\r\nrepl_backlog_active:0\r\nrepl_backlog_size:0\r\n\
+    repl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyCounts {
     /// The own store has all keys, or the client asks for no counts.
@@ -55,27 +63,17 @@ fn is_count(line: &str) -> bool {
     line.starts_with("db") && line.contains(":keys=")
 }
 
-/// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
-fn as_primary(info: &Bytes) -> Bytes {
-    let text = reply::string(info);
-    let text = text.as_deref().map(String::from_utf8_lossy);
-    let Some(text) = text.filter(|text| text.contains("role:slave")) else {
+/// A store's `INFO` without its part in the ring's replication. Clients that see a follower's role
+/// refuse to write. A leader's store counts its engine, and some clients would `WAIT` for that replica.
+pub(crate) fn as_primary(info: &Bytes) -> Bytes {
+    let text = reply::string(info).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let Some((before, rest)) = text.split_once("# Replication\r\n") else {
         return info.clone();
     };
-    let of_replica = [
-        "master_host",
-        "master_port",
-        "master_link",
-        "master_last",
-        "master_sync",
-        "slave_",
-        "replica_announced",
-    ];
-    let lines = text.split_inclusive('\n');
-    let kept: String = lines
-        .filter(|line| !of_replica.iter().any(|name| line.starts_with(name)))
-        .collect();
-    write::bulk_reply(kept.replace("role:slave", "role:master").as_bytes())
+    let lines = rest.split_inclusive('\n');
+    let after: String = lines.skip_while(|line| line.contains(':')).collect();
+    write::bulk_reply(format!("{before}{REPLICATION}{after}").as_bytes())
 }
 
 /// An answer to `INFO` with another line of key counts, or without that section.

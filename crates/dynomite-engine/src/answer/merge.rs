@@ -51,8 +51,10 @@ pub(crate) enum Merge {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AnswerSource {
     Store,
-    /// The store, but its key counts are not those of the ring.
-    StoreWithoutCounts,
+    /// The store, but its replication is not that of the ring.
+    Info,
+    /// The same, and neither are its key counts.
+    InfoWithoutCounts,
     /// The store, but its libraries may have guards.
     Libraries,
     /// The coordinator, once the store has executed the transaction.

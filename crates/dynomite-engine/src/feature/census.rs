@@ -85,8 +85,6 @@ impl Features {
             "connected_clients" => cx.sessions.clients(),
             "maxclients" => cx.sessions.max_clients(cx.settings),
             "blocked_clients" => self.blocking.count() + self.waits.count(),
-            // A leader's store counts its engine, and some clients would then `WAIT` for that replica.
-            "connected_slaves" => 0,
             "tracking_clients" => self.tracker.count(),
             "pubsub_channels" => self.topics.count(TopicKind::Channel),
             "pubsub_patterns" => self.topics.count(TopicKind::Pattern),
@@ -103,12 +101,6 @@ impl Features {
         };
         let own = |line: &str| {
             let (name, _) = line.split_once(':')?;
-            if name
-                .strip_prefix("slave")
-                .is_some_and(|it| it.parse::<u32>().is_ok())
-            {
-                return Some(String::new());
-            }
             Some(format!("{name}:{}\r\n", self.count_for(cx, name)?))
         };
         let mut out = String::with_capacity(text.len());

@@ -251,3 +251,20 @@ fn the_list_of_clients_names_a_silent_node_and_omits_a_dead_node() {
         40
     );
 }
+
+#[test]
+fn info_shows_the_same_replication_at_a_leader_and_a_follower() {
+    let [leader, follower] = [
+        "role:master\r\nconnected_slaves:1\r\nslave0:port=0\r\nmaster_replid:a\r\nmaster_repl_offset:7",
+        "role:slave\r\nmaster_port:1\r\nconnected_slaves:0\r\nmaster_replid:b\r\nmaster_repl_offset:9",
+    ]
+    .map(|fields| {
+        let info = format!("# Stats\r\na:1\r\n\r\n# Replication\r\n{fields}\r\n\r\n# CPU\r\nb:2\r\n");
+        let mut world = ring(1, 1);
+        world.nodes[0].store.answers_with = Some(format!("${}\r\n{info}\r\n", info.len()).into());
+        world.once(0, "INFO")
+    });
+    assert_eq!(leader, follower);
+    assert!(leader.contains("a:1\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n"));
+    assert!(leader.ends_with(":0\r\n\r\n# CPU\r\nb:2\r\n\r\n"));
+}

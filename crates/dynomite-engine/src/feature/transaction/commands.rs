@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
 
-use crate::answer::{AnswerSource, ExecLayout, Shape, resp3, with_counts};
+use crate::answer::{AnswerSource, ExecLayout, Shape, as_primary, resp3, with_counts};
 use crate::command::{Access, Class, Command};
 use crate::error_text;
 use crate::feature::context::Context;
@@ -60,8 +60,9 @@ pub(super) fn prepare(
             if (1..request.len()).any(|at| request.arg_is(at, "keyspace")) {
                 return Err(not_in_transaction(command));
             }
-            AnswerSource::StoreWithoutCounts
+            AnswerSource::InfoWithoutCounts
         }
+        Class::Store if command.name == "info" => AnswerSource::Info,
         // In a transaction, a store does not block.
         Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => {
             AnswerSource::Store
@@ -113,7 +114,8 @@ pub(crate) fn exec_answer(
         let element = match source {
             AnswerSource::Store => next(),
             AnswerSource::Libraries => without_guards(&next()),
-            AnswerSource::StoreWithoutCounts => with_counts(&next(), None),
+            AnswerSource::Info => as_primary(&next()),
+            AnswerSource::InfoWithoutCounts => with_counts(&as_primary(&next()), None),
             AnswerSource::Engine(..) if out.len() > MAX_OUTPUT_BYTES => {
                 write::error_reply(TOO_LARGE)
             }
