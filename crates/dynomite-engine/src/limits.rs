@@ -160,6 +160,10 @@ pub const CLIENT_CHECK: Duration = Duration::from_millis(250);
 /// Unread bytes of a peer at which it gets no more messages, and disconnects their subscribers.
 pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
+/// Unread bytes at which a monitor is disconnected, at its own connection or between two nodes. The
+/// limit is low, because answers for other clients wait behind the lines between two nodes.
+pub const MAX_MONITOR_BYTES: usize = 8 * 1024 * 1024;
+
 /// How long a subscription waits for silent nodes before it is confirmed.
 pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);
 

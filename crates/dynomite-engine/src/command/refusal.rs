@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
     no("debug", Dangerous), no("failover", Dangerous), no("migrate", Dangerous), no("psync", OneNode),
     no("replconf", OneNode), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", OneNode),
-    no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
+    no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("asking", NoCluster), no("cluster", NoCluster), no("pfdebug", Dangerous), no("pfselftest", OneNode),
 ];
@@ -45,11 +45,9 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("replicaof slaveof", "add replicas in spec.racks, or bring data in by restoring an RDB file as a backup"),
     ("migrate restore-asking", "copy keys with DUMP and RESTORE"),
     ("failover shutdown", "delete a node's pod to restart it, which loses data that only its memory has; a leader hands over first"),
-    ("monitor", "use SLOWLOG GET, CLIENT LIST, keyspace notifications or the ring's metrics"),
     ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
     ("pfselftest script|debug", "use a store outside the ring"),
     ("move swapdb", "separate keys by a prefix, and move them with RENAME"),
-    ("client|kill", "disable the client's user in spec.access, or delete the pod at its laddr in CLIENT LIST, which loses data that only the pod's memory has"),
     ("client|pause client|unpause", "to stop writes, take that right from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
     ("acl|genpass", "use `openssl rand -hex 32`"),
@@ -60,7 +58,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("clusterscan", "use SCAN"),
 ];
 
-/// The end of the error for a name such as `client kill`; empty if it has no alternative.
+/// The end of the error for a name such as `client pause`; empty if it has no alternative.
 fn alternative(name: &str) -> String {
     let name = name.to_ascii_lowercase().replace(' ', "|");
     let is_named = |it: &str| it == name || name.split('|').next() == Some(it);

@@ -222,6 +222,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("echo", 2, Read, Own), row("hello", -1, Read, Own), row("quit", -1, Read, Own),
     row("reset", 1, Read, Own), row("select", 2, Read, Own), row("role", 1, Read, Own),
     row("readonly", 1, Read, Own), row("readwrite", 1, Read, Own),
-    row("wait", 3, Read, Own), row("waitaof", 4, Read, Own),
+    row("wait", 3, Read, Own), row("waitaof", 4, Read, Own), row("monitor", 1, Read, Own),
     row(OBSTACLES_COMMAND, 1, Read, Own),
 ];

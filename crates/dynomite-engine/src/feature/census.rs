@@ -1,16 +1,17 @@
-//! What all features together know about this node's clients, for `CLIENT LIST` and `INFO`.
+//! What all features together know about this node's clients, for `CLIENT LIST`, `CLIENT KILL` and `INFO`.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::Features;
-use super::client_list::{client_filter, peers_with_lists};
+use super::client_list::{ClientQuery, peers_with_lists};
 use super::context::Context;
 use crate::error_text;
 use crate::interface::SessionId;
 use crate::job::RequestPlan;
-use crate::link::TopicKind;
+use crate::link::{Notice, TopicKind};
 use crate::session::{ClientFacts, Mode};
+use crate::store::commands;
 
 impl Features {
     pub(crate) fn client_line(&self, cx: &Context<'_>, id: SessionId) -> Option<String> {
@@ -22,7 +23,7 @@ impl Features {
         };
         let facts = ClientFacts {
             user: cx.users.name_of(id),
-            subscriptions: TopicKind::ALL.map(count),
+            subscriptions: TopicKind::OF_STORE.map(count),
             queued: cx
                 .sessions
                 .is_in(id, Mode::Transaction)
@@ -40,31 +41,79 @@ impl Features {
             .collect()
     }
 
-    /// The answer without waiting for peers, as a transaction needs it.
-    pub(super) fn list_clients_at_once(
+    /// Disconnects the clients of this node that a query selects, and returns their lines.
+    fn kill_clients(&self, cx: &mut Context<'_>, asker: SessionId, query: &ClientQuery) -> String {
+        let mut lines = String::new();
+        for id in cx.sessions.ids() {
+            // No client may interrupt the sidecar's work.
+            if !cx.sessions.is_in(id, Mode::Trusted)
+                && let Some(line) = self.client_line(cx, id).filter(|it| query.selects(it))
+            {
+                lines.push_str(&line);
+                if id == asker {
+                    cx.sessions.close_after_answers(id);
+                } else {
+                    cx.sessions.abort(id);
+                }
+            }
+        }
+        lines
+    }
+
+    /// The peer has checked its client's rights.
+    pub(super) fn kill_for_peer(
         &self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
+        peer: SessionId,
+        number: u64,
+        request: &[u8],
+    ) {
+        if let Some(query) = commands(request)
+            .next()
+            .and_then(|it| ClientQuery::of_peer(&it))
+        {
+            let lines = self.kill_clients(cx, peer, &query);
+            cx.sessions
+                .notify(peer, Notice::Clients(number, lines.into()));
+        }
+    }
+
+    /// Does this node's share of a query.
+    fn run_query(&self, cx: &mut Context<'_>, id: SessionId, query: &ClientQuery) -> String {
+        if query.kills() {
+            self.kill_clients(cx, id, query)
+        } else {
+            self.client_lines(cx)
+        }
+    }
+
+    /// The answer without waiting for peers, as a transaction needs it.
+    pub(super) fn query_clients_at_once(
+        &self,
+        cx: &mut Context<'_>,
         id: SessionId,
         request: &Request,
     ) -> Bytes {
-        match client_filter(cx, id, request) {
+        match ClientQuery::of_client(cx, id, request) {
             Err(error) => error,
-            Ok(filter) if peers_with_lists(cx).is_empty() => filter.answer(&self.client_lines(cx)),
-            Ok(_) => error_text::about(
-                "client list",
+            Ok(query) if peers_with_lists(cx).is_empty() => {
+                query.answer(&self.run_query(cx, id, &query))
+            }
+            Ok(query) => error_text::about(
+                query.name(),
                 "asks all nodes: send it outside the transaction",
             ),
         }
     }
 
-    pub(super) fn plan_client_list(
+    pub(super) fn plan_client_query(
         &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
         request: &Request,
     ) -> RequestPlan {
         if peers_with_lists(cx).is_empty() {
-            return RequestPlan::Answer(self.list_clients_at_once(cx, id, request));
+            return RequestPlan::Answer(self.query_clients_at_once(cx, id, request));
         }
         if let Err(error) = self.client_lists.enqueue(cx, id, request) {
             return RequestPlan::Answer(error);
@@ -74,8 +123,8 @@ impl Features {
     }
 
     pub(super) fn begin_list_round(&mut self, cx: &mut Context<'_>) {
-        if self.client_lists.is_round_due() {
-            let lines = self.client_lines(cx);
+        if let Some((id, query)) = self.client_lists.due_query() {
+            let lines = self.run_query(cx, id, query);
             self.client_lists.begin_round(cx, lines);
         }
     }

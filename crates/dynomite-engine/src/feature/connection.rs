@@ -22,7 +22,7 @@ const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client a
 
 const CLIENT_HELP: [&str; 3] = [
     "A ring knows these subcommands of CLIENT:",
-    "CACHING GETNAME GETREDIR ID INFO LIST REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK",
+    "CACHING GETNAME GETREDIR ID INFO KILL LIST REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK",
     "CAPA, MAINT_NOTIFICATIONS, NO-EVICT and NO-TOUCH have no effect.",
 ];
 
@@ -47,6 +47,7 @@ impl Features {
             "acl" => cx.users.answer_acl(cx.catalog, id, request),
             "reset" => self.reset(cx, id),
             "wait" | "waitaof" => wait::answer_at_once(cx, id, request),
+            "monitor" => return self.topics.plan_monitor(cx, id),
             "hello" => hello(cx, id, request),
             "client" if request.len() > 2 && request.arg_is(1, "tracking") => {
                 let plan = self.tracker.switch(cx, id, request);
@@ -94,7 +95,7 @@ impl Features {
                 let line = self.client_line(cx, id);
                 write::bulk_reply(line.unwrap_or_default().as_bytes())
             }
-            (b"list", _) => self.list_clients_at_once(cx, id, request),
+            (b"list" | b"kill", _) => self.query_clients_at_once(cx, id, request),
             (b"unblock", 3 | 4) => self.unblock_client(cx, request),
             (b"reply", 3) => set_replies(cx, id, request.arg(2)),
             (b"caching", 3) => self.tracker.set_caching(id, request),
@@ -114,7 +115,7 @@ impl Features {
                     _ => error_reply("ERR syntax error"),
                 }
             }
-            (b"kill" | b"pause" | b"unpause", _) => {
+            (b"pause" | b"unpause", _) => {
                 Refusal::OneNode.reply(&format!("client {}", String::from_utf8_lossy(&word)))
             }
             _ => unknown_subcommand(command, request),

@@ -4,6 +4,7 @@ use dynomite_protocol::dnode::Header;
 use dynomite_protocol::resp::Request;
 
 use super::Features;
+use super::client_list::asks_all_nodes;
 use super::context::Context;
 use super::description::is_for_store;
 use super::pubsub::answer_subscriber;
@@ -99,8 +100,8 @@ impl Features {
         self.count_separable(cx, command, request);
         cx.count_request(command.access);
         match command.class {
-            Class::Own if command.name == "client" && request.arg_is(1, "list") => {
-                self.plan_client_list(cx, id, request)
+            Class::Own if command.name == "client" && asks_all_nodes(request) => {
+                self.plan_client_query(cx, id, request)
             }
             Class::Own if is_wait(command) => self.waits.plan(cx, id, request),
             Class::Own => match self.answer_own(cx, id, command, request) {

@@ -11,7 +11,7 @@
 //! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
 //! | `connection`, `description` | commands that the engine answers itself |
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
-//! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, or cache |
+//! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, monitor, or cache |
 //! | `wait` | clients that wait for replicas |
 //! | `client_list/`, `census`, `used_keys`, `used_items` | the clients of all nodes; reads that count against eviction in all racks and at the home |
 
@@ -149,6 +149,7 @@ impl Features {
             Notice::Used(keys) if cx.settings.speaks_memcached() => used_items::touch(cx, &keys),
             Notice::Used(keys) => self.used_keys.touch(cx, &keys),
             Notice::UsedForHome(keys) => self.used_keys.send_home(cx, keys),
+            Notice::KillClients(number, request) => self.kill_for_peer(cx, peer, number, &request),
             Notice::ListClients(number) => {
                 let lines = self.client_lines(cx);
                 cx.sessions

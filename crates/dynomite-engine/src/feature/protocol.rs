@@ -30,6 +30,8 @@ impl Features {
         if let Some(header) = header {
             let (replication, mut cx) = cx.replication();
             replication.take_header(&mut cx, id, header, request);
+        } else if self.topics.is_monitored() {
+            self.topics.show_to_monitors(cx, id, request);
         }
         let plan = match header {
             None => self.plan_for_client(cx, id, request),

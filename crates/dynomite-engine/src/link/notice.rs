@@ -49,6 +49,8 @@ pub(crate) enum Notice {
     Touched(u64),
     /// Asks for `Clients` with this number, which has the receiver's lines of `CLIENT LIST`.
     ListClients(u64),
+    /// A client's whole `CLIENT KILL`. `Clients` with this number has the lines of the killed clients.
+    KillClients(u64, Bytes),
     Clients(u64, Bytes),
 }
 
@@ -61,6 +63,7 @@ impl Notice {
             Ability::Functions,
             Ability::ClientList,
             Ability::Effects,
+            Ability::ClientControl,
         ]
         .into_iter()
         .chain(flush);
@@ -94,6 +97,7 @@ impl Notice {
             Self::Evicts(EvictionBasis::Frequency) => ("evicts-lfu", 0, Vec::new()),
             Self::Touched(bytes) => ("touched", bytes, Vec::new()),
             Self::ListClients(number) => ("list-clients", number, Vec::new()),
+            Self::KillClients(number, request) => ("kill-clients", number, vec![request]),
             Self::Clients(number, lines) => ("clients", number, vec![lines]),
             Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
@@ -108,8 +112,9 @@ impl Notice {
         let (name, rest) = strings.split_first()?;
         let topic = || {
             let (prefix, name) = (rest.first()?, rest.get(1)?.clone());
-            let kind = TopicKind::ALL
+            let kind = TopicKind::OF_STORE
                 .into_iter()
+                .chain([TopicKind::Monitor])
                 .find(|it| it.word("") == prefix)?;
             Some(Topic { kind, name })
         };
@@ -137,6 +142,7 @@ impl Notice {
             (b"evicts-lfu", _) => Self::Evicts(EvictionBasis::Frequency),
             (b"touched", _) => Self::Touched(number),
             (b"list-clients", _) => Self::ListClients(number),
+            (b"kill-clients", [request, ..]) => Self::KillClients(number, request.clone()),
             (b"clients", [lines, ..]) => Self::Clients(number, lines.clone()),
             (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
@@ -165,6 +171,8 @@ pub(crate) enum Ability {
     ClientList = 8,
     /// As a leader, it answers a write together with its effects.
     Effects = 16,
+    /// It takes part in `MONITOR` and `CLIENT KILL`.
+    ClientControl = 32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -173,10 +181,12 @@ pub(crate) enum TopicKind {
     Pattern,
     /// A channel of `SSUBSCRIBE`. It differs from others only in its name space.
     Shard,
+    /// The commands of all clients. Only the engines publish them, and earlier releases ignore this kind.
+    Monitor,
 }
 
 impl TopicKind {
-    pub(crate) const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+    pub(crate) const OF_STORE: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 
     /// A word of the protocol for this kind, such as `pmessage` for `message`.
     pub(crate) fn word(self, plain: &str) -> Bytes {
@@ -184,6 +194,7 @@ impl TopicKind {
             Self::Channel => "",
             Self::Pattern => "p",
             Self::Shard => "s",
+            Self::Monitor => "monitor",
         };
         format!("{prefix}{plain}").into()
     }
@@ -196,6 +207,11 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
+    pub(crate) const MONITOR: Self = Self {
+        kind: TopicKind::Monitor,
+        name: Bytes::new(),
+    };
+
     /// Copies the name: a slice would keep the whole receive buffer alive.
     pub(crate) fn new(kind: TopicKind, name: &[u8]) -> Self {
         let name = Bytes::copy_from_slice(name);

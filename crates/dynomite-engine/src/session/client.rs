@@ -33,6 +33,8 @@ pub(crate) enum Mode {
     Transaction,
     Watch,
     Subscriber,
+    /// It has sent `MONITOR`, which also makes it a subscriber.
+    Monitor,
     Tracking,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
     RefusedTransaction,

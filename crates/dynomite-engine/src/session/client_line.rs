@@ -105,7 +105,11 @@ impl Client {
 
 fn flags(session: &Session, client: &Client) -> String {
     let all = [
-        ('P', client.is_in(Mode::Subscriber)),
+        ('O', client.is_in(Mode::Monitor)),
+        (
+            'P',
+            client.is_in(Mode::Subscriber) && !client.is_in(Mode::Monitor),
+        ),
         ('x', client.is_in(Mode::Transaction)),
         (
             'b',

@@ -262,6 +262,10 @@ impl Session {
         self.out.unsent() + self.waiting
     }
 
+    pub(crate) fn unread_notices(&self) -> usize {
+        self.notice_bytes
+    }
+
     /// Drops all answers, including those still to come.
     pub(super) fn forget_answers(&mut self) {
         self.slots.clear();

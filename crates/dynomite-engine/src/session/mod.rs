@@ -40,7 +40,8 @@ use self::limits::EnforcedLimits;
 use crate::budget::Budget;
 use crate::interface::{Conn, Counters, Output, SessionId, Settings};
 use crate::limits::{
-    MAX_ALL_OUTPUT_BYTES, MAX_KEPT_BYTES, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS,
+    MAX_ALL_OUTPUT_BYTES, MAX_KEPT_BYTES, MAX_MONITOR_BYTES, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES,
+    MAX_PEER_SESSIONS,
 };
 use crate::link::{Notice, OrderMessage};
 
@@ -279,7 +280,12 @@ impl Sessions {
     /// parked request, which may block for ever.
     pub(crate) fn push_message(&mut self, id: SessionId, message: &Bytes) {
         let earlier = self.get(id).map_or(0, Session::counted_requests);
-        self.push_behind(id, earlier, message, usize::MAX);
+        let most = if self.is_in(id, Mode::Monitor) {
+            MAX_MONITOR_BYTES
+        } else {
+            usize::MAX
+        };
+        self.push_behind(id, earlier, message, most);
     }
 
     /// Sends an invalidation behind all answers that the client may cache.

@@ -341,3 +341,45 @@ fn a_certificate_or_the_local_socket_replaces_the_password() {
     expect(&mut world, clients[3], &[("GET b", NIL)]);
     assert_eq!(world.nodes[0].engine.sessions().outside_clients(), 2);
 }
+
+#[test]
+fn a_monitor_needs_and_must_keep_the_right_to_see_everything() {
+    for rules in [
+        "~app:* &* +@all",
+        "%W~* &* +@all",
+        "~* &app:* +@all",
+        "~* &* +@all -@dangerous",
+        "+monitor (~* &* +exists)",
+    ] {
+        let mut world = node_with(&app("~* &* +@all"));
+        let monitor = client_after(&mut world, "AUTH app app; MONITOR");
+        set_users(&mut world, &app("%R~* &* +monitor"), false);
+        assert_eq!(world.once(0, "GET forbidden"), NO_LOGIN);
+        expect(&mut world, monitor, &[("AUTH pw", "-ERR Dynomite")]);
+        set_users(&mut world, &app(rules), false);
+        assert!(world.is_closed(monitor), "{rules}");
+        let client = client_after(&mut world, "AUTH app app");
+        expect(&mut world, client, &[("MONITOR", "-NOPERM")]);
+    }
+}
+
+#[test]
+fn a_monitor_ends_with_its_login() {
+    let mut world = node_with("user app on >app ~* &* +@all");
+    let monitors = ["MONITOR", "AUTH app app; MONITOR"].map(|it| client_after(&mut world, it));
+    set_users(&mut world, CLOSED, false);
+    assert_eq!(monitors.map(|it| world.is_closed(it)), [true; 2]);
+}
+
+#[test]
+fn only_a_user_with_that_right_kills_clients() {
+    let mut world = node_with(&app("~* +@all -@dangerous"));
+    let [admin, client] = ["AUTH pw", "AUTH app app"].map(|it| client_after(&mut world, it));
+    expect(
+        &mut world,
+        client,
+        &[("CLIENT KILL USER default", "-NOPERM")],
+    );
+    expect(&mut world, admin, &[("CLIENT KILL USER app", ":1")]);
+    assert!(world.is_closed(client));
+}

@@ -29,7 +29,7 @@ use crate::limits::{LOGIN_CHECK, LOGIN_PATIENCE, LOGIN_PATIENCE_WHEN_FULL};
 use crate::session::{Mode, Sessions};
 
 pub(crate) use self::accounts::UserAccount;
-pub(crate) use self::permission::{Forbidden, NO_LOGIN};
+pub(crate) use self::permission::{Forbidden, NO_LOGIN, is_administration};
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 

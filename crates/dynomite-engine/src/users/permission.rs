@@ -1,6 +1,6 @@
 //! Whether a user may send a request.
 
-use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User};
+use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
 use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use dynomite_protocol::resp::Request;
 
@@ -55,6 +55,11 @@ fn named(command: &Command, request: &Request) -> Option<&'static AclCommand> {
         .or(Some(named))
 }
 
+pub(crate) fn is_administration(command: &Command, request: &Request) -> bool {
+    let found = named(command, request).zip(find_category("admin"));
+    found.is_some_and(|(named, admin)| named.is_in(admin))
+}
+
 /// The categories that a learned command may be in. The engine passes on only commands with plain keys.
 pub(super) fn possible_categories(command: &Command) -> Vec<usize> {
     let other = match command.access {
@@ -83,6 +88,15 @@ fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
         _ => glob::matches(rule.as_bytes(), name),
     };
     selector.has_all_channels() || selector.channels().iter().any(allows)
+}
+
+/// A monitor sees all keys, values and messages, so the right to the command is not enough.
+fn may_monitor(user: &User) -> bool {
+    user.selectors().any(|it| {
+        AclCommand::named(b"monitor").is_some_and(|named| it.allows(named, b""))
+            && reads_all_keys(it)
+            && it.has_all_channels()
+    })
 }
 
 /// The right that a user lacks; `None` if one selector allows the whole request.
@@ -135,6 +149,10 @@ pub(super) fn objection(user: &User, command: &Command, request: &Request) -> Op
         }
         OBSTACLES_COMMAND => (!user.selectors().any(reads_all_keys))
             .then(|| "NOPERM This command needs the right to read all keys".to_owned()),
+        "monitor" => (!may_monitor(user)).then(|| {
+            "NOPERM MONITOR shows all keys and channels: it needs a user with %R~* and &*"
+                .to_owned()
+        }),
         _ => function_objection(command),
     }
 }
@@ -174,6 +192,9 @@ impl UserAccount {
     }
 
     pub(crate) fn may_subscribe(&self, topic: &Topic) -> bool {
+        if topic.kind == TopicKind::Monitor {
+            return may_monitor(&self.user);
+        }
         self.user
             .selectors()
             .any(|it| allows_topic(it, topic.kind, &topic.name))

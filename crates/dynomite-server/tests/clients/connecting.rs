@@ -16,6 +16,7 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "SLOWLOG RESET; SLOWLOG GET 0; LATENCY LATEST; LATENCY RESET",
             "XGROUP HELP; OBJECT HELP; COMMAND GETKEYS SORT a STORE b; CLIENT UNBLOCK 999",
             "CLIENT LIST x; CLIENT LIST ID 999; CLIENT LIST TYPE pubsub",
+            "CLIENT KILL ID 999; CLIENT KILL nobody:1; CLIENT KILL TYPE pubsub; CLIENT KILL a b",
             "CLIENT GETREDIR; CLIENT TRACKINGINFO; CLIENT CACHING yes; CLIENT TRACKING maybe",
             "CLIENT TRACKING ON PREFIX a; CLIENT TRACKING ON BCAST OPTIN; CLIENT REPLY maybe",
             "CLIENT TRACKING ON OPTIN NOLOOP; CLIENT CACHING yes; CLIENT GETREDIR; CLIENT CACHING no",
@@ -34,7 +35,7 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
         let is_six = bare.ask_text("INFO server").contains("redis_version:6.");
         let version = if is_six { "6.2.0" } else { "7.0.0" };
         assert!(client.ask_text("HELLO").contains(version), "not {version}");
-        client.expect_error("CLIENT KILL ID 1", "CLIENT KILL is not supported: it would");
+        client.expect_error("CLIENT PAUSE 1", "CLIENT PAUSE is not supported: it would");
         assert_eq!(client.ask_text("COMMAND INFO"), client.ask_text("COMMAND"));
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");

@@ -31,7 +31,7 @@ fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
         client.write(b"SET a \"b\"\r\nGET a\r\n").unwrap();
         assert_eq!(client.answers(2), "+OK; \"b\"");
         client.expect("ACL WHOAMI; MODULE LIST", "\"default\"; *[]");
-        client.expect_error("MONITOR", "one node of the ring only");
+        client.expect_error("BGSAVE", "one node of the ring only");
         client.expect("CONFIG RESETSTAT", "+OK");
         client.ask_text("HELLO 3");
         client.expect("AUTH default secret; CLIENT GETNAME", "+OK; _");

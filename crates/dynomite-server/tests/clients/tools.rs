@@ -1,4 +1,4 @@
-//! The modes of `redis-cli`, the list of clients, and the advice in refusals.
+//! The modes of `redis-cli`, the commands about other clients, and the advice in refusals.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -55,10 +55,9 @@ fn a_refusal_says_what_to_do_instead() {
         let script = format!("EVAL return~1 2 {}", grid.tags().join(" "));
         for (request, advice) in [
             (script.as_str(), "a common hash tag"),
-            ("MONITOR", "SLOWLOG GET"),
             ("BGSAVE", "DynomiteBackup"),
             ("CLUSTER SLOTS", "as to a single Redis"),
-            ("CLIENT KILL ID 1", "spec.access"),
+            ("CLIENT PAUSE 1", "spec.access"),
             ("SCRIPT DEBUG yes", "outside the ring"),
             ("MEMORY STATS", "INFO memory"),
         ] {

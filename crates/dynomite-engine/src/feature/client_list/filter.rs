@@ -1,4 +1,5 @@
-//! The arguments of `CLIENT LIST`, as Redis and Valkey know them. They are tested on the finished lines.
+//! The arguments of `CLIENT LIST` and `CLIENT KILL`, as Redis and Valkey know them. They are tested
+//! on the finished lines.
 
 use std::collections::BTreeSet;
 
@@ -47,10 +48,12 @@ impl ClientFilter {
         let number = |at| request.number(at).map(i64::cast_unsigned);
         let letters = |text: &str| FieldTest::HasLetters(text.chars().collect());
         let (mut tests, mut at) = (Vec::new(), 2);
+        let kills = request.arg_is(1, "kill");
+        let mut skips_own = kills;
         while at + 1 < request.len() {
             if tests.len() == MAX_TESTS || request.raw().len() > MAX_FILTER_BYTES {
                 return Err(error_text::about(
-                    "client list",
+                    &format!("client {}", shown(request.arg(1))),
                     "has too many filters: send fewer",
                 ));
             }
@@ -71,8 +74,14 @@ impl ClientFilter {
                 ("type", kind @ ("normal" | "pubsub")) => ("flags", letters("P"), kind == "pubsub"),
                 ("type", "master" | "primary") => ("flags", letters("M"), true),
                 ("type", "replica" | "slave") => ("flags", letters("S"), true),
-                ("skipme", "yes") => ("id", FieldTest::AnyOf([own].into()), false),
-                ("skipme", "no") => continue,
+                ("skipme", choice @ ("yes" | "no")) if name == word => {
+                    skips_own = choice == "yes";
+                    continue;
+                }
+                // A script's unset variable must not select every client.
+                ("maxage" | "idle", _) if kills && given == Ok(0) => {
+                    return Err(write::error_reply(&format!("ERR {name} must be above 0")));
+                }
                 ("maxage", _) => ("age", FieldTest::AtLeast(given?), true),
                 ("idle", _) => (name, FieldTest::AtLeast(given?), true),
                 ("flags" | "capa", _) => (name, letters(&value), true),
@@ -84,12 +93,15 @@ impl ClientFilter {
             };
             tests.push((field.to_owned(), test, result != word.starts_with("not-")));
         }
+        if skips_own {
+            tests.push(("id".to_owned(), FieldTest::AnyOf([own].into()), false));
+        }
         (at == request.len())
             .then_some(Self(tests))
             .ok_or_else(syntax)
     }
 
-    fn accepts(&self, line: &str) -> bool {
+    pub(super) fn accepts(&self, line: &str) -> bool {
         self.0.iter().all(|(name, test, result)| {
             let mut fields = line.split_ascii_whitespace();
             let value = fields.find_map(|it| it.strip_prefix(name.as_str())?.strip_prefix('='));

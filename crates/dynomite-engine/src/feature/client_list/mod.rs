@@ -1,9 +1,11 @@
-//! `CLIENT LIST`: the clients of all nodes of the datacenter.
+//! `CLIENT LIST` and `CLIENT KILL`: the clients of all nodes of the datacenter.
 //!
 //! A node's list may have megabytes. So an engine asks its peers in one round at a time, and several
-//! requests share the next round.
+//! requests share the next round. A kill has a round of its own, in which each node lists the clients
+//! that it has disconnected.
 
 mod filter;
+mod query;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,12 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
-use self::filter::ClientFilter;
 use super::context::Context;
 use crate::error_text;
 use crate::interface::{LinkId, SessionId};
-use crate::link::{Ability, Notice};
-use crate::session::{Client, Parked};
+use crate::link::Ability;
+use crate::session::Parked;
+
+pub(super) use self::query::{ClientQuery, asks_all_nodes};
 
 /// Requests that one round answers. Each gets its own copy of the list.
 const MAX_ROUND_REQUESTS: usize = 16;
@@ -28,7 +31,7 @@ const MAX_WAITING_REQUESTS: usize = 1024;
 struct ListRequest {
     session: SessionId,
     sequence: u64,
-    filter: ClientFilter,
+    query: ClientQuery,
 }
 
 #[derive(Debug)]
@@ -52,14 +55,6 @@ pub(super) fn peers_with_lists(cx: &Context<'_>) -> Vec<LinkId> {
         .ids_where(|link| link.takes_order_messages() && link.is_able(Ability::ClientList))
 }
 
-pub(super) fn client_filter(
-    cx: &Context<'_>,
-    id: SessionId,
-    request: &Request,
-) -> Result<ClientFilter, Bytes> {
-    ClientFilter::new(request, cx.sessions.client(id).map_or(0, Client::number))
-}
-
 impl ClientLists {
     /// Parks a client until a round has answered its request.
     pub(crate) fn enqueue(
@@ -74,24 +69,27 @@ impl ClientLists {
         self.waiting.push_back(ListRequest {
             session: id,
             sequence: cx.sessions.newest(id),
-            filter: client_filter(cx, id, request)?,
+            query: ClientQuery::of_client(cx, id, request)?,
         });
         cx.sessions.park(id, Parked::Answers);
         Ok(())
     }
 
-    pub(super) fn is_round_due(&self) -> bool {
-        !self.waiting.is_empty() && self.round.is_none()
+    /// The first query of the next round, if that round may begin.
+    pub(super) fn due_query(&self) -> Option<(SessionId, &ClientQuery)> {
+        let first = self.waiting.front().filter(|_| self.round.is_none())?;
+        Some((first.session, &first.query))
     }
 
     /// Asks the peers for their lines. `lines` are those of this node.
     pub(super) fn begin_round(&mut self, cx: &mut Context<'_>, lines: String) {
-        let count = self.waiting.len().min(MAX_ROUND_REQUESTS);
+        let lists = self.waiting.iter().take_while(|it| !it.query.kills());
+        let count = lists.count().clamp(1, MAX_ROUND_REQUESTS);
         self.number += 1;
         let awaited = peers_with_lists(cx);
         for peer in &awaited {
             cx.links
-                .notify(cx.now, *peer, Notice::ListClients(self.number));
+                .notify(cx.now, *peer, self.waiting[0].query.notice(self.number));
         }
         self.round = Some(ListRound {
             requests: self.waiting.drain(..count).collect(),
@@ -124,17 +122,11 @@ impl ClientLists {
             return;
         };
         let silent = round.awaited.first().and_then(|peer| cx.links.get(*peer));
-        let error = silent.map(|link| {
-            let text = format!(
-                "got no answer from the node at {}: try again",
-                link.endpoint()
-            );
-            error_text::about("client list", &text)
-        });
         for request in round.requests {
-            let answer = error
-                .clone()
-                .unwrap_or_else(|| request.filter.answer(&round.lines));
+            let answer = match silent {
+                Some(link) => request.query.error_for_silence(link),
+                None => request.query.answer(&round.lines),
+            };
             cx.sessions
                 .answer(request.session, request.sequence, answer);
         }
@@ -144,9 +136,12 @@ impl ClientLists {
         let Some(round) = &mut self.round else {
             return;
         };
-        // A node that has left the ring has no clients of the ring.
-        let peers = peers_with_lists(cx);
-        round.awaited.retain(|peer| peers.contains(peer));
+        // A node that has left the ring has no clients of the ring. But a kill that may have got lost
+        // with its connection must not look complete.
+        if !round.requests.iter().any(|it| it.query.kills()) {
+            let peers = peers_with_lists(cx);
+            round.awaited.retain(|peer| peers.contains(peer));
+        }
         if round.awaited.is_empty() || round.deadline <= cx.now.since_start {
             self.finish_round(cx);
         }

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 
 use super::delivery::Racks;
+use super::monitor::answer_monitor;
 use super::{Topics, envelope, push_head};
 use crate::command::{Command, glob};
 use crate::error_text;
@@ -53,6 +54,9 @@ pub(crate) fn answer_subscriber(
     request: &Request,
 ) -> Option<Bytes> {
     let client = cx.sessions.client(id)?;
+    if client.is_in(Mode::Monitor) {
+        return answer_monitor(command);
+    }
     let is_allowed =
         command.name.ends_with("subscribe") || matches!(command.name, "quit" | "reset");
     if client.is_in(Mode::Resp3) || !client.is_in(Mode::Subscriber) || is_allowed {
@@ -139,25 +143,44 @@ impl Topics {
         if self.bytes + request.args_from(1).map(bytes_of).sum::<usize>() > MAX_TOPIC_BYTES {
             return RequestPlan::Answer(error_text::reply(error_text::TOO_MANY_SUBSCRIPTIONS));
         }
-        let (kind, mut nodes) = (
+        let (kind, nodes) = (
             kind_of(command),
             cx.links.ids_where(Link::takes_order_messages),
         );
         let mut answer = BytesMut::new();
         for name in request.args_from(1) {
-            let topic = Topic::new(kind, name);
-            let subscriber = self.subscribers.entry(id).or_default();
-            if subscriber.topics.insert(topic.clone()) {
-                cx.sessions.set_mode(id, Mode::Subscriber, true);
-                subscriber.shards += usize::from(kind == TopicKind::Shard);
-                self.bytes += bytes_of(name);
-                self.change(&topic, |audience| {
-                    audience.own.insert(id);
-                });
-                self.announce(cx.now, cx.links, &nodes, &topic);
-            }
+            self.begin_subscription(cx, id, &nodes, &Topic::new(kind, name));
             self.confirm(cx, &mut answer, id, command, Some(name));
         }
+        self.answer_when_synced(cx, id, nodes, answer.freeze())
+    }
+
+    pub(super) fn begin_subscription(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        peers: &[LinkId],
+        topic: &Topic,
+    ) {
+        let subscriber = self.subscribers.entry(id).or_default();
+        if subscriber.topics.insert(topic.clone()) {
+            cx.sessions.set_mode(id, Mode::Subscriber, true);
+            subscriber.shards += usize::from(topic.kind == TopicKind::Shard);
+            self.bytes += bytes_of(&topic.name);
+            self.change(topic, |audience| {
+                audience.own.insert(id);
+            });
+            self.announce(cx.now, cx.links, peers, topic);
+        }
+    }
+
+    pub(super) fn answer_when_synced(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        mut nodes: Vec<LinkId>,
+        answer: Bytes,
+    ) -> RequestPlan {
         nodes.retain(|node| cx.links.get(*node).is_some_and(|link| !link.is_suspect()));
         nodes.push(LinkId::STORE);
         self.bytes += answer.len();
@@ -166,7 +189,7 @@ impl Topics {
         let subscribing = Subscribing {
             session: id,
             sequence: cx.sessions.newest(id),
-            answer: answer.freeze(),
+            answer,
             awaited: nodes.clone(),
             deadline: cx.now.since_start + SUBSCRIBE_PATIENCE,
         };
@@ -215,6 +238,7 @@ impl Topics {
             if subscriber.topics.is_empty() {
                 self.subscribers.remove(&id);
                 cx.sessions.set_mode(id, Mode::Subscriber, false);
+                cx.sessions.set_mode(id, Mode::Monitor, false);
             }
             self.bytes -= bytes_of(&topic.name);
             self.change(topic, |audience| {

@@ -6,7 +6,7 @@ use dynomite_protocol::resp::write;
 use super::{Topics, envelope, push_head};
 use crate::feature::context::Context;
 use crate::interface::{Attempt, SessionId};
-use crate::limits::MAX_PEER_MESSAGE_BYTES;
+use crate::limits::{MAX_MONITOR_BYTES, MAX_PEER_MESSAGE_BYTES};
 use crate::link::{Notice, Publication, Topic, TopicKind};
 use crate::session::Client;
 use crate::session::{Mode, Session};
@@ -39,8 +39,7 @@ impl Topics {
                 .any(|rack| cx.replication.order().is_of_rack(*peer, rack)),
         });
         for peer in peers.collect::<Vec<_>>() {
-            let unread = cx.sessions.get(peer).map_or(0, Session::unread);
-            let notice = if unread > MAX_PEER_MESSAGE_BYTES {
+            let notice = if cx.sessions.get(peer).is_some_and(|it| is_behind(it, topic)) {
                 self.take_listen(peer, topic, 0);
                 Notice::Dropped(topic.clone())
             } else {
@@ -139,8 +138,16 @@ impl Topics {
     }
 }
 
+fn is_behind(peer: &Session, topic: &Topic) -> bool {
+    peer.unread() > MAX_PEER_MESSAGE_BYTES
+        || topic.kind == TopicKind::Monitor && peer.unread_notices() > MAX_MONITOR_BYTES
+}
+
 /// The message as a subscriber gets it.
 fn frame(message: &Publication, resp3: bool) -> Bytes {
+    if message.topic.kind == TopicKind::Monitor {
+        return [b"+", &message.payload[..], b"\r\n"].concat().into();
+    }
     let is_pattern = message.topic.kind == TopicKind::Pattern;
     let mut out = BytesMut::with_capacity(message.payload.len() + message.channel.len() + 64);
     push_head(&mut out, 3 + usize::from(is_pattern), resp3);

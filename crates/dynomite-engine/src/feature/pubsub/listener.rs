@@ -29,7 +29,7 @@ fn publication(answer: &Bytes) -> Option<Publication> {
     let [word, name, .., payload] = &parts[..] else {
         return None;
     };
-    let kind = TopicKind::ALL
+    let kind = TopicKind::OF_STORE
         .into_iter()
         .find(|it| it.word("message") == *word)?;
     Some(Publication {
@@ -66,7 +66,7 @@ impl Listener {
 
     /// Sends `subscribe` or `unsubscribe`. Without a connection, `open` makes up for it.
     pub(super) fn send(&mut self, verb: &str, topic: &Topic) {
-        if self.store.is_open() {
+        if self.store.is_open() && topic.kind != TopicKind::Monitor {
             let request = Request::from_args(&[&topic.kind.word(verb), &topic.name]);
             self.store.send_unpaired(request.raw());
             self.names.push_back(Some(topic.name.clone()));

@@ -16,11 +16,13 @@
 //! | `delivery` | the way of a message, and subscribers that do not read |
 //! | `envelope` | messages for other datacenters |
 //! | `listener` | messages from the own store |
+//! | `monitor` | `MONITOR`, a subscription to the commands of all clients |
 
 mod commands;
 mod delivery;
 mod envelope;
 mod listener;
+mod monitor;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +71,8 @@ pub(crate) struct Topics {
     subscribing: BTreeMap<u64, Subscribing>,
     last_sync: u64,
     listener: Listener,
+    /// Whether [`Topic::MONITOR`] has an audience. Each request asks, so it must not cost a search.
+    is_monitored: bool,
 }
 
 impl Topics {
@@ -80,6 +84,7 @@ impl Topics {
             subscribing: BTreeMap::new(),
             last_sync: 0,
             listener: Listener::new(store),
+            is_monitored: false,
         }
     }
 
@@ -95,6 +100,9 @@ impl Topics {
             (false, true) => self.listener.send("subscribe", &topic),
             (true, false) => self.listener.send("unsubscribe", &topic),
             _ => {}
+        }
+        if topic.kind == TopicKind::Monitor {
+            self.is_monitored = has_members;
         }
         if has_members {
             self.audiences.insert(topic, audience);
@@ -113,7 +121,8 @@ impl Topics {
     }
 
     fn connect_if_needed(&mut self) {
-        if !self.listener.store.is_open() && !self.audiences.is_empty() {
+        let needs_store = |topic: &Topic| topic.kind != TopicKind::Monitor;
+        if !self.listener.store.is_open() && self.audiences.keys().any(needs_store) {
             self.listener.open(self.audiences.keys());
         }
     }

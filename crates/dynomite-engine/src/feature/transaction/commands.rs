@@ -26,7 +26,8 @@ fn changes_answers(command: &Command, request: &Request) -> bool {
     let is = |word| request.arg_is(1, word);
     match command.name {
         "client" => is("reply") || is("tracking"),
-        name => name == "hello" || name.ends_with("subscribe"),
+        "hello" | "monitor" => true,
+        name => name.ends_with("subscribe"),
     }
 }
 

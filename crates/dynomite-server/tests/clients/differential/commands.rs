@@ -10,6 +10,7 @@ pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
         "dyno_config:conn_consistency dyno_rescale:obstacles",
         "no store has these commands",
     ),
+    ("monitor", "its lines have times and addresses"),
     ("readonly readwrite", "Redis refuses them outside a cluster"),
     ("wait waitaof", "a bare store has no replicas"),
 ];
