@@ -4,7 +4,7 @@
 -- scripts. Here it gets globals of its own, and only the commands that a ring takes from clients.
 -- The guard for keys and the sandbox of a user are part of the script, and find what Redis 7 offers.
 local function build()
-  local MAX_DEPTH = 100
+  local MAX_DEPTH, STREAM_PAGE = 100, 16
   local commands, shared = {}, {}
   for names, command in pairs(COMMANDS) do
     for name in names:gmatch('%S+') do commands[name] = command end
@@ -127,6 +127,55 @@ local function build()
     return key, unpack(kept)
   end
 
+  -- Whether a stream has at least `count` entries before an id. Reading in pages bounds the memory.
+  local function has_entries_before(key, id, count)
+    local from, to = '-', '(' .. id .. (id:find('%-') and '' or '-0')
+    while count > 0 do
+      local size = math.min(count, STREAM_PAGE)
+      local last = redis.pcall('xrange', key, from, to, 'count', size)[size]
+      if not last then return false end
+      from, count = '(' .. last[1], count - size
+    end
+    return true
+  end
+
+  -- The strategy and the threshold of an exact trim that deletes at most `limit` entries.
+  local function limited_trim(name, key, strategy, threshold, limit)
+    local length = limit > 0 and redis.pcall('xlen', key)
+    if type(length) ~= 'number' or length < limit then return strategy, threshold end
+    local kept = length + (name == 'xadd' and 1 or 0) - limit
+    if strategy == 'maxlen' and threshold:find('^%d+$') and tonumber(threshold) < kept
+        or strategy == 'minid' and has_entries_before(key, threshold, limit) then
+      return 'maxlen', kept
+    end
+    return strategy, threshold
+  end
+
+  -- The arguments of XADD or XTRIM without `~` and LIMIT, which Kvrocks lacks. A malformed trim keeps
+  -- its `~`, so the store rejects it.
+  local function with_exact_trim(name, ...)
+    local args, at, limit, strategy, threshold, must_exist = {...}, 2, 0
+    while true do
+      local option, value = word(args[at]), text(args[at + 1])
+      if option == 'maxlen' or option == 'minid' then
+        if strategy or value ~= '~' then return ... end
+        strategy, threshold, at = option, text(args[at + 2]), at + 3
+      elseif option == 'limit' and value:find('^%d+$') then
+        limit, at = tonumber(value), at + 2
+      elseif option == 'nomkstream' and name == 'xadd' then
+        must_exist, at = true, at + 1
+      else
+        break
+      end
+    end
+    -- XTRIM would ignore an unknown option, and so delete the entries that ACKED protects.
+    if not strategy or name == 'xtrim' and at ~= select('#', ...) + 1 then return ... end
+    local key = args[1]
+    strategy, threshold = limited_trim(name, key, strategy, threshold, limit)
+    if must_exist then return key, 'nomkstream', strategy, '=', threshold, select(at, ...) end
+    return key, strategy, '=', threshold, select(at, ...)
+  end
+
   local function checked(may_write, call, fail)
     return function(name, ...)
       name = word(name)
@@ -135,6 +184,7 @@ local function build()
       if why then return fail(why, 0) end
       if name == 'json.arrindex' and select('#', ...) > 2 then return search_arrays(call, fail, ...) end
       if name == 'siadd' or name == 'sirem' then return call(name, without_repeats(...)) end
+      if name == 'xadd' or name == 'xtrim' then return call(name, with_exact_trim(name, ...)) end
       return call(name, ...)
     end
   end

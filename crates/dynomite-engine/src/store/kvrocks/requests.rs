@@ -19,7 +19,7 @@ pub(super) const ADAPTER: Adapter = Adapter {
 #[rustfmt::skip]
 const REWRITTEN: &[&str] = &[
     "eval", "eval_ro", "script", "scan", "hscan", "sscan", "zscan", "pfmerge", "sort", "sort_ro",
-    "zdiffstore", "flushall", "flushdb", "json.arrindex", "siadd", "sirem",
+    "zdiffstore", "flushall", "flushdb", "json.arrindex", "siadd", "sirem", "xadd", "xtrim",
 ];
 
 /// Frequent commands with binary values. Their errors repeat no argument.
@@ -83,8 +83,38 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
             Some(enclosed(&script("EVAL", CALL, &keys, request.args_from(0))))
         }
         "flushall" | "flushdb" if ends_with_mode(1) => Some(Request::from_args(&[command.name])),
+        "xadd" | "xtrim" => with_exact_trim(&request),
         _ => None,
     }
+}
+
+/// Kvrocks lacks approximate trims, but an exact trim is one of the results that `~` allows.
+fn with_exact_trim(request: &Request) -> Option<Request> {
+    let adds = request.arg_is(0, "xadd");
+    let (mut at, mut tilde, mut trim_options) = (2, None, 0);
+    loop {
+        if adds && request.arg_is(at, "nomkstream") {
+            at += 1;
+            continue;
+        }
+        let is_strategy = request.arg_is(at, "maxlen") || request.arg_is(at, "minid");
+        if is_strategy && request.arg(at + 1) == b"~" {
+            tilde = Some(at + 1);
+            at += 3;
+        } else if is_strategy || request.arg_is(at, "limit") {
+            at += 2;
+        } else {
+            break;
+        }
+        trim_options += 1;
+    }
+    let tilde = tilde?;
+    if trim_options == 1 && (adds || at == request.len()) {
+        return Some(request.with_arg(tilde, b"="));
+    }
+    // The enclosure checks further options, and reads the stream to keep to a `LIMIT`.
+    let call = script("EVAL", CALL, &[request.arg(1)], request.args_from(0));
+    Some(enclosed(&call))
 }
 
 /// The store counts a repeated integer twice, and `SICARD` is wrong from then on.

@@ -2,6 +2,7 @@
 
 mod commands;
 mod scripts;
+mod trims;
 
 use dynomite_rig::{Dir, Store, stores};
 
@@ -21,6 +22,8 @@ fn a_ring_of_kvrocks_serves_its_clients() {
         commands::mistakes_harm_only_their_request(&grid);
         commands::watches_notice_destinations(&grid);
         commands::writes_wake_blocked_clients(&grid);
+        trims::trims_keep_to_their_threshold_and_limit(&grid);
+        trims::limited_trims_act_like_plain_commands(&grid);
         scripts::reads_write_nothing(&grid);
         scripts::scripts_do_not_affect_each_other(&grid);
         scripts::messages_reach_subscribers(&grid);
