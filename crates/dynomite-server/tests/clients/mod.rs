@@ -13,6 +13,7 @@ mod flush;
 mod functions;
 mod kvrocks;
 mod line_ends;
+mod moving_in;
 mod pubsub;
 mod scan;
 mod script_guard;
