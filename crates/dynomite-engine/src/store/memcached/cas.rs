@@ -23,6 +23,15 @@ impl CasMask {
         Self(identify(&[self.0]) >> 33)
     }
 
+    /// Puts the mask on, or takes it off. Clients read 0 as "no condition", so only 0 becomes 0.
+    fn apply(self, cas: u64) -> u64 {
+        if cas == 0 || cas == self.0 {
+            cas
+        } else {
+            cas ^ self.0
+        }
+    }
+
     /// Appends a line that ends in a CAS number, with the mask put on or taken off.
     pub(super) fn write_line(self, line: &[u8], out: &mut BytesMut) {
         let start = line
@@ -31,7 +40,7 @@ impl CasMask {
             .map_or(0, |at| at + 1);
         let cas: u64 = number(line[start..].trim_ascii_end()).unwrap_or_default();
         out.extend_from_slice(&line[..start]);
-        out.extend_from_slice(format!("{}\r\n", cas ^ self.0).as_bytes());
+        out.extend_from_slice(format!("{}\r\n", self.apply(cas)).as_bytes());
     }
 
     /// A meta command, with the store's own number in its flag `C`.
@@ -40,13 +49,13 @@ impl CasMask {
             .unwrap_or_else(|| command.clone())
     }
 
-    /// The flags begin at the word `first`. `None` without the flag, and for 0, which no item has.
+    /// The flags begin at the word `first`. `None` without the flag.
     fn with_flag_masked(self, message: &[u8], first: usize, letter: u8) -> Option<Bytes> {
         let line = first_line(message)?;
         let mut blanks = memchr::memchr_iter(b' ', line).skip(first - 1);
         let start = blanks.find(|at| line[at + 1] == letter)? + 2;
         let digits = words(&line[start..]).next()?;
-        let masked = (number::<u64>(digits).filter(|cas| *cas != 0)? ^ self.0).to_string();
+        let masked = self.apply(number(digits)?).to_string();
         let rest = &message[start + digits.len()..];
         Some([&line[..start], masked.as_bytes(), rest].concat().into())
     }
@@ -70,5 +79,19 @@ impl CasMask {
         }
         out.extend_from_slice(END);
         out.freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_number_comes_back_and_no_item_shows_zero() {
+        let mask = CasMask(5);
+        for cas in 0..16 {
+            assert_eq!(mask.apply(mask.apply(cas)), cas);
+            assert_eq!(mask.apply(cas) == 0, cas == 0);
+        }
     }
 }
