@@ -119,3 +119,43 @@ fn every_node_lists_the_clients_of_the_ring_with_true_values() {
         );
     }
 }
+
+#[test]
+fn every_rack_shows_the_same_replication_and_monitors_and_kills_clients_of_other_racks() {
+    for grid in Grid::each(&[(3, 1)]) {
+        let [mut monitor, mut worker, mut admin] = [0, 1, 2].map(|index| grid.client(index));
+        let replication = admin.ask_text("INFO replication");
+        assert!(replication.contains("role:master"), "{replication}");
+        monitor.expect("INFO replication", &replication);
+        worker.expect("INFO replication", &replication);
+        eventually("a transaction shows the same", || {
+            admin
+                .ask_text("MULTI; INFO replication; EXEC")
+                .contains(&replication)
+        });
+
+        // A node answers the list only after it has learned of the monitor, however long it stalls.
+        eventually("the monitor begins", || {
+            monitor.ask_text("MONITOR") == "+OK"
+        });
+        eventually("all nodes know of the monitor", || {
+            let list = grid.client(0).ask_text("CLIENT LIST");
+            grid.all()
+                .all(|it| list.contains(&format!("laddr={} ", grid.node(it).clients)))
+        });
+        worker.expect("CLIENT SETNAME worker", "+OK");
+        worker.send_text("BLPOP jobs 0");
+        for command in [
+            r#"] "CLIENT" "SETNAME" "worker""#,
+            r#"] "BLPOP" "jobs" "0""#,
+        ] {
+            let line = monitor.line().unwrap();
+            assert!(line.trim_end().ends_with(command), "{line}");
+        }
+        eventually("the worker is killed", || {
+            admin.ask_text("CLIENT KILL NAME worker") == ":0"
+        });
+        assert_eq!(worker.answer(), "closed");
+        assert!(!admin.ask_text("CLIENT LIST").contains("name=worker"));
+    }
+}
