@@ -9,6 +9,8 @@ const JOBS = 1000;
 const options = {
   // `socketTimeout` reconnects. It must be longer than a worker blocks, which is 10 s at most.
   connection: { host, port, connectTimeout: 2000, socketTimeout: 15000, maxRetriesPerRequest: null },
+  // Kvrocks reports Redis 4.0.0, which BullMQ rejects.
+  skipVersionCheck: process.env.STORE_KIND === "kvrocks",
   ...(needsTags && { prefix: "{bull}" }),
 };
 // After a lost delivery, the job returns to the queue within these times. Both default to 30 s.

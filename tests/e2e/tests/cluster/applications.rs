@@ -37,6 +37,8 @@ struct Application {
     one_node: &'static str,
     /// Its requirements with several nodes in each rack; `None` if it cannot work there.
     several_nodes: Option<&'static str>,
+    /// Its requirements with Kvrocks. They come from a run by hand, which these tests do not repeat.
+    kvrocks: &'static str,
     in_ci: bool,
 }
 
@@ -48,6 +50,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "arq",
         one_node: AS_IT_IS,
         several_nodes: None,
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -55,6 +58,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "asynq",
         one_node: AS_IT_IS,
         several_nodes: Some(AS_IT_IS),
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -62,6 +66,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "BullMQ",
         one_node: AS_IT_IS,
         several_nodes: Some("`prefix: \"{bull}\"`"),
+        kvrocks: "`skipVersionCheck: true`",
         in_ci: true,
     },
     Application {
@@ -69,6 +74,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Celery",
         one_node: AS_IT_IS,
         several_nodes: Some("`global_keyprefix: \"{celery}\"` for broker and results"),
+        kvrocks: AS_IT_IS,
         in_ci: true,
     },
     Application {
@@ -76,6 +82,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Django Channels",
         one_node: AS_IT_IS,
         several_nodes: None,
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -85,6 +92,7 @@ const APPLICATIONS: &[Application] = &[
         several_nodes: Some(
             "the same; `set_many` and `delete_pattern` need a hash tag in `KEY_PREFIX`",
         ),
+        kvrocks: "`allow_flush`",
         in_ci: true,
     },
     Application {
@@ -92,6 +100,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Flask-Limiter",
         one_node: AS_IT_IS,
         several_nodes: Some(AS_IT_IS),
+        kvrocks: AS_IT_IS,
         in_ci: true,
     },
     Application {
@@ -99,6 +108,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Laravel: cache, queue",
         one_node: "`allow_flush`; the cache in database 0",
         several_nodes: Some("the same; queue `{default}`; `putMany` needs a hash tag in `prefix`"),
+        kvrocks: "`allow_flush`; the cache in database 0",
         in_ci: false,
     },
     Application {
@@ -106,6 +116,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Redisson: locks",
         one_node: AS_IT_IS,
         several_nodes: Some(AS_IT_IS),
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -113,6 +124,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "RQ",
         one_node: AS_IT_IS,
         several_nodes: None,
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -120,6 +132,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Sidekiq",
         one_node: AS_IT_IS,
         several_nodes: Some("`namespace: \"{sidekiq}\"`"),
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -127,6 +140,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "socket.io: Redis adapter",
         one_node: AS_IT_IS,
         several_nodes: Some(AS_IT_IS),
+        kvrocks: AS_IT_IS,
         in_ci: true,
     },
     Application {
@@ -134,6 +148,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "Spring Session and Cache",
         one_node: AS_IT_IS,
         several_nodes: Some("`spring.session.data.redis.namespace={session}`"),
+        kvrocks: AS_IT_IS,
         in_ci: false,
     },
     Application {
@@ -141,6 +156,7 @@ const APPLICATIONS: &[Application] = &[
         framework: "walrus",
         one_node: AS_IT_IS,
         several_nodes: None,
+        kvrocks: "as it is; a failover is not tested",
         in_ci: false,
     },
 ];
@@ -148,11 +164,12 @@ const APPLICATIONS: &[Application] = &[
 impl Application {
     fn row(&self, versions: &str) -> String {
         format!(
-            "| [{}](../../tests/applications/{}) | {versions} | {} | {} | {} |\n",
+            "| [{}](../../tests/applications/{}) | {versions} | {} | {} | {} | {} |\n",
             self.framework,
             self.folder,
             self.one_node,
             self.several_nodes.unwrap_or("does not work"),
+            self.kvrocks,
             if self.in_ci { "yes" } else { "long runs" },
         )
     }
@@ -186,8 +203,8 @@ fn all_applications_work_and_make_the_table_in_long_runs() -> Result<()> {
     let page = fs::read_to_string(&path)?;
     let (before, rest) = page.split_once(TABLE_BEGIN).context(TABLE_BEGIN)?;
     let (_, after) = rest.split_once(TABLE_END).context(TABLE_END)?;
-    let head = "| framework | versions | one node in each rack | several nodes in each rack | in CI |\n\
-                |---|---|---|---|---|\n";
+    let head = "| framework | versions | one node in each rack | several nodes in each rack | Kvrocks | in CI |\n\
+                |---|---|---|---|---|---|\n";
     let table = [before, TABLE_BEGIN, head, &rows.concat(), TABLE_END, after];
     Ok(fs::write(path, table.concat())?)
 }
