@@ -79,6 +79,9 @@ impl ClientFilter {
                     continue;
                 }
                 // A script's unset variable must not select every client.
+                (_, "") if kills => {
+                    return Err(write::error_reply("ERR give each filter a value"));
+                }
                 ("maxage" | "idle", _) if kills && given == Ok(0) => {
                     return Err(write::error_reply(&format!("ERR {name} must be above 0")));
                 }
@@ -143,6 +146,16 @@ mod tests {
                 .collect();
             let filter = ClientFilter::new(&Request::from_args(&words), 7).ok();
             assert_eq!(filter.map(|it| it.accepts(line)), expected, "{words:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_list_takes_an_empty_value() {
+        for name in ["name", "flags", "not-user"] {
+            for (verb, is_taken) in [("list", true), ("kill", false)] {
+                let request = Request::from_args(&["client", verb, name, ""]);
+                assert_eq!(ClientFilter::new(&request, 1).is_ok(), is_taken, "{name}");
+            }
         }
     }
 }
