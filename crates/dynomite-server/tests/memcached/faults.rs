@@ -128,6 +128,7 @@ fn a_replica_that_has_missed_a_delete_does_not_spread_the_value() {
     };
     let mut client = client_of(&ring, 1);
     client.set("k", "old");
+    await_stores(&ring, "get k", &hit("k", "old"));
     ring.node(0).get("/state/standby");
     assert_eq!(client.ask("delete k"), "DELETED\r\n");
     assert_eq!(client.ask("gets k"), MISS);
@@ -144,6 +145,7 @@ fn a_minority_changes_nothing_at_a_quorum() {
     };
     let mut client = client_of(&ring, 0);
     client.set("n", "1");
+    await_stores(&ring, "get n", &hit("n", "1"));
     ring.kill(1);
     ring.kill(2);
     await_peers(&ring, 0, 0);
