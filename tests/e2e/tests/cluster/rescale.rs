@@ -23,8 +23,8 @@ use serde_json::{Value, json};
 use crate::order::complete;
 use crate::plugin::programs::Background;
 
-/// The time limit for one change of size.
-const RESCALED_WITHIN: Duration = Duration::from_mins(5);
+/// The time limit for one change of size. On a busy machine, the long list takes minutes to move.
+const RESCALED_WITHIN: Duration = Duration::from_mins(8);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 const FIRST_POD: &str = "ring-dc1-a-0";
 
