@@ -4,6 +4,7 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `token`, `hash/`, `topology` | from a key to its token and its owners |
+//! | `database` | the clients' databases, and their places in a store |
 //! | `seeds`, `consistency`, `config/` | `dynomite.yml` and its values |
 //! | `access` | `access.json`: users and keys |
 //! | `hidden/` | users' data and secrets, and what a message may repeat of a store's text |
@@ -38,6 +39,7 @@ pub mod backoff;
 pub mod certificate;
 pub mod config;
 pub mod consistency;
+pub mod database;
 pub mod dnode;
 pub mod hash;
 pub mod hidden;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::home::{HomeFacts, HomeWish, Tally};
 use crate::rescale::RescaleFacts;
+use crate::token::Token;
 
 /// The header of a seeds provider's answer that asks for one order; its value is an [`OrderWish`].
 pub const ORDER_HEADER: &str = "dynomite-order";
@@ -233,6 +234,9 @@ pub struct OrderFacts {
     /// Earlier engines ignore the home in a wish, and would elect a leader in each datacenter.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_homes: bool,
+    /// Earlier engines would repair and move only the keys of database 0.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub knows_databases: bool,
     /// Present if the wish names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
@@ -308,11 +312,13 @@ pub struct OrderWish {
     pub local_writes: Option<u64>,
     /// A write is answered when a majority has it on disk. The store must be set to sync.
     pub is_durable: bool,
+    /// The id of the group that holds databases 1 to 15. Without it, clients have only database 0.
+    pub first_group: Option<Token>,
 }
 
 impl OrderWish {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `disk` and `yields`, each behind a semicolon.
+    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk` and `yields`, each behind a semicolon.
     /// Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
@@ -324,6 +330,7 @@ impl OrderWish {
             yields: parts().any(|part| part == "yields"),
             is_durable: parts().any(|part| part == "disk"),
             local_writes: number("local="),
+            first_group: parts().find_map(|part| part.strip_prefix("first=")?.parse().ok()),
             home: parts().find_map(|part| HomeWish::parse(part.strip_prefix("home=")?)),
         })
     }
@@ -346,6 +353,9 @@ impl fmt::Display for OrderWish {
         if let Some(bytes) = self.local_writes {
             write!(f, "; local={bytes}")?;
         }
+        if let Some(group) = self.first_group {
+            write!(f, "; first={group}")?;
+        }
         f.write_str(if self.is_durable { "; disk" } else { "" })?;
         f.write_str(if self.yields { "; yields" } else { "" })
     }
@@ -366,6 +376,7 @@ mod tests {
                 home: None,
                 local_writes: None,
                 is_durable: wait.is_none(),
+                first_group: wait.map(|_| Token(u32::MAX)),
             };
             assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use dynomite_protocol::database::Database;
+
 use crate::{Connection, Reply};
 
 /// Like `DEBUG DIGEST-VALUE`, it covers whether a key expires, but not when.
@@ -33,6 +35,21 @@ pub fn of_store(store: &mut Connection) -> String {
         }
         digest => digest.text(),
     }
+}
+
+/// Leaves out the engine's own keys. The connection ends in database 0.
+pub fn of_clients_databases(store: &mut Connection) -> String {
+    let counts = store.ask(&["INFO", "keyspace"]).text();
+    let has_keys = |number: &u32| counts.contains(&format!("db{number}:"));
+    let mut all = Vec::new();
+    for number in Database::all().map(Database::in_store).filter(has_keys) {
+        store.ask(&["SELECT", &number.to_string()]).text();
+        let mut keys = store.ask(&["KEYS", "*"]).texts();
+        keys.sort();
+        all.push((number, of_keys(store, &keys), keys));
+    }
+    store.ask(&["SELECT", "0"]).text();
+    format!("{all:?}")
 }
 
 /// All keys of a Kvrocks with their values, read both from the metadata and from the elements.

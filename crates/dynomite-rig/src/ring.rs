@@ -15,6 +15,7 @@ use dynomite_protocol::order::{
 };
 use dynomite_protocol::rescale::{RESCALE_HEADER, RescaleFacts, RescaleWish};
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
+use dynomite_protocol::token::Token;
 use rustix::process::{Pid, Signal};
 
 use crate::patience::eventually_some;
@@ -332,6 +333,7 @@ impl Ring {
             home: self.shape.home,
             local_writes: self.shape.local_writes,
             is_durable: self.shape.is_durable(),
+            first_group: Some(Token(self.shape.tokens[0])),
             ..OrderWish::default()
         };
         for (node, member) in self.members.iter().enumerate() {
@@ -444,9 +446,7 @@ impl Ring {
                 return digest::of_store(store);
             }
             // The digest of all databases would include a follower's position.
-            let mut keys: Vec<String> = store.ask(&["KEYS", "*"]).texts();
-            keys.sort();
-            format!("{keys:?} {:?}", digest::of_keys(store, &keys))
+            digest::of_clients_databases(store)
         });
     }
 

@@ -67,7 +67,8 @@ impl Store {
             write(format!(
                 "dir {}\ndbfilename {name}.rdb\nsave \"\"\nrepl-backlog-size 4194304\n\
                  repl-backlog-ttl 600\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 0\n\
-                 replica-read-only yes\nclient-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n{}",
+                 databases 18\nreplica-read-only yes\n\
+                 client-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n{}",
                 dir.display(),
                 debug.unwrap_or_default()
             ));

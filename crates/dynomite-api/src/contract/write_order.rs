@@ -123,6 +123,7 @@ impl NodeDesired {
             yields: self.log.yields,
             home: self.log.home,
             local_writes: self.log.local_writes,
+            first_group: None,
         })
     }
 

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde_yaml::Value;
 
 use super::parser::ConfigError;
+use crate::database::DatabaseSet;
 
 pub(super) struct Directive<'a> {
     pub(super) key: &'a str,
@@ -42,6 +43,10 @@ impl Directive<'_> {
             "false" => Ok(false),
             other => Err(self.wrong(format!("must be true or false, not `{other}`"))),
         }
+    }
+
+    pub(super) fn databases(&self) -> Result<DatabaseSet, ConfigError> {
+        DatabaseSet::from_str(&self.text()?).map_err(|why| self.wrong(why.to_string()))
     }
 
     /// Unsigned decimal digits within the bounds.

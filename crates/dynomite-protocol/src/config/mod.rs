@@ -7,6 +7,7 @@ mod parser;
 use std::time::Duration;
 
 use crate::consistency::Consistency;
+use crate::database::DatabaseSet;
 use crate::hash::Placement;
 use crate::limits::DEFAULT_MAX_REQUEST;
 use crate::seeds::Seed;
@@ -107,6 +108,8 @@ pub struct Config {
     pub share_clients: bool,
     /// Own key: whether clients may send `FLUSHDB` and `FLUSHALL`.
     pub allow_flush: bool,
+    /// The databases that take `FLUSHDB` without `allow_flush`.
+    pub allow_flushdb: DatabaseSet,
     /// Warnings for the log, about directives that have no effect.
     pub remarks: Vec<String>,
 }
@@ -141,6 +144,7 @@ impl Config {
             max_client_connections: 10_000,
             share_clients: true,
             allow_flush: false,
+            allow_flushdb: DatabaseSet::NONE,
             remarks: Vec::new(),
         }
     }

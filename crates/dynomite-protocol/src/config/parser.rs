@@ -107,6 +107,7 @@ impl Draft {
             "netflix_peers" => config.netflix_peers = entry.flag()?,
             "max_request_bytes" => config.max_request_bytes = entry.number(64 << 10, 512 << 20)?,
             "allow_flush" => config.allow_flush = entry.flag()?,
+            "allow_flushdb" => config.allow_flushdb = entry.databases()?,
             "share_clients" => config.share_clients = entry.flag()?,
             "max_client_connections" => {
                 config.max_client_connections = entry.number(1, 1_000_000)?;

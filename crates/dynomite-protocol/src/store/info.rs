@@ -3,6 +3,7 @@
 use memchr::memmem;
 
 use super::{Release, StoreKind, Vendor};
+use crate::database::Database;
 use crate::order::BOOKMARK_DATABASE;
 
 /// The fields of an `INFO`, by name. A missing field reads as empty, zero or false.
@@ -49,7 +50,18 @@ impl<'a> Info<'a> {
         count_in(self.text("db0"), name)
     }
 
-    /// The number of keys in all databases.
+    /// The same count of any database of the clients.
+    pub fn count_in(&self, database: Database, name: &str) -> u64 {
+        count_in(self.text(&format!("db{}", database.in_store())), name)
+    }
+
+    /// The sum of a count over all databases of the clients.
+    pub fn total(&self, name: &str) -> u64 {
+        let keyspace = Self(&self.0[self.0.find("# Keyspace").unwrap_or(0)..]);
+        Database::all().map(|it| keyspace.count_in(it, name)).sum()
+    }
+
+    /// The number of keys in all databases, also in those of the engine.
     pub fn all_keys(&self) -> u64 {
         self.numbered("db").map(|line| count_in(line, "keys")).sum()
     }

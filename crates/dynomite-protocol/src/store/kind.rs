@@ -40,6 +40,7 @@ pub enum Ability {
     Passwords,
     Datacenters,
     LocalWrites,
+    Databases,
     NetflixEngine,
     /// Without it, a reported number of keys only tells an empty store from any other.
     KeyCount,
@@ -66,6 +67,7 @@ impl Ability {
             Self::Passwords => "passwords",
             Self::Datacenters => "several datacenters",
             Self::LocalWrites => "local writes",
+            Self::Databases => "databases 1 to 15",
             Self::NetflixEngine => "Netflix's engine",
             Self::KeyCount => "counting keys",
             Self::RedisReplication => "Redis' replication protocol",
@@ -180,6 +182,7 @@ const KVROCKS: Row = Row {
         (Ability::Resharding, "Kvrocks cannot dump every type of key"),
         (Ability::NetflixEngine, "that engine has no order of writes"),
         (Ability::LocalWrites, "Kvrocks has only one database"),
+        (Ability::Databases, "Kvrocks has only one database"),
         (Ability::KeyCount, "a count would read the whole volume"),
         (
             Ability::RedisReplication,
@@ -220,6 +223,7 @@ const MEMCACHED: Row = Row {
         ),
         (Ability::Resharding, "moves need one order of writes"),
         (Ability::LocalWrites, "they need a home datacenter"),
+        (Ability::Databases, "memcached has no databases"),
         (Ability::Comparison, "each memcached evicts other keys"),
         (
             Ability::Passwords,

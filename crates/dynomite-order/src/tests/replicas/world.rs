@@ -30,6 +30,7 @@ const CONFIG: Config = Config {
         home: None,
         local_writes: None,
         is_durable: false,
+        first_group: None,
     }),
     is_opposed: false,
     timeout: Duration::from_secs(5),
