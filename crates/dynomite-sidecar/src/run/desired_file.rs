@@ -131,6 +131,12 @@ fn add_sync_settings(desired: &mut NodeDesired) -> Result<(), String> {
     }
     let (store, log) = (&mut desired.store, desired.log);
     let syncs = store.kind.sync_settings();
+    let has = |name: &str, start: &str| {
+        let mut given = store.settings.iter();
+        given.any(|it| {
+            it.0.eq_ignore_ascii_case(name) && it.1.to_ascii_lowercase().starts_with(start)
+        })
+    };
     let needs = [
         (!syncs.is_empty(), "a store with files"),
         (!desired.order.is_classical(), "`order: {kind: one}`"),
@@ -144,6 +150,14 @@ fn add_sync_settings(desired: &mut NodeDesired) -> Result<(), String> {
         ),
         (log.backlog_bytes.is_some(), "a number in log.backlogBytes"),
         (log.local_writes.is_none(), "a ring without log.localWrites"),
+        (
+            !has("maxmemory-policy", "allkeys-"),
+            "`maxmemory-policy: noeviction`, or a volatile policy",
+        ),
+        (
+            !has("aof-load-truncated", "no"),
+            "`aof-load-truncated: yes`",
+        ),
     ];
     if let Some((_, need)) = needs.into_iter().find(|(is_met, _)| !is_met) {
         return Err(need.to_owned());
@@ -186,6 +200,16 @@ mod tests {
             ),
             (with(|it| it.log.backlog_bytes = None), "backlogBytes"),
             (with(|it| it.log.local_writes = Some(1)), "localWrites"),
+            (
+                with(|it| {
+                    it.store.settings = [("maxmemory-policy".into(), "allkeys-lru".into())].into();
+                }),
+                "noeviction",
+            ),
+            (
+                with(|it| it.store.settings = [("aof-load-truncated".into(), "No".into())].into()),
+                "truncated",
+            ),
             (
                 with(|it| it.store.settings = [("AppendFsync".into(), "no".into())].into()),
                 "remove",
