@@ -19,4 +19,5 @@ files['**/comparison/votes.lua'].read_globals = {'digest', 'expiry', 'work'}
 files['**/commands/key.lua'].read_globals = {'BYTES', 'digest', 'expiry'}
 files['**/faults/calls'].globals = {'R', 'a', 'call', 'fail', 'name', 'word'}
 files['**/kvrocks/enclosure.lua'].read_globals = {'COMMANDS'}
-files['**/users/sandbox.lua'].read_globals = {'globals', 'selectors', 'user'}
+files['**/users/sandbox.lua'].read_globals = {'globals', 'selectors', 'translated', 'user'}
+files['**/users/sandbox.lua'].globals = {'here'}

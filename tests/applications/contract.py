@@ -15,6 +15,8 @@ HOST = os.environ["RING_HOST"]
 PORT = int(os.environ["RING_PORT"])
 URL = f"redis://{HOST}:{PORT}/0"
 NEEDS_TAGS = int(os.environ["NODES_PER_RACK"]) > 1
+# A database whose keys are all on one node, for the frameworks that no hash tag helps.
+WHOLE_DATABASE = 1 if NEEDS_TAGS else 0
 
 JOBS = 1000
 # A broken connection affects only the jobs that were on their way.

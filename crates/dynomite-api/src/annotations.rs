@@ -38,6 +38,8 @@ pub const ANNOTATION_HASH_TAG: &str = "dynomite.io/hash-tag";
 pub const ANNOTATION_STORE_KIND: &str = "dynomite.io/store-kind";
 /// Annotation on the token record: when the ring first served, RFC 3339.
 pub const ANNOTATION_SERVED_SINCE: &str = "dynomite.io/served-since";
+/// Annotation on the token record: the id of the group that holds databases 1 to 15.
+pub const ANNOTATION_FIRST_GROUP: &str = "dynomite.io/first-group";
 /// Annotation on a pod, set by a person: serve this node's data as it is. The value is the pod's
 /// UID. It is for a token that has no proven node left.
 ///

@@ -9,6 +9,7 @@ mod listed;
 mod replication_buffers;
 mod store_keys;
 
+use dynomite_protocol::database::DatabaseSet;
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 
 use crate::contract::{Persistence, StoreKind};
@@ -75,6 +76,7 @@ const PEERS: &str = "the sidecar tells the engine its peers";
 /// The type of an engine setting's value.
 #[derive(Clone, Copy)]
 enum Kind {
+    Databases,
     Number,
     Switch,
     Text,
@@ -85,6 +87,7 @@ enum Kind {
 /// unknown key stops an engine at its start.
 const ENGINE_FREE: &[(&str, Kind)] = &[
     ("allow_flush", Kind::Switch),
+    ("allow_flushdb", Kind::Databases),
     ("auto_eject_hosts", Kind::Switch),
     ("backlog", Kind::Number),
     ("client_connections", Kind::Number),
@@ -278,6 +281,12 @@ pub fn engine_value<'a>(key: &str, text: &'a str) -> Result<EngineValue<'a>, Set
         });
     };
     let (value, want) = match kind {
+        Kind::Databases => (
+            Some(text)
+                .filter(|text| text.len() <= VALUE_LIMIT && text.parse::<DatabaseSet>().is_ok())
+                .map(EngineValue::Text),
+            "databases from 0 to 15, as in \"1,2\"",
+        ),
         Kind::Number => (number(text).map(EngineValue::Number), "a whole number"),
         Kind::Switch => (text.parse().ok().map(EngineValue::Switch), "true or false"),
         Kind::TwoCharacters => (

@@ -87,9 +87,9 @@ pub const NO_REPLICA: &[u8] =
 pub const NO_COUNTS: &[u8] =
     b"-ERR Dynomite: The keys of the ring cannot be counted: a node is away, or runs Netflix's engine\r\n";
 
-/// The answer to `SELECT` with another number than 0, without the framing of an error.
-pub const ONE_DATABASE: &str = "ERR DB index is out of range: a ring has one database, number 0; \
-    set the client's database to 0";
+/// A store's own words, without the framing of an error.
+pub const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
+pub const NO_INTEGER: &str = "ERR value is not an integer or out of range";
 
 /// The node has reached one of its limits.
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";

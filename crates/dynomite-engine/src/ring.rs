@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use dynomite_protocol::token::Token;
@@ -22,6 +23,14 @@ use smallvec::SmallVec;
 
 use crate::error_text;
 use crate::interface::{LinkId, Range};
+
+/// Where a key belongs. Unlike its segment, that outlasts a change of the ring.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    Token(Token),
+    /// For all keys of databases 1 to 15.
+    FirstGroup,
+}
 
 /// A range that is being handed over.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,6 +47,9 @@ pub(crate) struct Ring {
     owners: Option<Arc<Owners>>,
     changed_at: u64,
     hold: Option<Hold>,
+    first_group: Option<Token>,
+    /// Derived from `first_group` and `topology`.
+    first_segment: Option<usize>,
     /// Whether the file or a seeds provider has named the peers.
     is_known: bool,
     /// The racks that count for a quorum; empty means all.
@@ -56,6 +68,8 @@ impl Ring {
             owners: None,
             changed_at: 0,
             hold: None,
+            first_group: None,
+            first_segment: None,
             is_known: false,
             quorum_racks: Vec::new(),
         }
@@ -66,8 +80,43 @@ impl Ring {
         if let Some(owners) = &self.owners {
             self.topology.set_owners(owners);
         }
+        self.set_first_group(self.first_group);
         self.is_known = true;
         self.voters = Voters::new(&self.topology, &self.quorum_racks);
+    }
+
+    pub(crate) fn set_first_group(&mut self, group: Option<Token>) {
+        self.first_group = group;
+        self.first_segment = self
+            .first_group()
+            .and_then(|it| self.topology.ensure_segment(it));
+    }
+
+    /// The group that holds databases 1 to 15; `None` if clients have only database 0.
+    pub(crate) fn first_group(&self) -> Option<Token> {
+        // The copies for datacenters without a home name no database.
+        self.first_group
+            .filter(|_| self.topology.datacenters().len() == 1)
+    }
+
+    /// How many databases the clients have.
+    pub(crate) fn databases(&self) -> u8 {
+        self.first_group().map_or(1, |_| Database::COUNT)
+    }
+
+    /// Fails with the client's error if the seeds lack the first group.
+    pub(crate) fn segment_at(&self, place: Place) -> Result<usize, Bytes> {
+        match place {
+            Place::Token(token) => Ok(self.topology.segment_of(token)),
+            Place::FirstGroup => self
+                .first_segment
+                .ok_or_else(|| error_text::reply(error_text::PEER_NOT_CONNECTED)),
+        }
+    }
+
+    /// Whether a group has a range, or databases 1 to 15.
+    pub(crate) fn has_keys(&self, group: Token) -> bool {
+        self.segment_of_group(group).is_some() || self.first_group() == Some(group)
     }
 
     /// Returns the former racks, if they differ.
@@ -147,6 +196,7 @@ impl Ring {
         if has_moved || self.owners.is_none() {
             self.topology.set_owners(&map.owners);
             self.owners = Some(map.owners.clone().into());
+            self.set_first_group(self.first_group);
         }
         has_moved
     }

@@ -131,7 +131,7 @@ pub enum StoreObservation {
 )]
 pub struct StoreInfo {
     pub facts: StoreFacts,
-    /// Whether no database holds a key. With a home, the lifecycle looks only at database 0.
+    /// Whether no database holds a key. With a home, the lifecycle ignores the engine's databases.
     pub empty: bool,
     pub all_keys: u64,
     /// Whether it is a replica of its own engine. Its role then counts as primary.
@@ -215,7 +215,7 @@ pub struct DonorObservation {
     pub replication_id: String,
     /// Its `master_repl_offset`, bytes.
     pub offset: u64,
-    /// Keys in database 0.
+    /// Keys in all databases of the clients.
     pub keys: u64,
     pub primary: bool,
     /// Memory that its data takes, bytes; 0 when it does not say.

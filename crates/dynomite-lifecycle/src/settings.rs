@@ -10,6 +10,8 @@ use std::time::Duration;
 use dynomite_api::contract::{
     EngineSettings, NodeDesired, Persistence, ReadWriteConsistency, StoreSettings,
 };
+use dynomite_api::settings::backlog_bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 use dynomite_protocol::store::{Ability, log};
 use jiff::Timestamp;
@@ -54,6 +56,9 @@ const SETTING_RETRY: Duration = Duration::from_secs(2);
 /// The store's name for its memory limit.
 const MAX_MEMORY: &str = "maxmemory";
 
+/// The backlog counts against that limit. So it shrinks first, or the store would evict keys for it.
+const BACKLOG: &str = "repl-backlog-size";
+
 /// The store's setting for when it writes snapshots. It applies only to RDB persistence.
 const SAVE: &str = "save";
 
@@ -65,13 +70,26 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
         .filter(|(name, _)| *name != SAVE || settings.persistence == Persistence::Rdb)
         .map(|(name, value)| (name.as_str(), value.clone()))
         .collect();
+    if settings.kind.has(Ability::Databases) {
+        // The store always has the clients' databases, so a lower number is not worth a restart.
+        let is_covered = |count: &str| count.parse().is_ok_and(|it: u8| it <= Database::COUNT);
+        all.retain(|name, value| !(name.eq_ignore_ascii_case("databases") && is_covered(value)));
+    }
     all.insert(MAX_MEMORY, settings.max_memory_bytes.to_string());
-    let mut own = settings.settings.keys();
-    if settings.kind.has(Ability::RedisReplication)
-        && !own.any(|name| name.eq_ignore_ascii_case(BUFFER_LIMIT))
-    {
-        // The limit depends on the memory, so it changes together with `maxmemory`.
-        all.insert(BUFFER_LIMIT, buffer_limit(settings.max_memory_bytes));
+    // These depend on the memory, so they change together with `maxmemory`.
+    for (name, value) in [
+        (BUFFER_LIMIT, buffer_limit(settings.max_memory_bytes)),
+        (
+            BACKLOG,
+            backlog_bytes(settings.max_memory_bytes).to_string(),
+        ),
+    ] {
+        let mut own = settings.settings.keys();
+        if settings.kind.has(Ability::RedisReplication)
+            && !own.any(|it| it.eq_ignore_ascii_case(name))
+        {
+            all.insert(name, value);
+        }
     }
     all
 }
@@ -195,13 +213,14 @@ impl Settings {
             .filter(|_| cx.desired.store_has(Ability::LiveSettings))?;
         with_sync_defaults(cx, wanted)
             .into_iter()
-            .find(|(name, value)| {
+            .filter(|(name, value)| {
                 let is_due = match self.unanswered.get(*name) {
                     Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY,
                     None => in_force(cx, name).as_ref() != Some(value),
                 };
                 is_due && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
+            .min_by_key(|(name, _)| *name != BACKLOG)
             .map(|(name, value)| (name.to_owned(), value))
     }
 

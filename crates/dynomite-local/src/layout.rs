@@ -208,6 +208,9 @@ impl Layout {
             document["store"]["persistence"] = json!("aof");
             document["store"]["maxMemoryBytes"] = json!(0);
         }
+        if self.kind.has(Ability::Databases) {
+            document["log"]["firstGroup"] = json!(self.tokens[0]);
+        }
         document
     }
 }

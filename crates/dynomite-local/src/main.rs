@@ -196,6 +196,7 @@ fn start(arguments: &Start) -> Result<Supervisor> {
     }
     check_size(&nodes, arguments)?;
     let mut nodes = Layout::complete(dir, nodes)?;
+    NodeDir::add_databases(&mut nodes)?;
     if let Some(ports) = ports {
         nodes.iter_mut().try_for_each(|it| it.use_ports(ports))?;
     }

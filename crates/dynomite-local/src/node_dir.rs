@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{Distrust, Grant, NodeDesired};
 use dynomite_protocol::hidden::without_value;
+use dynomite_protocol::store::Ability;
+use dynomite_protocol::token::Token;
 
 use crate::{Ports, Site};
 
@@ -157,6 +159,21 @@ impl NodeDir {
         }
         let _lock = self.lock()?;
         self.change(|desired| desired.log.is_durable = is_durable)
+    }
+
+    /// Gives databases 1 to 15 to a ring of an earlier release. `nodes` are all its nodes, by their
+    /// names, and are about to start with the same programs.
+    pub fn add_databases(nodes: &mut [Self]) -> Result<()> {
+        let named = nodes.iter().find_map(|it| it.desired.log.first_group);
+        let group = named.or(nodes.first().map(|it| Token(it.desired.node.token.0)));
+        for node in nodes {
+            let NodeDesired { store, log, .. } = &node.desired;
+            if store.kind.has(Ability::Databases) && log.first_group.is_none() {
+                let _lock = node.lock()?;
+                node.change(|desired| desired.log.first_group = group)?;
+            }
+        }
+        Ok(())
     }
 
     /// Brings to the disk what the node needs to find its data again after a power cut.

@@ -151,11 +151,18 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
     laptop
         .client(0)
         .expect("MSET a 1 b 2 c 3 d 4; MSETNX {t}a 1 {t}b 2", "+OK; :1");
+    laptop
+        .client(1)
+        .expect("SELECT 1; MSETNX a 7 b 7 c 7 d 7", "+OK; :1");
     laptop.refuse("start", "already runs");
     assert!(laptop.signal(Signal::INT));
     laptop.refuse("status", "does not run");
     laptop.refuse("start --nodes-per-rack 1", "--nodes-per-rack 2");
 
+    // The documents of an earlier release name no first group.
+    for mut node in laptop.nodes() {
+        node.change(|it| it.log.first_group = None).unwrap();
+    }
     // The ring remembers its port and its store.
     laptop.store = None;
     laptop.start("");
@@ -175,6 +182,7 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
     laptop
         .client(2)
         .expect("INCR a; INCR b; INCR c; INCR d", ":3; :4; :5; :6");
+    laptop.client(3).expect("SELECT 1; INCR a", "+OK; :8");
 }
 
 #[test]
@@ -188,19 +196,20 @@ fn followers_copy_their_leader_if_a_rejected_write_cannot_be_repaired() {
         Connection::to_socket(&run.join("store.sock"))
     };
     laptop.client(0).expect("SET other 1", "+OK");
+    let mut leader = None;
     for mut store in laptop.nodes().iter().map(|it| store(it).unwrap()) {
         if store.info("role") == "slave" {
             store.expect(
                 "CONFIG SET replica-read-only no; SET list wrong",
                 "+OK; +OK",
             );
+        } else {
+            leader = Some(store);
         }
     }
-    // No repair carries the keys of another database.
-    let script = "redis.call('RPUSH','list','x')~redis.call('COPY','list','copy','DB',5)";
-    let _ = laptop
-        .client(0)
-        .try_ask_text(&format!("EVAL {script} 1 list"));
+    // No repair carries the keys of the store's database 2, which no client of the ring can reach.
+    let script = "redis.call('RPUSH','list','x')~redis.call('COPY','list','copy','DB',2)";
+    leader.unwrap().ask_text(&format!("EVAL {script} 1 list"));
     for node in laptop.nodes() {
         eventually("each store has the list", || {
             store(&node)

@@ -112,11 +112,11 @@ pub(crate) fn merge(
     let mut written = BTreeSet::new();
     for unit in units(format, log.after(join.common.number)) {
         if unit.unbounded {
-            // A flush keeps the functions.
+            // A flush keeps the functions, and may keep other databases.
             written.extend(
                 join.keys
                     .iter()
-                    .filter(|key| !format.survives_flush(key))
+                    .filter(|key| !format.survives_flush(&unit, key))
                     .cloned(),
             );
         }
@@ -163,7 +163,7 @@ mod tests {
                     }),
             )
         }
-        fn survives_flush(&self, key: &[u8]) -> bool {
+        fn survives_flush(&self, _: &Unit, key: &[u8]) -> bool {
             key == b"libraries"
         }
         fn shifted(&self, effects: &Bytes, _: i64) -> Bytes {

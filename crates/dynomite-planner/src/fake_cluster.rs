@@ -81,6 +81,8 @@ pub(crate) struct FakeCluster {
     pub(crate) judge: fn(&Pod) -> TrialVerdict,
     /// Without them, a test sets what the engines report.
     pub(crate) engines: Option<Engines>,
+    /// Whether the engines know databases 1 to 15, as [`Engines`] always do.
+    pub(crate) knows_databases: bool,
     /// The linked datacenter.
     far: Option<datacenters::Far>,
     count: u64,
@@ -198,6 +200,7 @@ impl FakeCluster {
             wiped: 0,
             judge: |pod| TrialVerdict::Comes(Some(Resources::of(pod.spec.as_ref()))),
             engines: None,
+            knows_databases: false,
             far: None,
             count: 0,
         }

@@ -9,6 +9,7 @@ use arrayvec::ArrayString;
 use sha2::{Digest as _, Sha256};
 
 use crate::order::Term;
+use crate::token::Token;
 
 /// The first byte that a sidecar sends to the engine's feed address to open a *channel*: a connection to a
 /// replica of the same token in another datacenter. That datacenter's name and a line feed follow.
@@ -280,6 +281,12 @@ pub struct RemoteFacts {
     pub is_ahead: bool,
     /// The [rank](crate::store::Release::rank) of the oldest store that was last heard there; 0 if unknown.
     pub store_rank: u32,
+    /// Whether every replica there was known to handle databases 1 to 15, when it was last heard.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub knows_databases: bool,
+    /// The [first group](crate::order::OrderWish::first_group) that was last heard there.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub first_group: Option<Token>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

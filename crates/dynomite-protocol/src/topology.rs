@@ -115,6 +115,21 @@ impl<N: Copy> Topology<N> {
         );
     }
 
+    /// A segment of a local group; `None` if no rack has that group. A group without a range gets a
+    /// segment to which no token leads.
+    pub fn ensure_segment(&mut self, group: Token) -> Option<usize> {
+        let mut nodes = self.racks().iter().flat_map(|rack| &rack.nodes);
+        nodes.find(|(token, _)| *token == group)?;
+        if self.segments.iter().all(|it| it.home != group) {
+            self.segments.push(Segment {
+                home: group,
+                local: owners(&self.datacenters[self.local_datacenter], 0, group),
+                ..self.segments.last()?.clone()
+            });
+        }
+        self.segments.iter().position(|it| it.home == group)
+    }
+
     pub fn segment_of(&self, token: Token) -> usize {
         let at = self
             .segments

@@ -5,6 +5,7 @@
 //! others begins with [`dynomite_rig::alone`].
 
 mod access;
+mod applications;
 mod clients;
 mod fake_store;
 mod hunt;

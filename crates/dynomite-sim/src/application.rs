@@ -79,7 +79,7 @@ impl World {
 
     pub(crate) fn send_requests(&mut self) {
         self.application.writes += 1;
-        let key = format!("w{}", self.application.writes);
+        let key = self.ring.numbered_key("w", self.application.writes);
         let Some(token) = self.ring.group_of(&key) else {
             return;
         };

@@ -15,7 +15,7 @@ use crate::random::Random;
 use crate::ring::{Disk, Freeze};
 use crate::store::NEWER_IMAGE;
 use crate::time::{moment, ms};
-use crate::world::World;
+use crate::world::{EARLIER_IMAGE, World};
 
 /// How often the controller runs, milliseconds.
 const CONTROLLER_MS: u64 = 100;
@@ -282,8 +282,10 @@ impl World {
         }
         let pod = &self.server.objects.pods[name];
         let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let mut containers = pod.spec.iter().flat_map(|it| &it.containers);
-        let has_newer_image = containers.any(|it| it.image.as_deref() == Some(NEWER_IMAGE));
+        let [has_newer_image, is_earlier_release] = [NEWER_IMAGE, EARLIER_IMAGE].map(|image| {
+            let mut containers = pod.spec.iter().flat_map(|it| &it.containers);
+            containers.any(|it| it.image.as_deref() == Some(image))
+        });
         self.addresses += 1;
         let address = format!(
             "10.{}.{}.{}",
@@ -313,6 +315,7 @@ impl World {
         self.ring
             .start_pod(self.index(name), uid, address.clone(), 1500);
         self.node_mut(name).has_newer_image = has_newer_image;
+        self.node_mut(name).is_earlier_release = is_earlier_release;
         if let Some(runtime) = self.runtimes.get_mut(name) {
             runtime.probe_at = self.now + self.random.below(PROBE_MS);
         }

@@ -12,7 +12,7 @@
 //! - `application`: the clients of the Service
 //! - `history/`: racing requests, and the judges of their replies
 //! - `ring/`: pods with their lifecycles and engines, and the network between them
-//! - `store/`: the model of a store
+//! - `store/`, `key_name`: the model of a store; the names of keys in other databases than 0
 //! - `mutation`, `random`, `time`: protections that tests take out; seeded numbers; clocks
 //!
 //! ```text
@@ -31,6 +31,7 @@ mod application;
 mod end_state;
 mod federation;
 pub mod history;
+mod key_name;
 mod kubernetes;
 pub mod mutation;
 pub mod operator;

@@ -118,7 +118,7 @@ impl World {
         let mut view = self.observe();
         self.operator.passes += 1;
         let now = shown(self.ring.now, self.operator.clock_ms);
-        let cluster = match Cluster::new(&view.resource, &defaults()) {
+        let cluster = match Cluster::new(&view.resource, &defaults(&self.config)) {
             Ok(cluster) => cluster,
             Err(violations) => {
                 self.oracle

@@ -23,6 +23,8 @@ pub const STEP_MS: u64 = 50;
 /// The letters of the racks and zones that a ring may have.
 pub(crate) const RACKS: [&str; 3] = ["a", "b", "c"];
 pub(crate) const DATACENTERS: [&str; 3] = ["dc1", "dc2", "dc3"];
+/// The image of sidecars and engines that have only database 0.
+pub(crate) const EARLIER_IMAGE: &str = "operator:0";
 
 #[derive(Clone, Debug)]
 #[expect(
@@ -51,6 +53,10 @@ pub struct WorldConfig {
     pub starts_normal: bool,
     /// A client writes once in so many steps; 0 is never.
     pub write_every: u64,
+    /// The databases that the clients use from the start.
+    pub databases: &'static [u8],
+    /// Whether the operator gives its pods the image of a release without databases.
+    pub has_earlier_images: bool,
     /// Whether enough replicas of each token must be ready all the time, once they were.
     pub calm: bool,
     /// How many milliseconds old the operator's view may be.
@@ -92,6 +98,8 @@ impl Default for WorldConfig {
             durable: false,
             starts_normal: true,
             write_every: 3,
+            databases: &[0],
+            has_earlier_images: false,
             calm: false,
             stale_ms: 0,
             away_ms: 3_600_000,
@@ -113,6 +121,11 @@ impl WorldConfig {
     pub(crate) fn make_durable(&mut self) {
         (self.durable, self.persistent, self.quorum) = (true, true, true);
         (self.racks, self.classical) = (3, false);
+    }
+
+    /// A ring that begins with one rack has an order, and so databases, only if its spec asks for it.
+    pub(crate) fn asks_for_order(&self) -> bool {
+        self.racks == 1 && self.databases != [0]
     }
 
     fn most_nodes(&self) -> u32 {
@@ -144,10 +157,15 @@ pub struct World {
 }
 
 /// The defaults of the operator's installation.
-pub fn defaults() -> Defaults {
+pub(crate) fn defaults(config: &WorldConfig) -> Defaults {
+    let image = if config.has_earlier_images {
+        EARLIER_IMAGE
+    } else {
+        "operator:1"
+    };
     Defaults {
-        sidecar_image: "operator:1".to_owned(),
-        engine_image: "operator:1".to_owned(),
+        sidecar_image: image.to_owned(),
+        engine_image: image.to_owned(),
         image_pull_policy: None,
         knows_same_zone: true,
     }
@@ -167,6 +185,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         "DC_ONE"
     };
     let order = config.classical.then_some("Classical");
+    let order = order.or(config.asks_for_order().then_some("One"));
     let durability = config.durable.then_some("Disk");
     let medium = if config.persistent { "Volume" } else { "None" };
     serde_json::from_value(json!({
@@ -194,6 +213,7 @@ pub(crate) fn new_ring(seed: u64, config: &WorldConfig, datacenters: usize) -> R
         .flat_map(|rack| (0..config.most_nodes()).map(move |node| format!("ring-{rack}-{node}")));
     let mut ring = Ring::new(!seed, names, config.without);
     ring.starts_normal = config.starts_normal;
+    ring.databases = config.databases;
     ring.network.delay = ms(ring.random.choose(&[1, 4, 15]));
     ring.pace = Pace {
         command: 10,

@@ -7,18 +7,21 @@
 //!
 //! In a ring of another size, each node needs every snapshot that overlaps its range. Keys that a
 //! source held without owning them are left out: the owner's snapshot has them too, and a store
-//! refuses a file that has a key twice.
+//! refuses a file that has a key twice. A [`DatabaseShare`] decides about the other databases than 0.
+
+mod key_choice;
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use dynomite_protocol::database::number_in_store;
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use jiff::Timestamp;
 
-use crate::limits::MAX_HELD;
+use crate::databases::{DatabaseShare, FIRST_GROUP_FIELD, mark};
+use crate::limits::{MAX_HELD, MAX_HELD_UNPLACED};
 use crate::rdb::{self, Counts, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64};
 use crate::token_ranges::Ownership;
+use key_choice::{KeyChoice, KeyFate};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
@@ -41,18 +44,19 @@ pub struct Filtered {
     pub others: u64,
     /// Keys that belong to the new node, but the source did not own them.
     pub strays: u64,
-    /// Keys in the copy outside of database 0, which no client of Dynomite can ask for.
+    /// Keys in the copy that were chosen by their token.
+    pub placed: u64,
+    /// Keys in the copy whose database no client can select.
     pub elsewhere: u64,
 }
 
+/// How often a key occurs in all sources, by its mark. Only keys that occur several times are listed.
+pub type Duplicates = BTreeMap<u64, usize>;
+
 /// Copies one source after the other into one RDB.
 pub struct Filter {
-    placement: Placement,
-    /// Whether the ring of the sources may have had no hash tag.
-    untagged: bool,
-    target: Ownership,
+    choice: KeyChoice,
     now: Timestamp,
-    source: Option<Ownership>,
     reader: Reader,
     route: Route,
     /// The start of a record, held until it is clear whether the record is copied.
@@ -85,11 +89,16 @@ impl Filter {
         now: Timestamp,
     ) -> Self {
         Self {
-            placement,
-            untagged: false,
-            target,
+            choice: KeyChoice {
+                placement,
+                untagged: false,
+                target,
+                share: DatabaseShare::ByToken,
+                source,
+                source_was_first_group: false,
+                duplicates: Duplicates::new(),
+            },
             now,
-            source,
             reader: Reader::new(),
             route: Route::Dropped,
             held: Vec::new(),
@@ -101,7 +110,7 @@ impl Filter {
         }
     }
 
-    /// Records a mark for each copied key, to find duplicates. Sources from different rings may
+    /// Records a mark for each copied key that may occur twice. Sources from different rings may
     /// share keys, and a store refuses a file that has a key twice.
     pub fn mark_keys(&mut self) {
         self.marks.get_or_insert_default();
@@ -109,7 +118,17 @@ impl Filter {
 
     /// Also keeps the keys that a source owned if its ring had no hash tag.
     pub fn sources_are_untagged(&mut self) {
-        self.untagged = true;
+        self.choice.untagged = true;
+    }
+
+    /// Copies only this share of the databases, and gives them a store's numbers.
+    pub fn take_databases(&mut self, share: DatabaseShare) {
+        self.choice.share = share;
+    }
+
+    /// Copies each of these keys once: from the first group's snapshot, or else from its last source.
+    pub fn resolve(&mut self, duplicates: Duplicates) {
+        self.choice.duplicates = duplicates;
     }
 
     /// From now on keys are copied without their expiry. Fields of hashes keep theirs.
@@ -159,6 +178,7 @@ impl Filter {
                 // Drop the replication id and offset: filtered data must not continue the source's
                 // replication.
                 RdbEvent::Aux { name, .. } => {
+                    self.choice.source_was_first_group |= name == FIRST_GROUP_FIELD;
                     if first && !name.starts_with(b"repl-") {
                         self.output.write(&self.held, out);
                     }
@@ -173,11 +193,10 @@ impl Filter {
                     self.route = Route::Held;
                 }
                 RdbEvent::Key(key) => {
-                    if !key.whole {
+                    if !key.whole && self.choice.needs_names(key.database) {
                         return Err(FilterError::KeyTooLong { at: key.begin });
                     }
-                    let source = self.source.as_ref();
-                    let wanted = judge(self.placement, &self.target, source, self.untagged, key);
+                    let wanted = self.choice.judge(key);
                     self.route = Route::Dropped;
                     if self.remove_expiry && cut_expiry(&mut self.held) {
                         let key = RdbKey {
@@ -189,14 +208,19 @@ impl Filter {
                         self.output.filtered.count(wanted, key, self.now);
                     }
                     if wanted == KeyFate::Yes {
-                        if let Some(marks) = &mut self.marks {
-                            marks.push(mark(key));
+                        let share = self.choice.share;
+                        let is_placed = share.holds(key.database).is_none();
+                        // The ranges of a ring's sources do not overlap.
+                        let is_unique = is_placed && self.choice.source.is_some();
+                        if let Some(marks) = self.marks.as_mut().filter(|_| key.whole && !is_unique)
+                        {
+                            marks.push(mark(key.database, &key.name));
                         }
-                        self.output.filtered.elsewhere += u64::from(self.database != 0);
+                        self.output.filtered.placed += u64::from(is_placed);
+                        self.output.filtered.elsewhere +=
+                            u64::from(key.database >= share.first_unreachable());
                         self.route = Route::Copied;
-                        let hint = self.hint.take();
-                        let hint = hint.map(|hint| scale(hint, &self.target, source));
-                        self.output.select(self.database, hint, out);
+                        self.select(out);
                         self.output.write(&self.held, out);
                     }
                     self.held.clear();
@@ -205,12 +229,29 @@ impl Filter {
                 RdbEvent::Finished(_) => self.route = Route::Dropped,
             }
         }
-        if self.held.len() > MAX_HELD {
+        let limit = if self.choice.needs_names(self.database) {
+            MAX_HELD
+        } else {
+            MAX_HELD_UNPLACED
+        };
+        if self.held.len() > limit {
             return Err(FilterError::KeyTooLong {
                 at: self.reader.offset() - self.held.len() as u64,
             });
         }
         Ok(())
+    }
+
+    /// Selects the present database in the copy.
+    fn select(&mut self, out: &mut Vec<u8>) {
+        let (choice, hint) = (&self.choice, self.hint.take());
+        if choice.share.holds(self.database).is_some() {
+            self.output
+                .select(number_in_store(self.database), hint, out);
+        } else {
+            let hint = hint.map(|hint| scale(hint, &choice.target, choice.source.as_ref()));
+            self.output.select(self.database, hint, out);
+        }
     }
 
     /// The source ended; another one begins, which owned `source`.
@@ -221,7 +262,8 @@ impl Filter {
     ) -> Result<(), FilterError> {
         self.end(out)?;
         self.reader = Reader::new();
-        self.source = source;
+        self.choice.source = source;
+        self.choice.source_was_first_group = false;
         self.route = Route::Dropped;
         self.database = 0;
         self.hint = None;
@@ -274,43 +316,6 @@ impl Filtered {
             KeyFate::No => self.others += 1,
             KeyFate::Stray => self.strays += 1,
         }
-    }
-}
-
-/// A 64-bit hash of a key's database and name.
-fn mark(key: &RdbKey) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (key.database, &key.name).hash(&mut hasher);
-    hasher.finish()
-}
-
-/// Whether a key is copied.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum KeyFate {
-    Yes,
-    No,
-    Stray,
-}
-
-fn judge(
-    placement: Placement,
-    target: &Ownership,
-    source: Option<&Ownership>,
-    untagged: bool,
-    key: &RdbKey,
-) -> KeyFate {
-    // A file from a node's volume may have them.
-    if key.name.starts_with(MOVE_KEY_PREFIX) {
-        return KeyFate::No;
-    }
-    let token = placement.token(&key.name);
-    let owned = |source: &Ownership| {
-        source.owns(token) || untagged && source.owns(placement.hash.token(&key.name))
-    };
-    match (target.owns(token), source) {
-        (false, _) => KeyFate::No,
-        (true, Some(source)) if !owned(source) => KeyFate::Stray,
-        (true, _) => KeyFate::Yes,
     }
 }
 
@@ -402,7 +407,7 @@ impl RdbWriter {
 }
 
 /// Writes a length as RDB does.
-fn length(out: &mut Vec<u8>, number: u64) {
+pub(crate) fn length(out: &mut Vec<u8>, number: u64) {
     match number {
         0..0x40 => out.push(number.to_le_bytes()[0]),
         0x40..0x4000 => {

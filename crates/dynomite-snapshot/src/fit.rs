@@ -6,19 +6,21 @@
 //! | other tokens, or another number of nodes | each node loads the keys that it owns from all snapshots that have some |
 //! | data without tokens: a file of any store | each node loads the keys that it owns |
 //!
-//! Racks do not matter: each holds all the data.
+//! Racks do not matter: each holds all the data. The first group also loads every object that may have
+//! keys of other databases than 0.
 //!
 //! A backup is refused if its ring had another hash or hash tag than the ring that it is to fill.
 //! Data fits only its own kind of store, and other tokens need [`Ability::Resharding`].
 
 mod misfit;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::store::{Ability, Release, StoreKind, Vendor};
 use dynomite_protocol::token::Token;
 
+use crate::databases::DatabaseShare;
 use crate::manifest::{Manifest, Snapshot};
 use crate::rdb::{Counts, Version};
 use crate::token_ranges::Ownership;
@@ -34,6 +36,8 @@ pub struct TargetRing {
     pub store_kind: StoreKind,
     /// Tokens of each of its racks.
     pub tokens: Vec<Token>,
+    /// `None` if clients have only database 0.
+    pub first_group: Option<FirstGroup>,
     pub placement: Placement,
     /// Whether it places the keys of a backup without a hash tag again, by its own tag.
     pub takes_untagged: bool,
@@ -51,6 +55,33 @@ pub struct TargetRing {
     pub key_ids: BTreeSet<String>,
 }
 
+/// The group that holds databases 1 to 15.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FirstGroup {
+    /// Its range ends at this token.
+    At(Token),
+    /// It has this id, and no range at present.
+    WithoutRange(Token),
+}
+
+impl TargetRing {
+    /// The groups to restore, each with its databases.
+    fn wanted(&self, tokens: &BTreeSet<Token>) -> Vec<(Token, DatabaseShare)> {
+        let share = |token| match self.first_group {
+            None => DatabaseShare::ByToken,
+            Some(FirstGroup::At(first)) if first == token => DatabaseShare::All,
+            Some(_) => DatabaseShare::Zero,
+        };
+        let mut all: Vec<_> = tokens.iter().map(|it| (*it, share(*it))).collect();
+        if !self.only.is_empty() {
+            all.retain(|(token, _)| self.only.contains(token));
+        } else if let Some(FirstGroup::WithoutRange(id)) = self.first_group {
+            all.push((id, DatabaseShare::Others));
+        }
+        all
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Room {
     Bytes(u64),
@@ -64,7 +95,7 @@ pub enum Room {
 pub struct LoadPlan {
     /// By ascending token. Nodes of one token in all racks load the same.
     pub nodes: Vec<PlannedLoad>,
-    /// Keys outside of database 0. They are loaded, but no client of Dynomite can ask for them.
+    /// Keys that are loaded into a database that no client can select, as far as a manifest tells.
     pub unreachable: u64,
     /// Whether the keys may have been placed without the hash tag that the ring has.
     pub adds_hash_tag: bool,
@@ -73,10 +104,12 @@ pub struct LoadPlan {
 /// The data that the nodes of one token load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedLoad {
+    /// The end of their range, or their group's id with [`DatabaseShare::Others`].
     pub token: Token,
+    pub databases: DatabaseShare,
     /// Objects to read, in this order.
     pub parts: Vec<Part>,
-    /// The keys to keep; `None` keeps all, and the object can be loaded unchanged.
+    /// The range to keep; `None` if there is one object, and no key's token matters.
     pub keep: Option<Ownership>,
     /// Bytes that are read from the bucket.
     pub download: u64,
@@ -104,8 +137,6 @@ pub struct File {
     pub rdb: Version,
     /// The memory that the store reported for it.
     pub memory_bytes: Option<u64>,
-    /// Keys outside of database 0.
-    pub unreachable: u64,
 }
 
 /// One object with data, from a manifest or from a plain file.
@@ -119,7 +150,8 @@ struct Material<'a> {
     writer: Option<&'a str>,
     /// `None` for an archive.
     rdb: Option<Version>,
-    unreachable: u64,
+    /// Keys by database; `None` without a manifest.
+    keys: Option<&'a BTreeMap<u32, Counts>>,
 }
 
 /// Checks that data comes from the ring's kind of store.
@@ -184,7 +216,7 @@ pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Mis
         memory: file.memory_bytes.unwrap_or(file.bytes),
         writer: None,
         rdb: Some(file.rdb),
-        unreachable: file.unreachable,
+        keys: None,
     });
     // Files do not say whether their ring had a hash tag.
     let adds_hash_tag =
@@ -208,7 +240,7 @@ impl<'a> Material<'a> {
             },
             writer: Some(&snapshot.source.store_version),
             rdb: snapshot.rdb,
-            unreachable: Counts::outside_default(&snapshot.keys),
+            keys: Some(&snapshot.keys),
         }
     }
 }
@@ -239,16 +271,22 @@ fn plan(
     if !same && let Err(missing) = wish.store_kind.require(Ability::Resharding) {
         misfits.push(Misfit::Resharding(data_tokens, missing));
     }
-    let wanted = tokens
-        .iter()
-        .filter(|token| wish.only.is_empty() || wish.only.contains(token));
-    let nodes: Vec<PlannedLoad> = wanted
-        .map(|token| load(&materials, wish, *token, same, &mut misfits))
+    let nodes: Vec<PlannedLoad> = wish
+        .wanted(&tokens)
+        .into_iter()
+        .map(|group| load(&materials, wish, group, same, &mut misfits))
         .collect();
+    let has_others = materials.iter().any(|part| part.keys_from(1) > Some(0));
     for node in &nodes {
         let memory = lack_of("memory", &wish.memory, FULL, node.token, node.memory);
         let disk = lack_of("disk", &wish.disk, 0, node.token, node.raw);
+        let lacks_room = [&memory, &disk]
+            .iter()
+            .any(|it| matches!(it, Some(Misfit::Room { .. })));
         misfits.extend(memory.into_iter().chain(disk));
+        if lacks_room && has_others && node.databases.is_first_group() {
+            misfits.push(Misfit::FirstGroupFull(node.token));
+        }
     }
     if !misfits.is_empty() {
         let mut unique: Vec<Misfit> = Vec::new();
@@ -259,7 +297,12 @@ fn plan(
         }
         return Err(unique);
     }
-    let unreachable = materials.iter().map(|part| part.unreachable);
+    let share = wish
+        .first_group
+        .map_or(DatabaseShare::ByToken, |_| DatabaseShare::All);
+    let unreachable = materials
+        .iter()
+        .filter_map(|part| part.keys_from(share.first_unreachable()));
     Ok(LoadPlan {
         nodes,
         unreachable: unreachable.fold(0, u64::saturating_add),
@@ -321,21 +364,29 @@ fn describe(placement: Placement) -> String {
 fn load(
     materials: &[Material<'_>],
     wish: &TargetRing,
-    token: Token,
+    (token, databases): (Token, DatabaseShare),
     same: bool,
     misfits: &mut Vec<Misfit>,
 ) -> PlannedLoad {
     let target = Ownership::new(&wish.tokens, token);
+    let is_in_range = |part: &Material<'_>| match &part.owned {
+        _ if databases == DatabaseShare::Others => false,
+        _ if same => part.token == Some(token),
+        Some(owned) => owned.shared(&target) > 0,
+        None => true,
+    };
     let mut parts: Vec<&Material<'_>> = materials
         .iter()
-        .filter(|part| match &part.owned {
-            _ if same => part.token == Some(token),
-            Some(owned) => owned.shared(&target) > 0,
-            None => true,
+        .filter(|part| {
+            is_in_range(part) || databases.is_first_group() && part.keys_from(1) != Some(0)
         })
         .collect();
-    // The copy has the header of its first part.
-    parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), part.token));
+    if parts.is_empty() {
+        // A first group without a range must still lose its keys, and get the functions.
+        parts.extend(materials.iter().min_by_key(|part| part.stored));
+    }
+    // The copy has the header and the functions of its first part.
+    parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), !is_in_range(part), part.token));
     for part in &parts {
         if let Some((reads, rdb)) = wish.reads.zip(part.rdb)
             && !reads.covers(rdb)
@@ -355,16 +406,21 @@ fn load(
     {
         misfits.push(Misfit::Mixed { newest, other });
     }
-    let keep = (!same).then_some(target);
+    let keep = (!same || parts.len() > 1).then_some(target);
+    let share = |part: &Material<'_>, bytes| {
+        let of_range = |bytes| part.share(bytes, keep.as_ref());
+        databases.estimate(bytes, part.keys.unwrap_or(&BTreeMap::new()), of_range)
+    };
     let sum = |each: &dyn Fn(&Material<'_>) -> u64| {
         let all = parts.iter().map(|part| each(part));
         all.fold(0, u64::saturating_add)
     };
     PlannedLoad {
         token,
+        databases,
         download: sum(&|part| part.stored),
-        raw: sum(&|part| part.share(part.raw, keep.as_ref())),
-        memory: sum(&|part| part.share(part.memory, keep.as_ref())),
+        raw: sum(&|part| share(part, part.raw)),
+        memory: sum(&|part| share(part, part.memory)),
         parts: parts
             .iter()
             .map(|part| Part {
@@ -377,6 +433,11 @@ fn load(
 }
 
 impl Material<'_> {
+    /// The keys in database `first` and above, if a manifest counts them.
+    fn keys_from(&self, first: u32) -> Option<u64> {
+        Some(Counts::from_database(self.keys?, first))
+    }
+
     /// Estimates how many of the object's `bytes` belong to `target`.
     fn share(&self, bytes: u64, target: Option<&Ownership>) -> u64 {
         let Some(target) = target else { return bytes };

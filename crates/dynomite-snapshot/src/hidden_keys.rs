@@ -2,15 +2,29 @@
 //! These are a follower's bookmark, the ledger and the drafts of local writes and, in a rescaled ring,
 //! the keys of other groups and of moves.
 //!
-//! All other bytes stay as they are, except for the checksum.
+//! Databases get the clients' numbers. All other bytes stay as they are, except for the checksum.
 
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, is_engine_key};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
+use crate::databases::{BackupNumbers, DatabaseShare, FIRST_GROUP_FIELD};
+use crate::filter::length;
 use crate::limits::MAX_HELD;
 use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
 use crate::token_ranges::Ownership;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RemoverError {
+    #[error(transparent)]
+    Rdb(#[from] RdbError),
+    /// No store would load the copy.
+    #[error(
+        "database {0} may have a key twice, because the leader has not yet moved the keys of an \
+         earlier release: back up again when the ring is Ready"
+    )]
+    KeyTwice(u32),
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
@@ -24,6 +38,8 @@ pub struct HiddenKeyRemover {
     /// The keys of the node's group, in a rescaled ring.
     range: Option<(Placement, Ownership)>,
     has_home: bool,
+    is_first_group: bool,
+    numbers: BackupNumbers,
     reader: Reader,
     digest: crc_fast::Digest,
     database: u32,
@@ -34,10 +50,16 @@ pub struct HiddenKeyRemover {
 
 impl HiddenKeyRemover {
     /// Only a ring with a home has drafts. In other rings, their database may hold imported keys.
-    pub fn new(range: Option<(Placement, Ownership)>, has_home: bool) -> Self {
+    pub fn new(
+        range: Option<(Placement, Ownership)>,
+        has_home: bool,
+        share: DatabaseShare,
+    ) -> Self {
         Self {
             range,
             has_home,
+            is_first_group: share.is_first_group(),
+            numbers: BackupNumbers::new(share),
             reader: Reader::new(),
             digest: crc64(),
             database: 0,
@@ -52,7 +74,7 @@ impl HiddenKeyRemover {
 
     /// Takes the next bytes, and replaces `out` by the next bytes of the copy. The copy of an RDB that is
     /// cut short has no end either.
-    pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RdbError> {
+    pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RemoverError> {
         out.clear();
         loop {
             let is_among_drafts = self.is_among_drafts();
@@ -88,7 +110,17 @@ impl HiddenKeyRemover {
                     }
                     self.fate = Fate::Kept;
                 }
-                Some(RdbEvent::Key(_)) if !is_among_drafts => self.fate = Fate::Kept,
+                Some(RdbEvent::Key(key)) if !is_among_drafts => {
+                    if !self.numbers.add(key) {
+                        return Err(RemoverError::KeyTwice(self.numbers.of(key.database)));
+                    }
+                    self.fate = Fate::Kept;
+                }
+                Some(RdbEvent::Began(RecordKind::Entry))
+                    if self.database != BOOKMARK_DATABASE && self.range.is_none() =>
+                {
+                    self.fate = Fate::Kept;
+                }
                 None | Some(RdbEvent::Began(_)) if self.held.len() > MAX_HELD => {
                     self.fate = Fate::Kept;
                 }
@@ -97,12 +129,15 @@ impl HiddenKeyRemover {
                 Some(event) => {
                     if let RdbEvent::Database(database) = event {
                         self.database = database;
+                        // Only the record's opcode stays.
+                        self.held.truncate(1);
+                        length(&mut self.held, self.numbers.of(database).into());
                     }
                     out.append(&mut self.held);
-                    let may_hide = self.database == BOOKMARK_DATABASE
-                        || self.is_among_drafts()
-                        || self.range.is_some();
-                    self.fate = if may_hide { Fate::Unknown } else { Fate::Kept };
+                    if self.is_first_group && matches!(event, RdbEvent::Header(_)) {
+                        write_first_group_field(out);
+                    }
+                    self.fate = Fate::Unknown;
                 }
             }
             if self.fate == Fate::Kept {
@@ -113,6 +148,15 @@ impl HiddenKeyRemover {
                 return Ok(());
             }
         }
+    }
+}
+
+fn write_first_group_field(out: &mut Vec<u8>) {
+    const AUX: u8 = 250;
+    out.push(AUX);
+    for text in [FIRST_GROUP_FIELD, b"yes"] {
+        length(out, text.len() as u64);
+        out.extend_from_slice(text);
     }
 }
 
@@ -134,7 +178,7 @@ mod tests {
     use crate::rdb::crc64_of;
     use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY, RESCUED_KEY};
 
-    fn copy(source: &[u8], piece: usize) -> Result<Vec<u8>, RdbError> {
+    fn copy(source: &[u8], piece: usize) -> Result<Vec<u8>, RemoverError> {
         copy_range(source, piece, None)
     }
 
@@ -142,16 +186,20 @@ mod tests {
         source: &[u8],
         piece: usize,
         owned: Option<Ownership>,
-    ) -> Result<Vec<u8>, RdbError> {
+    ) -> Result<Vec<u8>, RemoverError> {
         let range = owned.map(|it| (Placement::default(), it));
-        copy_with(HiddenKeyRemover::new(range, false), source, piece)
+        copy_with(
+            HiddenKeyRemover::new(range, false, DatabaseShare::ByToken),
+            source,
+            piece,
+        )
     }
 
     fn copy_with(
         mut remover: HiddenKeyRemover,
         source: &[u8],
         piece: usize,
-    ) -> Result<Vec<u8>, RdbError> {
+    ) -> Result<Vec<u8>, RemoverError> {
         let (mut all, mut out) = (Vec::new(), Vec::new());
         for piece in source.chunks(piece) {
             remover.push(piece, &mut out)?;
@@ -218,7 +266,13 @@ mod tests {
         let long_name = [b"\0\x80", &length[..], &vec![b'k'; 2 * MAX_HELD], b"\x01w"].concat();
         for (draft, piece) in [(&expiring, 1), (&expiring, 100), (&long_name, 10_000)] {
             let source = with(&draft.repeat(2));
-            let copy = |has_home| copy_with(HiddenKeyRemover::new(None, has_home), &source, piece);
+            let copy = |has_home| {
+                copy_with(
+                    HiddenKeyRemover::new(None, has_home, DatabaseShare::Zero),
+                    &source,
+                    piece,
+                )
+            };
             assert!(copy(true).is_ok_and(|it| it == with(b"")));
             assert!(copy(false).is_ok_and(|it| it == source));
         }
@@ -239,6 +293,32 @@ mod tests {
             }
             let all = Some(Ownership::everything());
             assert!(copy_range(real, piece, all).is_ok_and(|copy| copy == real));
+        }
+    }
+
+    #[test]
+    fn a_backup_has_the_numbers_of_the_clients_and_no_key_twice() {
+        use DatabaseShare::{ByToken, Zero};
+        let file = |keys: &[(u8, u8)]| {
+            let records = keys
+                .iter()
+                .flat_map(|&(database, key)| [254, database, 0, 1, key, 0]);
+            let mut bytes = b"REDIS0009".to_vec();
+            bytes.extend(records.chain([255]));
+            bytes.extend(crc64_of(&bytes).to_le_bytes());
+            bytes
+        };
+        let of = |numbers: [u8; 5]| file(&numbers.into_iter().zip(b'a'..).collect::<Vec<_>>());
+        for piece in [1, 100] {
+            let copy = |share, source: &[u8]| {
+                copy_with(HiddenKeyRemover::new(None, false, share), source, piece)
+            };
+            let source = of([1, 3, 16, 17, 20]);
+            assert_eq!(copy(Zero, &source), Ok(of([1, 3, 1, 2, 18])));
+            assert_eq!(copy(ByToken, &source), Ok(of([1, 3, 16, 2, 20])));
+            let twice = file(&[(2, b'k'), (17, b'k')]);
+            assert_eq!(copy(Zero, &twice), Err(RemoverError::KeyTwice(2)));
+            assert_eq!(copy(ByToken, &twice), Ok(twice));
         }
     }
 

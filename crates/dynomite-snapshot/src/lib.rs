@@ -6,6 +6,7 @@
 //! | `rdb/` | reading and verifying an RDB stream |
 //! | `archive`, `contents` | the files of a disk store as one stream, and the choice between the two formats |
 //! | `hidden_keys` | leaving the engine's own keys, and what a move has left behind, out of a snapshot |
+//! | `databases` | the numbers of databases in a backup, and the group that gets them back |
 //! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
@@ -26,6 +27,7 @@ pub mod archive;
 pub mod catalog;
 pub mod commands;
 pub mod contents;
+pub mod databases;
 pub mod envelope;
 pub mod filter;
 pub mod fit;

@@ -16,6 +16,12 @@ pub const MAX_DATABASES: usize = 1 << 14;
 /// to [`MAX_KEY`], however badly it compresses.
 pub const MAX_HELD: usize = 2 * MAX_KEY;
 
+/// Replaces [`MAX_HELD`] where a restore need not find the key's owner.
+pub const MAX_HELD_UNPLACED: usize = 16 * MAX_KEY;
+
+/// Hashes of keys that are kept in memory because a key may occur twice.
+pub const MAX_MARKS: usize = 1 << 20;
+
 /// Bytes of a manifest; a ring of a thousand nodes needs less than 1 MiB.
 pub const MAX_MANIFEST: usize = 4 << 20;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use dynomite_protocol::database::Database;
 use jiff::SignedDuration;
 
 use crate::connection::Connection;
@@ -121,6 +122,9 @@ pub(crate) enum Command {
         /// The name is written in hexadecimal, for keys that are not text
         #[arg(long)]
         hex: bool,
+        /// The database, from 0 to 15
+        #[arg(long, default_value = "0", value_parser = database, value_name = "NUMBER")]
+        database: Database,
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
@@ -134,6 +138,9 @@ pub(crate) enum Command {
         /// The node to connect to [default: a ready node]
         #[arg(long, value_parser = name)]
         node: Option<String>,
+        /// The database, from 0 to 15
+        #[arg(long, default_value = "0", value_parser = database, value_name = "NUMBER")]
+        database: Database,
         /// A command, such as GET greeting
         #[arg(last = true)]
         command: Vec<String>,
@@ -381,6 +388,13 @@ pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     is_name
         .then(|| text.to_owned())
         .ok_or("a name has only lower-case letters, digits, '-' and '.'")
+}
+
+fn database(text: &str) -> Result<Database, &'static str> {
+    let number = text.parse::<u8>().ok();
+    number
+        .and_then(Database::new)
+        .ok_or("write a number from 0 to 15")
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {

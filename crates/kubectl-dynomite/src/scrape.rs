@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use anyhow::{Context as _, bail};
+use dynomite_api::Token;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
@@ -27,6 +29,19 @@ pub(crate) async fn all(ring: &Ring) -> Scrapes {
     scrapes.buffer_unordered(FAN_OUT).collect().await
 }
 
+/// The token of the nodes that hold databases 1 to 15.
+pub(crate) fn first_group(scrapes: &Scrapes) -> anyhow::Result<Token> {
+    if let Some(Err(why)) = scrapes.values().min_by_key(|it| it.is_err()) {
+        bail!("no metrics say which nodes hold databases 1 to 15: {why}");
+    }
+    scrapes
+        .values()
+        .flatten()
+        .find_map(|it| it.gauge("dynomite_node_databases_token")?.try_into().ok())
+        .map(Token)
+        .context("the ring has only database 0: see Databases in `kubectl describe dyn`")
+}
+
 pub(crate) struct Scrape {
     page: String,
     at: Instant,
@@ -40,6 +55,16 @@ impl Scrape {
     /// The value of a metric that has no labels and counts whole things.
     pub(crate) fn gauge(&self, name: &str) -> Option<u64> {
         self.samples(name).next()?.1.parse().ok()
+    }
+
+    /// The number of keys in each of the databases 1 to 15 that is not empty.
+    pub(crate) fn other_databases(&self) -> BTreeMap<u8, u64> {
+        self.samples("dynomite_store_database_keys")
+            .filter_map(|(labels, keys)| {
+                Some((label(labels, "database")?.parse().ok()?, keys.parse().ok()?))
+            })
+            .filter(|(database, _)| *database > 0)
+            .collect()
     }
 
     /// The part of the node for which its engine counts it as slow.

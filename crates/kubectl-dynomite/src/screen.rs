@@ -24,11 +24,12 @@ pub(crate) fn draw(view: &View) -> String {
         .unwrap_or_default();
     let phase = or_gap(view.phase.map(|phase| format!("{phase:?}")));
     let facts = format!(
-        "{}/{} in {}: {phase}, {} keys, {}, store {}",
+        "{}/{} in {}: {phase}, {} keys{}, {}, store {}",
         view.namespace,
         view.name,
         view.datacenter,
         or_gap(view.keys()),
+        other_databases(view),
         view.consistency,
         view.store_release
             .clone()
@@ -41,6 +42,17 @@ pub(crate) fn draw(view: &View) -> String {
     );
     let parts = [top].into_iter().chain(grids(view)).chain([details(view)]);
     parts.collect::<Vec<_>>().join("\n\n")
+}
+
+fn other_databases(view: &View) -> String {
+    if view.databases.is_empty() {
+        return String::new();
+    }
+    let counts = view
+        .databases
+        .iter()
+        .map(|(database, keys)| format!("{keys} in database {database}"));
+    format!(" ({})", counts.collect::<Vec<_>>().join(", "))
 }
 
 /// Each state has its own mark, so that the screen needs no colour.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use dynomite_api::contract::{DIR_RUN, PORT_CLIENT};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::store::ClientProtocol;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -69,13 +70,15 @@ impl StoreSession {
         })
     }
 
-    /// Runs a script that returns JSON.
+    /// Runs a script that returns JSON. The script gets the store's number of the database as `ARGV[2]`.
     pub(crate) async fn eval<T: DeserializeOwned>(
         &mut self,
         script: &str,
+        database: Database,
         argument: impl AsRef<[u8]>,
     ) -> Result<T> {
-        let request = format!("EVAL {} 0 {}\n", quoted(script), quoted(argument));
+        let (script, argument) = (quoted(script), quoted(argument));
+        let request = format!("EVAL {script} 0 {argument} {}\n", database.in_store());
         let reply = tokio::time::timeout(self.patience, self.exchange(&request)).await;
         let reply = reply.map_err(|_| anyhow!("no answer within --request-timeout"))??;
         serde_json::from_str(&reply).map_err(|_| anyhow!("the store answers: {}", reply.trim()))

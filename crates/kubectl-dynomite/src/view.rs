@@ -44,6 +44,10 @@ pub(crate) struct View {
     pub racks: Vec<String>,
     pub tokens: Vec<Token>,
     pub ranges: Vec<RangeStatus>,
+    /// The token of the nodes that hold databases 1 to 15.
+    pub databases_token: Option<Token>,
+    /// The number of keys in each of those databases that is not empty.
+    pub databases: BTreeMap<u8, u64>,
     pub moving: Option<MoveStatus>,
     pub rescale: Vec<String>,
     pub nodes: Vec<Node>,
@@ -115,6 +119,11 @@ impl View {
         let headline = Headline::of(ring, scrapes);
         let troubles = Troubles::new(ring, &headline.message, &nodes, &status.plan);
         let gaps = gaps(kind, &nodes, scrapes);
+        let databases_token = scrape::first_group(scrapes).ok();
+        let holders = nodes.iter().filter(|it| Some(it.token) == databases_token);
+        let databases = holders
+            .max_by_key(|it| it.keys)
+            .and_then(|it| Some(scrapes.get(&it.name)?.as_ref().ok()?.other_databases()));
         Self {
             headline,
             name: ring.name(),
@@ -133,6 +142,8 @@ impl View {
             racks: status.racks.iter().map(|rack| rack.name.clone()).collect(),
             tokens,
             ranges: ring.ranges(),
+            databases_token,
+            databases: databases.unwrap_or_default(),
             moving: status.rescale.as_ref().and_then(|it| it.moving),
             rescale: status.rescale.as_ref().map(rescale).unwrap_or_default(),
             nodes,
@@ -161,6 +172,9 @@ impl View {
 
     /// The keys of the whole ring, if a replica of each token has answered.
     pub(crate) fn keys(&self) -> Option<u64> {
+        // During a change of size, the nodes with databases 1 to 15 may have no range.
+        let has_range = |token| self.ranges.iter().any(|it| it.token == token);
+        let apart = self.databases_token.filter(|token| !has_range(*token));
         self.ranges
             .iter()
             .map(|range| {
@@ -168,6 +182,7 @@ impl View {
                     .filter_map(|node| node.keys)
                     .max()
             })
+            .chain(apart.map(|_| Some(self.databases.values().sum())))
             .sum()
     }
 }

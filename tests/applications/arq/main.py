@@ -1,4 +1,4 @@
-"""arq. Its transactions have keys with fixed prefixes, so it needs one node in each rack."""
+"""arq. Its transactions have keys with fixed prefixes, so with several nodes it needs database 1."""
 
 import asyncio
 import sys
@@ -9,7 +9,8 @@ from redis import RedisError
 
 import contract
 
-SETTINGS = RedisSettings(contract.HOST, contract.PORT, conn_timeout=2, conn_retries=10)
+SETTINGS = RedisSettings(contract.HOST, contract.PORT, database=contract.WHOLE_DATABASE,
+                         conn_timeout=2, conn_retries=10)
 
 
 async def job(_context: dict, number: int) -> None:

@@ -1,4 +1,4 @@
-"""Django Channels. Its scripts do not declare their keys, so it needs one node in each rack."""
+"""Django Channels. Its scripts do not declare their keys, so with several nodes it needs database 1."""
 
 import asyncio
 import sys
@@ -10,7 +10,8 @@ import contract
 
 
 def connect() -> RedisChannelLayer:
-    host = {"address": contract.URL, "socket_connect_timeout": 2, "socket_timeout": 15}
+    address = f"redis://{contract.HOST}:{contract.PORT}/{contract.WHOLE_DATABASE}"
+    host = {"address": address, "socket_connect_timeout": 2, "socket_timeout": 15}
     return RedisChannelLayer([host], capacity=contract.JOBS)
 
 

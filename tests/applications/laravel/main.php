@@ -11,17 +11,22 @@ const JOBS = 1000;
 // A broken connection affects only the jobs that were on their way.
 const MAX_AFFECTED = 10;
 
+$ring = [
+    'host' => getenv('RING_HOST') ?: throw new Exception('RING_HOST is not set'),
+    'port' => getenv('RING_PORT'), 'timeout' => 2, 'read_timeout' => 10,
+];
+// A new Laravel project has its cache in database 1. Kvrocks has only database 0.
+$cacheDatabase = getenv('STORE_KIND') === 'kvrocks' ? 0 : 1;
+
 $app = new Application(getcwd());
 $app->instance('config', new Illuminate\Config\Repository([
-    // The cache uses this connection too, not database 1 as in a new Laravel project.
-    'database' => ['redis' => ['client' => 'phpredis', 'default' => [
-        'host' => getenv('RING_HOST') ?: throw new Exception('RING_HOST is not set'),
-        'port' => getenv('RING_PORT'), 'database' => 0, 'timeout' => 2, 'read_timeout' => 10,
-    ]]],
+    'database' => ['redis' => [
+        'client' => 'phpredis',
+        'default' => $ring + ['database' => 0],
+        'cache' => $ring + ['database' => $cacheDatabase],
+    ]],
     'cache' => ['default' => 'redis', 'prefix' => 'cache', 'stores' => [
-        'redis' => ['driver' => 'redis'],
-        // `putMany` is a transaction. A hash tag puts the whole cache on one node, where that works.
-        'one-node' => ['driver' => 'redis', 'prefix' => getenv('NODES_PER_RACK') > 1 ? '{pages}' : 'pages'],
+        'redis' => ['driver' => 'redis', 'connection' => 'cache'],
     ]],
     'queue' => ['default' => 'redis', 'connections' => ['redis' => [
         'driver' => 'redis', 'queue' => getenv('NODES_PER_RACK') > 1 ? '{default}' : 'default',
@@ -56,6 +61,12 @@ function pause(string $word): void
     fgets(STDIN);
 }
 
+function disconnect(): void
+{
+    app('redis')->purge('default');
+    app('redis')->purge('cache');
+}
+
 // phpredis does not repeat a command after its connection broke.
 function retrying(callable $step): mixed
 {
@@ -63,7 +74,7 @@ function retrying(callable $step): mixed
         try {
             return $step();
         } catch (RedisException $error) {
-            app('redis')->purge();
+            disconnect();
             throw $error;
         }
     }, 500, fn ($error) => $error instanceof RedisException);
@@ -74,7 +85,7 @@ function startWorker(): int
 {
     $pid = pcntl_fork();
     if ($pid === 0) {
-        app('redis')->purge();
+        disconnect();
         exit(app('queue.worker')->daemon('redis', config('queue.connections.redis.queue'), new WorkerOptions(sleep: 0, maxTries: 0, maxTime: 600)));
     }
     return $pid;
@@ -109,10 +120,10 @@ check($repeated <= MAX_AFFECTED, "$repeated jobs were delivered again");
 pause('finished');
 
 $pages = array_fill_keys(array_map(fn ($number) => "page:$number", range(1, 100)), 'text');
-cache()->store('one-node')->putMany($pages, 600);
-check(cache()->store('one-node')->many(array_keys($pages)) === $pages, 'putMany() stored nothing');
-array_walk($pages, fn ($text, $key) => cache()->put($key, $text, 600));
+cache()->putMany($pages, 600);
 check(cache()->many(array_keys($pages)) === $pages, 'cached pages are missing');
+app('queue')->push(new Work(JOBS));
 check(cache()->flush(), 'flush() was refused');
 check(!array_filter(cache()->many(array_keys($pages))), 'flush() left keys');
-echo 'result ', JOBS, " jobs done once; $repeated repeats skipped; flush() cleared all\n";
+check($cacheDatabase === 0 || app('queue')->size() === 1, 'flush() deleted a job');
+echo 'result ', JOBS, " jobs done once; $repeated repeats skipped; flush() cleared the cache\n";

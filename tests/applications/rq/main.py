@@ -1,4 +1,4 @@
-"""RQ. Its keys have no prefix that could be a hash tag, so it needs one node in each rack."""
+"""RQ. Its keys have no prefix that could be a hash tag, so with several nodes it needs database 1."""
 
 import sys
 
@@ -11,7 +11,7 @@ import contract
 
 
 def connect() -> Redis:
-    return Redis(contract.HOST, contract.PORT, socket_connect_timeout=2, socket_timeout=15,
+    return Redis(contract.HOST, contract.PORT, contract.WHOLE_DATABASE, socket_connect_timeout=2, socket_timeout=15,
                  retry=Retry(ExponentialBackoff(cap=1, base=0.1), 10))
 
 

@@ -1,4 +1,4 @@
-"""walrus. A query combines indexes into keys with random names, so it needs one node in each rack."""
+"""walrus. A query combines indexes into keys with random names, so with several nodes it needs database 1."""
 
 from redis import RedisError
 from walrus import Database, IntegerField, Model, TextField
@@ -7,7 +7,8 @@ import contract
 
 
 class Order(Model):
-    __database__ = Database(contract.HOST, contract.PORT, socket_connect_timeout=2, socket_timeout=10)
+    __database__ = Database(contract.HOST, contract.PORT, contract.WHOLE_DATABASE,
+                            socket_connect_timeout=2, socket_timeout=10)
     name = TextField(primary_key=True)
     half = TextField(index=True)
     number = IntegerField(index=True)

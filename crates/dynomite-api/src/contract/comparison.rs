@@ -136,7 +136,7 @@ pub struct CompareTally {
     pub more: bool,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -151,6 +151,9 @@ pub struct CompareQuestion {
     /// Whether keys are read in pieces, or else by [`DIGEST_SCRIPT`]. The two give different digests.
     #[serde(default)]
     pub in_pieces: bool,
+    /// Whether scans cover all databases of the clients, and each [`Key`] is qualified with its database.
+    #[serde(default)]
+    pub all_databases: bool,
 }
 
 /// A request from one replica to another.
@@ -206,6 +209,9 @@ pub struct CompareKeys {
     /// Whether the replica knows [`CompareQuestion::in_pieces`].
     #[serde(default)]
     pub reads_pieces: bool,
+    /// Whether the replica knows [`CompareQuestion::all_databases`].
+    #[serde(default)]
+    pub knows_databases: bool,
 }
 
 /// A replica's part in the order of its token, as far as it decides which value of a key wins.

@@ -13,7 +13,7 @@ pub struct CutPoint {
     pub replication_id: String,
     /// The donor's replication offset, bytes.
     pub offset: u64,
-    /// Keys in database 0 at that moment.
+    /// Keys in all databases of the clients at that moment; older engines count only database 0.
     pub keys: u64,
     /// The writes that the donor's engine had passed to the store.
     pub received: Received,

@@ -59,7 +59,8 @@ pub use report::{
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{
-    RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, TokenRange,
+    RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, RestoredDatabases,
+    TokenRange,
 };
 pub use service_url::{ServiceUrl, without_url_secrets};
 pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};

@@ -118,6 +118,7 @@ impl NodeReport {
             super::DesiredLog::FEATURE_HOME,
             super::DesiredLog::FEATURE_LOCAL_WRITES,
             super::DesiredLog::FEATURE_DURABILITY,
+            super::DesiredLog::FEATURE_DATABASES,
             super::NodeDesired::FEATURE_RESCALE,
         ];
         let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);
@@ -391,7 +392,7 @@ pub struct Account {
     /// The modification time of the store's files, if the node did not shut down cleanly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written: Option<Timestamp>,
-    /// Keys in database 0.
+    /// [`StoreFacts::keys`] at that time.
     #[serde(default)]
     pub keys: u64,
     /// The numbered writes; absent when the engine does not number them, as Netflix's.
@@ -447,8 +448,12 @@ pub struct StoreFacts {
     pub role: StoreRole,
     /// Whether it is still loading its files.
     pub loading: bool,
-    /// Keys in database 0. A store that cannot count them says 0 only if it is surely empty.
+    /// Keys in all databases of the clients; older sidecars count only database 0. A store that cannot
+    /// count them says 0 only if it is surely empty.
     pub keys: u64,
+    /// The part of `keys` in databases 1 to 15.
+    #[serde(default, skip_serializing_if = "super::comparison::is_default")]
+    pub other_keys: u64,
     /// `used_memory`, bytes.
     pub used_memory_bytes: u64,
     /// `maxmemory`, bytes; 0 is unlimited.

@@ -37,6 +37,20 @@ pub struct RestoreOrder {
     /// Whether keys lose their expiry. An older node ignores it, and reports keys that expire.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
+    /// The databases to take. When absent, all keys are placed by token and keep their database's number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub databases: Option<RestoredDatabases>,
+}
+
+/// The databases that a node takes from a backup, in a ring that has databases 1 to 15.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoredDatabases {
+    /// Its range of database 0.
+    Zero,
+    /// Also all other databases, because it is in the first group.
+    All,
+    /// Only the other databases, because the first group has no range at present.
+    Others,
 }
 
 /// How far a [`RestoreOrder`] goes. A node never goes further than told, and each
@@ -126,7 +140,7 @@ pub enum RestoreState {
         keys: u64,
         /// How many of the keys have an expiry.
         expiring: u64,
-        /// How many of them lie outside of database 0.
+        /// How many of them lie in databases that no client can select.
         #[serde(default)]
         elsewhere: u64,
     },

@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::home::HomeWish;
 use dynomite_protocol::order::{BacklogSize, OrderWish};
+use dynomite_protocol::token::Token;
 use serde::{Deserialize, Serialize};
 
 use super::{NodeDesired, Persistence};
@@ -87,6 +88,9 @@ pub struct DesiredLog {
     /// The [`OrderWish::is_durable`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_durable: bool,
+    /// The [`OrderWish::first_group`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_group: Option<Token>,
 }
 
 impl DesiredLog {
@@ -96,6 +100,8 @@ impl DesiredLog {
     pub const FEATURE_LOCAL_WRITES: &str = "localWrites";
     /// The feature of a sidecar that knows durable rings.
     pub const FEATURE_DURABILITY: &str = "durability";
+    /// The feature of a sidecar that gives its store the databases 1 to 15, and looks after their keys.
+    pub const FEATURE_DATABASES: &str = "databases";
 
     /// Whether a document can leave it out.
     pub fn is_default(&self) -> bool {
@@ -123,7 +129,7 @@ impl NodeDesired {
             yields: self.log.yields,
             home: self.log.home,
             local_writes: self.log.local_writes,
-            first_group: None,
+            first_group: self.log.first_group,
         })
     }
 

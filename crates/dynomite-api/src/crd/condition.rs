@@ -20,6 +20,8 @@ pub enum ConditionType {
     OneOrder,
     /// Every voter has a write on its disk before it confirms the write. Only with `durability: Disk`.
     Durable,
+    /// Clients have the databases 1 to 15 beside database 0.
+    Databases,
     /// The datacenters agree on the home, and keep up with its writes.
     DatacentersLevel,
     /// Clients need a password and TLS, and peers need TLS.
@@ -58,6 +60,7 @@ impl ConditionType {
             Self::ReplicasLevel => "ReplicasLevel",
             Self::OneOrder => "OneOrder",
             Self::Durable => "Durable",
+            Self::Databases => "Databases",
             Self::DatacentersLevel => "DatacentersLevel",
             Self::Closed => "Closed",
             Self::TokensAssigned => "TokensAssigned",

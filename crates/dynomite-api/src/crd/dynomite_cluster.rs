@@ -254,7 +254,7 @@ pub struct ConsistencySpec {
     pub write: ConsistencyLevel,
     /// One: the writes of a token go through one of its replicas, so locks, counters and queues
     /// are right across racks. Classical: each node distributes its own writes, with the lowest
-    /// latency. One when absent, except for memcached. A change restarts nothing.
+    /// latency. One when absent, except for memcached or one rack. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
     /// Disk: a write is answered when a majority has it on disk, so it survives a power cut of all

@@ -52,8 +52,8 @@ impl EffectiveSettings {
                     effective.explain(name, &format!("has no effect, because {why}: remove it"));
                     None
                 }
-                Some(Treatment::Databases) if value != "1" => {
-                    let text = "has no effect for clients, because a ring has only database 0: use prefixes of keys";
+                Some(Treatment::Databases) if value.parse().is_ok_and(|it: u32| it > 16) => {
+                    let text = "has no effect for clients, because a ring has at most the databases 0 to 15";
                     effective.explain(name, text);
                     None
                 }

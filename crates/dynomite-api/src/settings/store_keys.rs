@@ -18,7 +18,7 @@ pub enum Treatment {
     Backlog,
     /// The value is overridden unless it suits the persistence.
     DisklessLoad,
-    /// The store gets the number, but clients have only database 0.
+    /// The sidecar raises the number to what a ring needs. Clients never have more than 16 databases.
     Databases,
     /// The store gets the setting, but it changes nothing in a ring.
     Pointless(&'static str),

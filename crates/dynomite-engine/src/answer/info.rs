@@ -4,6 +4,7 @@
 //! but without key counts; and by another replica while the own store is away.
 
 use bytes::Bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{reply, write};
 use dynomite_protocol::store::Info;
 
@@ -30,33 +31,50 @@ pub(crate) enum KeyCounts {
 }
 
 /// The answer from the own store's `INFO`, and the `INFO keyspace` of each token.
-pub(super) fn merged(counts: KeyCounts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
+pub(super) fn merged(
+    counts: KeyCounts,
+    first: Option<usize>,
+    own: &Bytes,
+    tokens: &[Bytes],
+) -> Bytes {
     let own = as_primary(own);
     if counts == KeyCounts::Own || reply::is_error(&own) {
-        return without_other_databases(own);
+        return with_clients_databases(own, first.is_some());
     }
     let error = tokens.iter().find(|answer| reply::is_error(answer));
     match (error, tokens.is_empty(), counts) {
-        (None, false, _) => with_counts(&own, Some(&sum(tokens))),
+        (None, false, _) => {
+            let further = first
+                .and_then(|it| tokens.get(it))
+                .map(|it| further_counts(it));
+            with_counts(&own, Some(&(sum(tokens) + &further.unwrap_or_default())))
+        }
         (Some(error), _, KeyCounts::RingOnly) => error.clone(),
         (None, _, KeyCounts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
         _ => with_counts(&own, None),
     }
 }
 
-/// Clients have only database 0. The engine keeps its own keys in the other databases.
-fn without_other_databases(info: Bytes) -> Bytes {
-    let is_other = |line: &str| is_count(line) && !line.starts_with("db0:");
-    let text = reply::string(&info).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    if !text.lines().any(is_other) {
+/// A store's `INFO` without the engine's databases.
+pub(crate) fn with_clients_databases(info: Bytes, has_further: bool) -> Bytes {
+    let text = String::from_utf8_lossy(&info);
+    let counts = text.split_inclusive('\n').filter(|line| is_count(line));
+    let (zero, others): (String, String) = counts.partition(|line| line.starts_with("db0:"));
+    if others.is_empty() {
         return info;
     }
-    let kept: String = text
-        .split_inclusive('\n')
-        .filter(|line| !is_other(line))
-        .collect();
-    write::bulk_reply(kept.as_bytes())
+    let further = has_further.then(|| further_counts(others.as_bytes()));
+    with_counts(&info, Some(&(zero + &further.unwrap_or_default())))
+}
+
+/// A store's lines for databases 1 to 15, with the clients' numbers.
+fn further_counts(info: &[u8]) -> String {
+    let text = String::from_utf8_lossy(info);
+    let line = |database: Database| {
+        let counts = Info::parse(&text).text(&format!("db{}", database.in_store()));
+        (!counts.is_empty()).then(|| format!("db{database}:{counts}\r\n"))
+    };
+    Database::all().skip(1).filter_map(line).collect()
 }
 
 fn is_count(line: &str) -> bool {
@@ -120,21 +138,31 @@ mod tests {
     }
 
     #[test]
+    fn only_the_first_group_counts_for_further_databases() {
+        let one = info("# Keyspace\r\ndb1:keys=1\r\ndb3:keys=5\r\ndb16:keys=2\r\n");
+        let all = [info("# Keyspace\r\ndb3:keys=9\r\n"), one.clone()];
+        let shown = info("# Keyspace\r\ndb1:keys=2\r\ndb3:keys=5\r\n");
+        assert_eq!(merged(KeyCounts::Ring, Some(1), &one, &all), shown);
+        assert_eq!(merged(KeyCounts::Own, Some(0), &one, &[]), shown);
+        assert_eq!(merged(KeyCounts::Own, None, &one, &[]), info(HEADING));
+    }
+
+    #[test]
     fn key_counts_are_those_of_all_tokens_or_are_left_out() {
         let one = info("# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=40\r\n");
         let other = info("# Keyspace\r\ndb0:keys=4,expires=3,avg_ttl=80,subexpiry=0\r\n");
         let all = [one.clone(), other, info("# Keyspace\r\n")];
         assert_eq!(
-            merged(KeyCounts::Ring, &one, &all),
+            merged(KeyCounts::Ring, None, &one, &all),
             info("# Keyspace\r\ndb0:keys=7,expires=4,avg_ttl=70\r\n")
         );
         let error = error_text::reply(error_text::STATE);
         let some = [one.clone(), error.clone()];
-        assert_eq!(merged(KeyCounts::Ring, &one, &some), info(""));
-        assert_eq!(merged(KeyCounts::Ring, &one, &[]), info(""));
-        assert_eq!(merged(KeyCounts::RingOnly, &one, &some), error);
+        assert_eq!(merged(KeyCounts::Ring, None, &one, &some), info(""));
+        assert_eq!(merged(KeyCounts::Ring, None, &one, &[]), info(""));
+        assert_eq!(merged(KeyCounts::RingOnly, None, &one, &some), error);
         assert_eq!(
-            merged(KeyCounts::RingOnly, &one, &[]),
+            merged(KeyCounts::RingOnly, None, &one, &[]),
             error_text::NO_COUNTS
         );
     }

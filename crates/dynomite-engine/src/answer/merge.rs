@@ -33,8 +33,9 @@ pub(crate) enum Merge {
     Sum,
     /// All give the same answer, such as `+OK`.
     AllOk,
-    /// The store's `INFO`, as a primary would give it, and the key counts of all tokens.
-    Info(KeyCounts),
+    /// The store's `INFO`, as a primary would give it, and the key counts of all tokens. The token at this
+    /// index has databases 1 to 15.
+    Info(KeyCounts, Option<usize>),
     /// The own store's settings, or its description of commands.
     Question(Box<StoreQuestion>),
     /// An answer that may show libraries of functions.
@@ -80,7 +81,7 @@ impl Merge {
     /// The first error stands for all parts, except where the engine can answer without a part.
     pub(crate) fn apply(&self, answers: &[Bytes]) -> Bytes {
         let error = answers.iter().find(|answer| reply::is_error(answer));
-        if let Some(error) = error.filter(|_| !matches!(self, Self::Info(_) | Self::Question(_))) {
+        if let Some(error) = error.filter(|_| !matches!(self, Self::Info(..) | Self::Question(_))) {
             return error.clone();
         }
         merged(self, answers).unwrap_or_else(|| error_text::reply(b"-ERR unknown: unknown\r\n"))
@@ -110,7 +111,9 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
                 .map(|(answer, range)| filtered(merge, answer, range));
             merged(merge, &answers.collect::<Option<Vec<_>>>()?)?
         }
-        Merge::Info(counts) => super::info::merged(*counts, answers.first()?, &answers[1..]),
+        Merge::Info(counts, first) => {
+            super::info::merged(*counts, *first, answers.first()?, &answers[1..])
+        }
         Merge::Question(question) => question.answer(answers.first()?),
 
         Merge::Page(continuation) => continuation.apply(answers)?,

@@ -11,7 +11,6 @@ use super::errors::is_refusal;
 
 /// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
 const OF_RING: &[(&str, &str)] = &[
-    ("databases", "1"),
     ("replica-priority", "100"),
     ("slave-priority", "100"),
     ("replicaof", ""),
@@ -26,6 +25,7 @@ const SECRET: &[&str] = &["pass", "auth", "secret", "token", "credential"];
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreQuestion {
     pub are_settings: bool,
+    pub databases: u8,
     pub limits: ClientLimits,
     pub without_store: Bytes,
 }
@@ -39,14 +39,14 @@ impl StoreQuestion {
         if is_unknown || is_refusal(of_store) {
             self.without_store.clone()
         } else if self.are_settings && !reply::is_error(of_store) {
-            public_settings(of_store, &self.limits)
+            public_settings(of_store, &self.limits, self.databases)
         } else {
             of_store.clone()
         }
     }
 }
 
-fn public_settings(answer: &Bytes, limits: &ClientLimits) -> Bytes {
+fn public_settings(answer: &Bytes, limits: &ClientLimits, databases: u8) -> Bytes {
     let (mut pairs, mut count) = (BytesMut::new(), 0);
     for pair in reply::elements(answer).unwrap_or_default().chunks_exact(2) {
         let name = reply::string(&pair[0]).unwrap_or_default();
@@ -58,6 +58,7 @@ fn public_settings(answer: &Bytes, limits: &ClientLimits) -> Bytes {
         pairs.extend_from_slice(&pair[0]);
         let of_store = reply::string(&pair[1]).unwrap_or_default();
         let limit = shown_limit(limits, &name, &String::from_utf8_lossy(&of_store));
+        let limit = limit.or_else(|| (name == "databases").then(|| databases.to_string()));
         let of_ring = OF_RING.iter().find(|(own, _)| *own == name);
         match limit.as_deref().or(of_ring.map(|(_, value)| *value)) {
             Some(value) => write::bulk(&mut pairs, value.as_bytes()),

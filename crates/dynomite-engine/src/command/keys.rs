@@ -142,6 +142,15 @@ pub fn sort_pattern(request: &Request) -> Option<&'static str> {
     })
 }
 
+/// The place of the database that gets the key of a `MOVE` or `COPY`. A store takes the last `DB`.
+pub(crate) fn target_database(command: &Command, request: &Request) -> Option<usize> {
+    match command.name {
+        "move" => Some(2),
+        "copy" => (4..request.len()).rfind(|at| is(request, at - 1, b"db")),
+        _ => None,
+    }
+}
+
 pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     let words: [&[u8]; 4] = [b"pxat", b"exat", b"px", b"ex"];
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))

@@ -4,6 +4,7 @@ mod catalog;
 mod deterministic;
 mod effect_keys;
 pub(crate) mod glob;
+mod in_database;
 mod keys;
 mod netflix;
 mod plain;
@@ -24,8 +25,9 @@ pub(crate) use self::deterministic::{
     StreamClock, absolute_times, parse_if_named, rewrite, without_pxat,
 };
 pub(crate) use self::effect_keys::{KEYLESS_EFFECTS, without_sources};
+pub(crate) use self::in_database::{in_database, split_database};
 pub(crate) use self::keys::{
-    all_keys_of, is, key_args, key_error, keys_of, sort_pattern, stream_option,
+    all_keys_of, is, key_args, key_error, keys_of, sort_pattern, stream_option, target_database,
 };
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::plain::{may_be_local, plain_kind};

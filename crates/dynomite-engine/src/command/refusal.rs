@@ -6,7 +6,8 @@
 //!
 //! - `command/catalog`: a command of the store that the table lacks and that a ring cannot route
 //! - `store/kvrocks/vocabulary`: commands that a ring of Kvrocks cannot support
-//! - `feature/connection`, `feature/description`: `SELECT` of another database; `CONFIG SET` and `REWRITE`
+//! - `route/databases`: `SELECT`, `MOVE` and `COPY` for a database that they cannot reach
+//! - `feature/description`: `CONFIG SET` and `REWRITE`
 //! - `route/whole_ring`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
 //! - `route/decider`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `feature/transaction/`: commands that cannot be part of a transaction
@@ -18,7 +19,6 @@ use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
 use self::Refusal::{Dangerous, Databases, NoCluster, OneNode};
-use super::keys::is;
 use super::table::row;
 use super::{Access, Class, Command};
 use crate::error_text;
@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
     no("replconf", OneNode), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", OneNode),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("save", OneNode),
-    no("move", Databases), no("swapdb", Databases),
+    no("swapdb", Databases),
     no("asking", NoCluster), no("cluster", NoCluster), no("pfdebug", Dangerous), no("pfselftest", OneNode),
 ];
 
@@ -47,7 +47,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("failover shutdown", "delete a node's pod to restart it, which loses data that only its memory has; a leader hands over first"),
     ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
     ("pfselftest script|debug", "use a store outside the ring"),
-    ("move swapdb", "separate keys by a prefix, and move them with RENAME"),
+    ("swapdb", "give the clients the other database, or rename keys in a transaction"),
     ("client|pause client|unpause", "to stop writes, take that right from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
     ("acl|genpass", "use `openssl rand -hex 32`"),
@@ -79,20 +79,11 @@ impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
     /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
     pub fn objection(&self, request: &Request) -> Option<String> {
-        if self.name == "copy" && copies_to_other_database(request) {
-            return Some(error_text::ONE_DATABASE.to_owned());
-        }
         let word = request.arg(1);
         let is_word = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
         let allowed = self.subcommands.is_empty() || self.subcommands.iter().any(is_word);
         (!allowed).then(|| subcommand(self, word))
     }
-}
-
-fn copies_to_other_database(request: &Request) -> bool {
-    (3..request.len().saturating_sub(1)).any(|at| {
-        is(request, at, b"db") && request.number(at + 1).is_some_and(|number| number != 0)
-    })
 }
 
 /// Bytes of a subcommand that an error message repeats.
@@ -125,7 +116,7 @@ pub enum Refusal {
     OneNode,
     /// The resource of the ring decides the settings of all stores.
     StoreSettings,
-    /// A ring has one database.
+    /// It would exchange whole databases.
     Databases,
     /// It belongs to Redis Cluster.
     NoCluster,
@@ -147,7 +138,7 @@ impl Refusal {
             Self::StoreSettings => {
                 "is refused: it would change one store of the ring only; use spec.store.settings"
             }
-            Self::Databases => "is not supported: a ring has one database, number 0",
+            Self::Databases => "is not supported: replicas could undo it only by a whole copy",
             Self::NoCluster => {
                 "is not supported: a ring has cluster support disabled; connect as to a single Redis"
             }

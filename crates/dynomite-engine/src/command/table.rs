@@ -94,7 +94,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("copy", -3, Write, Keyed(FirstTwo)), row("del", -2, Write, Class::Split(Split::Sum)),
     row("dump", 2, Read, Keyed(First)), row("exists", -2, Read, Class::Split(Split::Sum)),
     row("expire", -3, Write, Keyed(First)), row("expireat", -3, Write, Keyed(First)),
-    row("expiretime", 2, Read, Keyed(First)),
+    row("expiretime", 2, Read, Keyed(First)), decided("move", 3, Write, Keyed(First)),
     varying(only(&["encoding", "freq", "idletime", "refcount"], row("object", -3, Read, Keyed(Second)))),
     row("persist", 2, Write, Keyed(First)), row("pexpire", -3, Write, Keyed(First)),
     row("pexpireat", -3, Write, Keyed(First)), row("pexpiretime", 2, Read, Keyed(First)),

@@ -14,7 +14,7 @@ const LIGHT_SIZE: Limits = Limits {
 
 const LIGHT: &str = "append dbsize decr decrby del exists expire expireat expiretime geoadd get \
     getbit getdel getex getset hdel hexists hget hincrby hincrbyfloat hlen hmget hmset hset hsetnx \
-    hstrlen incr incrby incrbyfloat info lindex llen lmove lpush lpushx lset ltrim mget mset msetnx \
+    hstrlen incr incrby incrbyfloat info lindex llen lmove lpush lpushx lset ltrim mget move mset msetnx \
     persist pexpire pexpireat pexpiretime pfadd pfcount ping psetex pttl randomkey rename renamenx \
     rpoplpush rpush rpushx sadd scard set setex setnx sismember smismember smove srem strlen time \
     touch ttl type unlink xack xadd xdel xlen zadd zcard zcount zincrby zmscore zrank zrem zrevrank \
@@ -24,6 +24,7 @@ const LIGHT_WITHOUT_COUNT: &str =
     "hrandfield lpop rpop spop srandmember zpopmax zpopmin zrandmember";
 
 pub(crate) fn is_heavy(payload: &[u8]) -> bool {
+    let (_, payload) = super::split_database(payload);
     let mut head = BytesMut::from(&payload[..payload.len().min(LIGHT_SIZE.max_bytes)]);
     let Ok(Some(request)) = RequestParser::default().parse(&mut head, &LIGHT_SIZE) else {
         return true;

@@ -46,6 +46,13 @@ impl Engine {
     /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
     pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
         let wish = wish.filter(|_| self.settings.store_kind.has(Ability::OneOrder));
+        let has_databases = self.settings.store_kind.has(Ability::Databases);
+        let wish = wish.map(|it| OrderWish {
+            first_group: it.first_group.filter(|_| has_databases),
+            ..it
+        });
+        self.ring
+            .set_first_group(wish.and_then(|it| it.first_group));
         let (replication, mut cx) = self.replication(now);
         replication.set_order(&mut cx, wish, feed);
     }

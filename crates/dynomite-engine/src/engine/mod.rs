@@ -18,6 +18,7 @@ mod report;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use dynomite_protocol::database::Database;
 
 use crate::answer::Merge;
 use crate::buffer::inbox;
@@ -356,6 +357,7 @@ impl Engine {
     fn features(&mut self, now: Now) -> (&mut Features, feature::Context<'_>) {
         let context = feature::Context {
             now,
+            database: Database::ZERO,
             timeout: self.timeout,
             settings: &self.settings,
             catalog: &self.catalog,

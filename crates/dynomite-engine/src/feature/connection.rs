@@ -44,7 +44,7 @@ impl Features {
             "select" => select(cx, id, request),
             "module" if request.len() > 2 => wrong_arity(command.name),
             "module" => Bytes::from_static(b"*0\r\n"),
-            "acl" => cx.users.answer_acl(cx.catalog, id, request),
+            "acl" => cx.users.answer_acl(cx.database, cx.catalog, id, request),
             "reset" => self.reset(cx, id),
             "wait" | "waitaof" => wait::answer_at_once(cx, id, request),
             "monitor" => return self.topics.plan_monitor(cx, id),
@@ -55,7 +55,7 @@ impl Features {
             }
             "client" => self.client_command(cx, id, command, request),
             "command" => describe_commands(cx.catalog.vocabulary(), command, request),
-            "config" => config(command, request),
+            "config" => config(command, request, cx.ring.databases()),
             OBSTACLES_COMMAND => self.name_obstacles(cx),
             "dyno_config:conn_consistency" => connection_consistency(cx, id, request),
             _ => authenticate(cx, id, request).err().unwrap_or(write::OK),
@@ -129,7 +129,7 @@ impl Features {
             _ => return error_reply("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
         };
         let Some(number) = request.number(2).map(i64::cast_unsigned) else {
-            return error_reply("ERR value is not an integer or out of range");
+            return error_reply(error_text::NO_INTEGER);
         };
         if cx.sessions.is_foreign_number(number) {
             return error_reply(
@@ -157,14 +157,15 @@ fn set_name(cx: &mut Context<'_>, id: SessionId, name: &[u8]) -> Result<(), Byte
 }
 
 fn select(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
-    let Some(number) = request.number(1) else {
-        return error_reply("ERR value is not an integer or out of range");
-    };
-    cx.sessions.set_mode(id, Mode::RefusedDatabase, number != 0);
-    if number == 0 {
-        return write::OK;
+    let database = cx.router().database_at(request, 1);
+    if request.number(1).is_some() {
+        cx.sessions
+            .set_mode(id, Mode::RefusedDatabase, database.is_err());
     }
-    error_reply(error_text::ONE_DATABASE)
+    if let (Ok(database), Some(client)) = (&database, cx.sessions.client_mut(id)) {
+        client.select(*database);
+    }
+    database.err().unwrap_or(write::OK)
 }
 
 fn connection_consistency(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {

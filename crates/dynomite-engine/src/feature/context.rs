@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::resp::Request;
 
@@ -20,6 +21,8 @@ use crate::users::Users;
 /// The parts that the engine lends to a feature for one event.
 pub(crate) struct Context<'a> {
     pub now: Now,
+    /// That of the request that is being planned.
+    pub database: Database,
     /// How long a request may take.
     pub timeout: Duration,
     pub settings: &'a Settings,
@@ -38,6 +41,7 @@ pub(crate) struct Context<'a> {
 impl Context<'_> {
     pub(super) fn router(&self) -> Router<'_> {
         Router {
+            database: self.database,
             settings: self.settings,
             catalog: self.catalog,
             ring: self.ring,

@@ -3,6 +3,7 @@
 //! Clients ask them when they connect. So the engine's own answer remains, for a store that is away.
 
 use bytes::{Bytes, BytesMut};
+
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
@@ -17,7 +18,6 @@ use crate::error_text::wrong_arity;
 const CONFIG: &[(&str, &str)] = &[
     ("save", ""),
     ("appendonly", "no"),
-    ("databases", "1"),
     ("maxmemory", "0"),
     ("timeout", "0"),
 ];
@@ -34,7 +34,7 @@ pub(super) fn is_for_store(catalog: &Catalog, command: &Command, request: &Reque
     }
 }
 
-pub(crate) fn config(command: &Command, request: &Request) -> Bytes {
+pub(crate) fn config(command: &Command, request: &Request, databases: u8) -> Bytes {
     let get = request.arg_is(1, "get") && request.len() > 2;
     if !get {
         let word = String::from_utf8_lossy(request.arg(1)).to_ascii_uppercase();
@@ -48,9 +48,15 @@ pub(crate) fn config(command: &Command, request: &Request) -> Bytes {
             _ => unknown_subcommand(command, request),
         };
     }
-    let is_wanted =
-        |name| (2..request.len()).any(|at| request.arg_is(at, "*") || request.arg_is(at, name));
-    let found = CONFIG.iter().filter(|(name, _)| is_wanted(name));
+    let is_wanted = |name: &str| {
+        (2..request.len()).any(|at| request.arg_is(at, "*") || request.arg_is(at, name))
+    };
+    let count = databases.to_string();
+    let databases = [("databases", count.as_str())];
+    let found = CONFIG
+        .iter()
+        .chain(&databases)
+        .filter(|(name, _)| is_wanted(name));
     write::strings_reply(found.flat_map(|(name, value)| [name, value]))
 }
 

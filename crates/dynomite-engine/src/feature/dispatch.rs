@@ -1,7 +1,8 @@
 //! Gives each request to the feature or the route that plans it.
 
+use bytes::BytesMut;
 use dynomite_protocol::dnode::Header;
-use dynomite_protocol::resp::Request;
+use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::Features;
 use super::client_list::asks_all_nodes;
@@ -12,12 +13,20 @@ use super::refusals::refuse_other_protocol;
 use super::script::{is_digest, note_refused_debugger, plan_function};
 use super::wait::is_wait;
 use crate::command;
-use crate::command::{Access, Class, Command, may_send};
+use crate::command::{Access, Class, Command, may_send, split_database};
 use crate::error_text::not_for_netflix;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
 use crate::route::{Reach, store_only};
 use crate::store::{command_of_block, is_block};
+
+fn uses_database(command: &Command) -> bool {
+    let is_for_ring = matches!(
+        command.class,
+        Class::Own | Class::PubSub | Class::Store | Class::Function | Class::Everywhere
+    );
+    !is_for_ring && command.name != "flushall"
+}
 
 impl Features {
     pub(super) fn plan_for_client(
@@ -38,6 +47,23 @@ impl Features {
                 return RequestPlan::Answer(answer);
             }
         };
+        cx.database = cx.sessions.database(id);
+        match self.plan_command(cx, id, command, request) {
+            RequestPlan::Ask(plan) if !cx.database.is_zero() && uses_database(command) => {
+                RequestPlan::Ask(plan.in_database(cx.database))
+            }
+            plan => plan,
+        }
+    }
+
+    #[inline]
+    fn plan_command(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        command: &'static Command,
+        request: &Request,
+    ) -> RequestPlan {
         if let Some(plan) = self.plan_held(cx, id, command, request) {
             return plan;
         }
@@ -159,7 +185,8 @@ impl Features {
             Class::Everywhere => self.scripts.plan_everywhere(cx, command, request),
             _ => Err(command::unknown(request)),
         }?;
-        job.may_be_local = cx.replication.order().is_local(command.access)
+        job.may_be_local = cx.database.is_zero()
+            && cx.replication.order().is_local(command.access)
             && command::may_be_local(command, request);
         if command.access == Access::Write {
             let (replication, cx) = cx.replication();
@@ -199,6 +226,13 @@ impl Features {
         header: &Header,
         request: &Request,
     ) -> JobOrAnswer {
+        let (database, inner) = split_database(request.raw());
+        let parse = || {
+            RequestParser::default().parse(&mut BytesMut::from(inner), &cx.settings.peer_limits())
+        };
+        let unpacked = (!database.is_zero()).then(parse).and_then(|it| it.ok()?);
+        let request = unpacked.as_ref().unwrap_or(request);
+        cx.database = database;
         let command = if is_block(request.raw()) {
             Ok(command_of_block(request))
         } else {
@@ -208,7 +242,8 @@ impl Features {
         let number =
             replication.check_arrival(&mut lower, id, header, command.as_deref().ok(), request)?;
         let planned = command.and_then(|command| self.plan_own_store(cx, command, request));
-        cx.replication.with_number(planned, number)
+        cx.replication
+            .with_number(planned.map(|it| it.in_database(database)), number)
     }
 
     fn plan_own_store(

@@ -21,10 +21,13 @@ impl Features {
         request: &Request,
     ) -> Option<RequestPlan> {
         let hold = cx.ring.hold()?;
+        // No move carries databases 1 to 15.
+        let is_concerned =
+            cx.database.is_zero() || command.class == Class::Function || command.name == "flushall";
         let is_held = if cx.sessions.is_in(id, Mode::Transaction) {
             command.name == "exec" && self.transactions.touches(id, &hold.range)
         } else {
-            touches(command, request, &hold.range)
+            is_concerned && touches(command, request, &hold.range)
         };
         if !is_held {
             return None;

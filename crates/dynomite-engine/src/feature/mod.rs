@@ -98,15 +98,18 @@ impl Features {
         answer: Bytes,
     ) -> Option<Bytes> {
         Some(match merge {
-            Merge::Transaction(layout) => {
-                exec_answer(*layout, &answer, |command, request| match command.class {
+            Merge::Transaction(layout) => exec_answer(
+                *layout,
+                &answer,
+                cx.ring.first_group().is_some(),
+                |command, request| match command.class {
                     Class::Transaction => RequestPlan::Answer(write::OK),
                     Class::PubSub => self.topics.plan(cx, id, command, request),
                     _ => self.answer_own(cx, id, command, request),
-                })
-            }
+                },
+            ),
             Merge::Libraries if !reply::is_error(&answer) => without_guards(&answer),
-            Merge::Info(_) => self.with_client_counts(cx, answer),
+            Merge::Info(..) => self.with_client_counts(cx, answer),
             Merge::Attempt(ticket) => {
                 self.blocking.take_attempt(cx, ticket, answer);
                 return None;

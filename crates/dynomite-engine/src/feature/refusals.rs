@@ -20,7 +20,7 @@ const NOT_EXECUTED: &str = "ERR Dynomite: not executed, because the MULTI before
     send the commands without MULTI, after DISCARD";
 
 const OTHER_DATABASE: &str = "ERR Dynomite: not executed, because the SELECT before it was refused: \
-    a ring has one database, number 0; set the client's database to 0";
+    send a SELECT that succeeds";
 
 /// The last answer for a connection that speaks HTTP or the peer protocol at the port for clients.
 pub(super) fn refuse_other_protocol(
@@ -53,7 +53,7 @@ impl Features {
         command: &Command,
         request: &Request,
     ) -> Option<Bytes> {
-        let Forbidden::ByRules(text) = cx.users.check(id, command, request)? else {
+        let Forbidden::ByRules(text) = cx.users.check(id, cx.database, command, request)? else {
             cx.counters.refused_anonymous += 1;
             return Some(write::error_reply(NO_LOGIN));
         };
@@ -65,7 +65,7 @@ impl Features {
             "multi" if is_outside => {
                 cx.sessions.set_mode(id, Mode::RefusedTransaction, true);
             }
-            "select" if is_outside && request.number(1) != Some(0) => {
+            "select" if is_outside && request.number(1) != Some(cx.database.number().into()) => {
                 cx.sessions.set_mode(id, Mode::RefusedDatabase, true);
             }
             "watch" if is_outside => self.transactions.refuse_watch(cx, id),
@@ -108,8 +108,12 @@ impl Features {
             Class::Transaction => command.name == "watch",
             _ => true,
         };
-        (cx.sessions.is_in(id, Mode::RefusedDatabase) && concerns_data)
-            .then(|| write::error_reply(OTHER_DATABASE))
+        if concerns_data && cx.sessions.is_in(id, Mode::RefusedDatabase) {
+            return Some(write::error_reply(OTHER_DATABASE));
+        }
+        // The ring may have lost its order since the `SELECT`.
+        (concerns_data && !cx.database.is_zero())
+            .then(|| cx.router().check_databases(command).err())?
     }
 
     /// Applies a change of the users to a connected client, which stays or is disconnected.
@@ -140,7 +144,8 @@ impl Features {
         let is_refused = |request: &Request| {
             cx.catalog.find(request.arg(0)).is_none_or(|command| {
                 let command = command.for_request(request);
-                command.class == Class::Script || !account.may_run(command, request)
+                command.class == Class::Script
+                    || !account.may_run(cx.sessions.database(id), command, request)
             })
         };
         if self.transactions.queued_requests(id).iter().any(is_refused) {
@@ -154,6 +159,8 @@ impl Features {
         self.topics
             .subscriptions_of(id)
             .all(|topic| account.may_subscribe(topic))
-            && blocked.is_none_or(|(command, request)| account.may_run(command, request))
+            && blocked.is_none_or(|(command, request)| {
+                account.may_run(cx.sessions.database(id), command, request)
+            })
     }
 }

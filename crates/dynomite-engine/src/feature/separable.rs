@@ -55,7 +55,7 @@ impl Features {
     ) {
         let needs_one_node = match command.class {
             Class::Keyed(keys) | Class::Blocking(keys) => {
-                keys != Keys::First || command.name == "sort_ro"
+                keys != Keys::First || matches!(command.name, "sort_ro" | "move")
             }
             class => class == Class::Script,
         };
@@ -63,6 +63,14 @@ impl Features {
             return;
         }
         let name = || command.name.to_ascii_uppercase();
+        if cx.router().crosses_zero(command, request) {
+            return self
+                .separable
+                .note(|| (format!("{} into or out of database 0", name()), None));
+        }
+        if !cx.database.is_zero() {
+            return;
+        }
         if let Some(keys) = separable_pair(cx, command::key_args(command, request)) {
             self.separable
                 .note(|| (name(), Some(keys.map(Hidden::start_of))));
@@ -76,7 +84,7 @@ impl Features {
 
     /// Call it before the client's `EXEC`.
     pub(super) fn count_separable_transaction(&mut self, cx: &Context<'_>, id: SessionId) {
-        if cx.ring.is_spread() || !self.transactions.has_several_tokens(id) {
+        if cx.ring.is_spread() || !self.transactions.has_several_places(id) {
             return;
         }
         self.separable.note(|| {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, reply, write};
 use dynomite_protocol::store::Info;
 
@@ -25,7 +26,8 @@ use crate::command;
 use crate::command::{Access, Command};
 use crate::interface::{Attempt, LinkId, SessionId};
 use crate::link::{EvictionBasis, Link, Notice};
-use crate::store::{SideConnection, SideEvent};
+use crate::route::Router;
+use crate::store::{SideConnection, SideEvent, select};
 
 /// Bytes of keys at which a batch leaves before its tick. A longer key is not reported.
 const BATCH_BYTES: usize = 128 * 1024;
@@ -80,6 +82,8 @@ pub(crate) struct UsedKeys {
     /// By the own store's last answer. All stores of a ring have the same settings.
     basis: Option<EvictionBasis>,
     home: Option<Home>,
+    /// Whether keys of databases 1 to 15 have come. From then on each `TOUCH` has a `SELECT`.
+    selects: bool,
     batch: Vec<Bytes>,
     batch_bytes: usize,
 }
@@ -93,6 +97,7 @@ impl UsedKeys {
             next_question: None,
             basis: None,
             home: None,
+            selects: false,
             batch: Vec::new(),
             batch_bytes: 0,
         }
@@ -152,7 +157,7 @@ impl UsedKeys {
         let keys = command::key_args(command, request);
         for key in keys.filter(|key| key.len() <= BATCH_BYTES) {
             // A slice would keep the whole receive buffer alive.
-            self.batch.push(Bytes::copy_from_slice(key));
+            self.batch.push(cx.database.qualify(key));
             self.batch_bytes += key.len() + KEY_BYTES;
             if self.batch_bytes >= BATCH_BYTES {
                 self.report(cx);
@@ -241,8 +246,20 @@ impl UsedKeys {
     }
 
     pub(crate) fn touch(&mut self, cx: &mut Context<'_>, keys: &[Bytes]) {
-        let words = std::iter::once(&b"TOUCH"[..]).chain(keys.iter().map(|key| &key[..]));
-        self.send(&write::strings_reply(words));
+        let mut by_database: BTreeMap<Database, Vec<&[u8]>> = BTreeMap::new();
+        for (database, key) in keys.iter().map(|it| Database::split(it)) {
+            by_database
+                .entry(database)
+                .or_insert_with(|| vec![b"TOUCH"])
+                .push(key);
+        }
+        for (database, words) in by_database {
+            self.selects |= !database.is_zero();
+            if self.selects {
+                self.send(&select(database));
+            }
+            self.send(&write::strings_reply(words));
+        }
         cx.links.flush(&mut self.store);
     }
 
@@ -287,7 +304,9 @@ fn leads_home(cx: &Context<'_>) -> bool {
 
 fn is_read_in_rack(cx: &Context<'_>, id: SessionId, command: &Command, request: &Request) -> bool {
     let is_local = || {
-        cx.replication.order().is_local(command.access) && command::may_be_local(command, request)
+        cx.database.is_zero()
+            && cx.replication.order().is_local(command.access)
+            && command::may_be_local(command, request)
     };
     if command.access == Access::Write {
         // A local `GETEX` that leaves the expiry time as it is never reaches the home.
@@ -305,7 +324,12 @@ fn bytes_of(keys: &[Bytes]) -> u64 {
 pub(super) fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>> {
     let mut groups: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
     for key in keys {
-        if let Ok(segment) = cx.router().segment_of(&key) {
+        let (database, name) = Database::split(&key);
+        let router = Router {
+            database,
+            ..cx.router()
+        };
+        if let Ok(segment) = router.segment_of(name) {
             groups.entry(segment).or_default().push(key);
         }
     }

@@ -5,9 +5,9 @@ local own = {}
 local function hashed(k) HASHED end
 for _, k in ipairs(KEYS) do own[hashed(k)] = true end
 
--- The error for a call that reaches keys without naming them, or leaves database 0.
+-- The error for a call that reaches keys without naming them, or leaves its database.
 local function objection(...)
-  local c = tostring((...)):upper()
+  local c = tostring((...)):upper():match('^%Z*')
   if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY INFO ')
     :find(' ' .. c .. ' ', 1, true) then return end
   local a = {...}
@@ -33,9 +33,10 @@ local function objection(...)
   elseif c == 'INFO' and not table.concat(a, ' '):upper():find('KEYSPACE', 1, true) then
     return
   elseif c == 'SELECT' or c == 'MOVE' or c == 'COPY' then
-    local leaves = c == 'MOVE' or c == 'SELECT' and a[2] ~= '0'
-    for i = 4, #a - 1 do leaves = leaves or a[i]:upper() == 'DB' and a[i + 1] ~= '0' end
-    return leaves and 'DB index is out of range: a ring has one database, number 0; ' ..
+    local target = c == 'MOVE' or c == 'SELECT' and a[2]
+    for i = 4, #a - 1 do target = a[i]:upper():match('^%Z*') == 'DB' and a[i + 1] or target end
+    return target and not (target == '0' and IS_IN_ZERO) and
+      'DB index is out of range: with several nodes in a rack, this script must stay in its database; ' ..
       'remove ' .. c .. ' from the script'
   else
     local p = c == 'KEYS' and a[2]
@@ -66,8 +67,9 @@ local function checked(call, fail)
   end
 end
 
-redis = setmetatable({
+-- The outer table is empty, so `redis.call = nil` uncovers nothing.
+redis = setmetatable({}, {__index = setmetatable({
   call = checked(R.call, function(m) error(m, 0) end),
   pcall = checked(R.pcall, function(m) return {err = 'ERR ' .. m} end)
-}, {__index = R})
+}, {__index = R})})
 server = redis

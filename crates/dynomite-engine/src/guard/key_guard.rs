@@ -7,6 +7,7 @@
 use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
 
+use super::database_guard::{DatabaseScope, may_call_for_databases};
 use super::replication_guard::{NAMES, assignment, may_reach_set_repl};
 use crate::lua::{include_lua, with_guard};
 use crate::store::library_corrections;
@@ -24,7 +25,13 @@ const BEGIN: &[u8] = b"--[[dynomite guard]]";
 
 const END: &[u8] = b"--[[end of dynomite guard]]";
 
-fn checks(tag: Option<HashTag>) -> String {
+/// No command tells a function its database. But only in database 0 does a store object that this key,
+/// which does not exist, would stay where it is.
+const FUNCTION_IS_IN_ZERO: &str =
+    r"(function(r) return r~=0 and r.err:find('same') end)(R.pcall('MOVE','\0dynomite:none',0))";
+
+/// `is_in_zero` is an expression for whether the code runs in database 0.
+fn checks(tag: Option<HashTag>, is_in_zero: &str) -> String {
     let hashed = tag.map_or_else(
         || "return k".to_owned(),
         |HashTag { open, close }| {
@@ -34,7 +41,9 @@ fn checks(tag: Option<HashTag>) -> String {
             )
         },
     );
-    CHECKS.replace("HASHED", &hashed)
+    CHECKS
+        .replace("HASHED", &hashed)
+        .replace("IS_IN_ZERO", is_in_zero)
 }
 
 /// The first line of a library in Lua, and the rest.
@@ -47,8 +56,10 @@ fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// The keys that a script or a function may touch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeyScope {
-    /// Each rack has one node.
+    /// Its calls need no check.
     All,
+    /// All keys of these databases, which are on one node.
+    Databases(DatabaseScope),
     /// Its declared keys, and keys with the same hash tags.
     Declared(Option<HashTag>),
 }
@@ -63,9 +74,12 @@ pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     // A leader corrects scripts as they come, but it never sees the code of a function.
     let correction = library_corrections(code, "R");
     let mut statements = match scope {
-        KeyScope::Declared(tag) => checks(tag),
-        KeyScope::All if hides_set_repl || correction.is_some() => "redis=R server=R".to_owned(),
-        KeyScope::All => return text,
+        KeyScope::Declared(tag) => checks(tag, FUNCTION_IS_IN_ZERO),
+        KeyScope::Databases(scope) if hides_set_repl || may_call_for_databases(code) => {
+            scope.checks()
+        }
+        _ if hides_set_repl || correction.is_some() => "redis=R server=R".to_owned(),
+        _ => return text,
     };
     if hides_set_repl {
         statements = format!("{statements} {}", assignment("dynomite_globals()"));
@@ -93,7 +107,8 @@ pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
 /// An `EVAL` with the guards that its script needs; `None` if it needs no guard.
 pub(crate) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) -> Option<Request> {
     let mut guard = match scope {
-        KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag)),
+        KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag, "true")),
+        KeyScope::Databases(scope) => SCRIPT.replace("CHECKS", &scope.checks()),
         KeyScope::All if hides_set_repl => String::new(),
         KeyScope::All => return None,
     };
@@ -105,13 +120,24 @@ pub(crate) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) 
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::database::{Database, DatabaseSet};
+
     use super::*;
     use crate::limits::{MAX_GROWTH, MAX_SCRIPT_BYTES};
 
     #[test]
     fn the_guard_is_one_line_and_fits_the_room_that_peers_leave() {
         let (open, close) = (b'{', b'}');
-        let scope = KeyScope::Declared(Some(HashTag { open, close }));
+        assert_fits(KeyScope::Declared(Some(HashTag { open, close })));
+        assert_fits(KeyScope::Databases(DatabaseScope::Limited {
+            start: Database::ZERO,
+            reaches_zero: false,
+            may_flush: DatabaseSet::ALL,
+            may_flush_all: false,
+        }));
+    }
+
+    fn assert_fits(scope: KeyScope) {
         let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
         let library = guarded_library(b"#!lua\n_G vadd", scope);
         // A cached script may have replaced its digest before, but a library has all the room.
@@ -120,7 +146,7 @@ mod tests {
             (&library[6..], MAX_GROWTH),
         ] {
             assert!(!guard.contains(&b'\n'));
-            assert!(guard.len() + 64 < room);
+            assert!(guard.len() + 128 < room);
         }
     }
 }

@@ -3,9 +3,11 @@
 //! | files | contents |
 //! |---|---|
 //! | `key_guard` | code touches only the keys of its own node |
+//! | `database_guard` | code has the clients' databases, and not the engine's |
 //! | `replication_guard` | code cannot keep a write from the replicas |
 //! | `dump` | the libraries inside the payload of `FUNCTION DUMP` |
 
+mod database_guard;
 mod dump;
 mod key_guard;
 mod replication_guard;
@@ -15,6 +17,7 @@ use dynomite_protocol::resp::{reply, write};
 
 use self::key_guard::unguarded_library;
 
+pub(crate) use self::database_guard::{DatabaseScope, may_call_for_databases};
 pub(crate) use self::key_guard::{KeyScope, guarded, guarded_library};
 pub(crate) use self::replication_guard::may_reach_set_repl;
 

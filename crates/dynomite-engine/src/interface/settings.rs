@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dynomite_protocol::config::{Config, Endpoint, SeedProvider, StartState};
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::{Database, DatabaseSet};
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::limits::{Limits, MAX_ARGS};
 use dynomite_protocol::seeds::Seed;
@@ -48,6 +49,7 @@ pub struct Settings {
     /// Whether clients leave for another node of the rack that has clearly fewer.
     pub share_clients: bool,
     pub allow_flush: bool,
+    pub allow_flushdb: DatabaseSet,
     /// Peers known at start; `None` if a provider must name them first. Until then, requests with
     /// keys are refused: a node that believes it is the whole ring would acknowledge writes that no
     /// other rack gets.
@@ -91,6 +93,7 @@ impl Settings {
             max_clients: config.max_client_connections,
             share_clients: config.share_clients,
             allow_flush: config.allow_flush,
+            allow_flushdb: config.allow_flushdb,
             seeds: seeds_at_start(config),
             ring: None,
             incarnation,
@@ -100,6 +103,10 @@ impl Settings {
     /// Whether clients and store speak memcached's protocol, and not RESP.
     pub(crate) fn speaks_memcached(&self) -> bool {
         *self.store_kind.client_protocol() == ClientProtocol::MEMCACHED
+    }
+
+    pub(crate) fn may_flush(&self, database: Database) -> bool {
+        self.allow_flush || self.allow_flushdb.contains(database)
     }
 
     pub(crate) fn request_limits(&self) -> Limits {

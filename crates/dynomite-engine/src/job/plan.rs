@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::reply::is_error;
 use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
@@ -9,7 +10,7 @@ use smallvec::SmallVec;
 use super::decision::Stage;
 use super::quorum::{Question, Rule, Verdict, Vote, verdict};
 use crate::answer::Merge;
-use crate::command::{Access, Class, Command, Compare};
+use crate::command::{Access, Class, Command, Compare, in_database};
 use crate::error_text;
 use crate::interface::{CommandKind, LinkId};
 use crate::link::WriteNumber;
@@ -67,6 +68,13 @@ impl JobPlan {
             fragments: parts.len(),
             ..Self::new(command, parts, merge)
         }
+    }
+
+    pub(crate) fn in_database(mut self, database: Database) -> Self {
+        for part in &mut self.parts {
+            part.payload = in_database(database, std::mem::take(&mut part.payload));
+        }
+        self
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -40,6 +40,7 @@ use self::connection::{Heard, LinkState};
 use self::deferral::Deferrals;
 use crate::answer::is_missed_write;
 use crate::command::Access;
+use crate::command::split_database;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 use crate::limits::PEER_RETRY_MIN;
@@ -221,7 +222,7 @@ impl Links {
         self.next_message += 1;
         self.note_load(now, target);
         self.list(target);
-        if target == LinkId::STORE && is_block(message.payload) {
+        if target == LinkId::STORE && is_block(split_database(message.payload).1) {
             self.flush_store_pipe();
         }
         Ok(())

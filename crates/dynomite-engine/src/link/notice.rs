@@ -5,6 +5,7 @@
 //! Only the notices about used keys also cross the channels between datacenters.
 
 use bytes::Bytes;
+use dynomite_protocol::database::Database;
 
 use super::order_message::OrderMessage;
 use crate::interface::{SessionId, Settings};
@@ -14,7 +15,7 @@ pub(crate) type Asker = Option<SessionId>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// A blocked client joins the lines of this kind at these keys.
+    /// A blocked client joins the lines of this kind at these qualified keys.
     Join {
         ticket: u64,
         kind: Bytes,
@@ -39,7 +40,7 @@ pub(crate) enum Notice {
     Reporting(bool),
     /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
-    /// Keys of the receiver's store that clients have read in another rack or datacenter.
+    /// Qualified keys of the receiver's store that clients have read in another rack or datacenter.
     Used(Vec<Bytes>),
     /// Such keys, for the receiver to pass on to the home.
     UsedForHome(Vec<Bytes>),
@@ -57,7 +58,7 @@ pub(crate) enum Notice {
 impl Notice {
     /// The answer to a peer's greeting. Earlier releases ignore it.
     pub(crate) fn abilities(settings: &Settings) -> Self {
-        let flush = settings.allow_flush.then_some(Ability::Flush);
+        let flush = settings.may_flush(Database::ZERO).then_some(Ability::Flush);
         let abilities = [
             Ability::Tracking,
             Ability::Functions,

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `mod` | requests for the replicas of one token, or for the own store |
 //! | `split` | requests with keys of several nodes |
+//! | `databases` | which databases a client may use |
 //! | `decider` | requests that one store must decide |
 //! | `whole_ring`, `scan` | requests without keys |
 //! | `memcached` | the commands of memcached |
 
+mod databases;
 mod decider;
 mod memcached;
 mod scan;
@@ -16,8 +18,8 @@ mod whole_ring;
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
-use dynomite_protocol::token::Token;
 use smallvec::{SmallVec, smallvec};
 
 use crate::answer::{Merge, StoreQuestion};
@@ -27,7 +29,7 @@ use crate::interface::{LinkId, SessionId, Settings};
 use crate::job::{JobOrAnswer, JobPart, JobPlan, Numbering, Question, Rule};
 use crate::link::Links;
 use crate::replicate::Replication;
-use crate::ring::Ring;
+use crate::ring::{Place, Ring};
 use crate::session::{Client, Sessions};
 use crate::{command, error_text};
 
@@ -52,6 +54,7 @@ impl Reach {
 /// All that the way of a request depends on.
 #[derive(Clone, Copy)]
 pub(crate) struct Router<'a> {
+    pub database: Database,
     pub settings: &'a Settings,
     pub catalog: &'a Catalog,
     pub ring: &'a Ring,
@@ -88,7 +91,13 @@ impl Router<'_> {
         let segment = self.common_segment(request, &found)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
         self.check_sort_patterns(command, request)?;
-        let mut plan = self.plan_one(command, request, segment, reach);
+        let renumbered = self.with_store_target(command, request)?;
+        let mut plan = self.plan_one(
+            command,
+            renumbered.as_ref().unwrap_or(request),
+            segment,
+            reach,
+        );
         if command.needs_decider {
             self.check_decider(command.name, segment)?;
             plan.parts[0].needs_decider = true;
@@ -135,15 +144,18 @@ impl Router<'_> {
         part
     }
 
-    pub(crate) fn token_of_key(&self, key: &[u8]) -> Result<Token, Bytes> {
+    pub(crate) fn place_of(&self, key: &[u8]) -> Result<Place, Bytes> {
+        if !self.database.is_zero() {
+            return Ok(Place::FirstGroup);
+        }
         if key.is_empty() {
             return Err(error_text::reply(error_text::EMPTY_KEY));
         }
-        Ok(self.settings.placement.token(key))
+        Ok(Place::Token(self.settings.placement.token(key)))
     }
 
     pub(crate) fn segment_of(&self, key: &[u8]) -> Result<usize, Bytes> {
-        Ok(self.ring.topology().segment_of(self.token_of_key(key)?))
+        self.ring.segment_at(self.place_of(key)?)
     }
 
     /// Refuses a `SORT` with patterns that may name keys of other nodes.
@@ -153,7 +165,7 @@ impl Router<'_> {
         request: &Request,
     ) -> Result<(), Bytes> {
         let is_sort = command.name.starts_with("sort");
-        if is_sort && self.ring.is_spread() && sort_pattern(request).is_some() {
+        if is_sort && self.is_spread() && sort_pattern(request).is_some() {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
         Ok(())
@@ -173,6 +185,7 @@ impl Router<'_> {
         plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
         plan.merge = Merge::Question(Box::new(StoreQuestion {
             are_settings: request.arg_is(1, "get"),
+            databases: self.ring.databases(),
             limits: self.sessions.limits_in_force(self.settings),
             without_store,
         }));

@@ -29,7 +29,8 @@ impl Router<'_> {
             Scanned::Ring => 1,
             Scanned::Key => 2,
         };
-        let places: Vec<LinkId> = self.places().collect();
+        let places = self.places();
+        let spans_nodes = scanned == Scanned::Ring && self.database.is_zero();
         let cursor = request.number(at).and_then(|n| u64::try_from(n).ok());
         let cursor = cursor.ok_or_else(|| write::error_reply("ERR invalid cursor"))?;
         let (given, store_cursor) = (cursor >> PREFIX_SHIFT, cursor & u64::from(u32::MAX));
@@ -71,12 +72,10 @@ impl Router<'_> {
         let merge = Merge::Page(Continuation {
             node,
             given: if store_cursor == 0 { 0 } else { small(given) },
-            has_next: scanned == Scanned::Ring && self.next_in_rack(target).is_some(),
+            has_next: spans_nodes && self.next_in_rack(target).is_some(),
         });
-        let merge = match (scanned, self.links.token_of(target)) {
-            (Scanned::Ring, Some(group)) => {
-                self.without_foreign_keys(merge, [group; 2].into_iter())
-            }
+        let merge = match self.links.token_of(target) {
+            Some(group) if spans_nodes => self.without_foreign_keys(merge, [group; 2].into_iter()),
             _ => merge,
         };
         Ok(JobPlan::new(command, parts.collect(), merge))
@@ -86,8 +85,11 @@ impl Router<'_> {
     fn first_scanned(&self, scanned: Scanned, request: &Request) -> Result<LinkId, Bytes> {
         let racks = self.ring.topology().racks();
         let own = self.ring.topology().local_rack();
-        if scanned == Scanned::Key {
-            let segment = self.segment_of(request.arg(1))?;
+        let segment = match scanned {
+            Scanned::Key => Some(self.segment_of(request.arg(1))?),
+            Scanned::Ring => self.database_segment(),
+        };
+        if let Some(segment) = segment {
             let owners = &self.ring.topology().segment(segment).local;
             let serving = owners.iter().copied().find(|&node| self.is_trusted(node));
             let first = Some(owners[own]).filter(|&node| self.is_trusted(node));
@@ -127,9 +129,14 @@ impl Router<'_> {
         })
     }
 
-    /// The nodes of the local datacenter, in an order that all nodes agree on.
-    fn places(&self) -> impl Iterator<Item = LinkId> + '_ {
+    /// The local nodes with keys of the database, in an order that all nodes agree on.
+    fn places(&self) -> Vec<LinkId> {
+        if let Some(segment) = self.database_segment() {
+            return self.ring.topology().segment(segment).local.clone();
+        }
         let racks = self.ring.topology().racks().iter();
-        racks.flat_map(|rack| self.ring.owners_in(rack).map(|(_, node)| node))
+        racks
+            .flat_map(|rack| self.ring.owners_in(rack).map(|(_, node)| node))
+            .collect()
     }
 }

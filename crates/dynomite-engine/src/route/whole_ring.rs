@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use dynomite_order::identify;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::Rack;
@@ -30,6 +31,9 @@ impl Router<'_> {
         gather: Gather,
         request: &Request,
     ) -> JobOrAnswer {
+        if let Some(segment) = self.database_segment() {
+            return Ok(self.plan_one(command, request, segment, Reach::LOCAL));
+        }
         self.ring.check_known()?;
         let own = &self.ring.topology().racks()[self.ring.topology().local_rack()];
         self.check_rack(own)?;
@@ -119,12 +123,23 @@ impl Router<'_> {
             (part.home, part.reads_keys) = (None, false);
             plan.parts[0] = part;
         }
-        plan.merge = Merge::Info(counts);
+        let rack = &self.ring.topology().racks()[self.ring.topology().local_rack()];
+        let first = self
+            .ring
+            .owners_in(rack)
+            .position(|(group, _)| Some(group) == self.ring.first_group());
+        plan.merge = Merge::Info(counts, first);
         if counts == KeyCounts::Own {
             return plan;
         }
         let question = Request::from_args(&["INFO", "keyspace"]);
-        let ring = self.plan_whole_ring(command, Gather::Sum, &question).ok();
+        let all_nodes = Self {
+            database: Database::ZERO,
+            ..*self
+        };
+        let ring = all_nodes
+            .plan_whole_ring(command, Gather::Sum, &question)
+            .ok();
         plan.fragments = ring.as_ref().map_or(0, |ring| ring.fragments);
         if let Some(ring) = ring.filter(|ring| self.are_served(&ring.parts)) {
             // Without a home, all parts take the same way as the first.
@@ -145,13 +160,25 @@ impl Router<'_> {
         !can_answer && self.ring.is_known() && !self.settings.netflix_peers
     }
 
+    pub(crate) fn may_flush(&self, database: Database) -> bool {
+        self.settings.may_flush(database)
+    }
+
     /// Fails with the client's error unless this engine's settings allow the command.
     pub(crate) fn check_flush(&self, command: &Command) -> Result<(), Bytes> {
-        if self.settings.allow_flush {
-            return Ok(());
-        }
-        let text = "is refused: it deletes all keys of the ring; to allow it, set allow_flush to \
-                    \"true\" in spec.dynomite.settings";
+        let database = self.database;
+        let text = match command.name {
+            "flushdb" if self.may_flush(database) => return Ok(()),
+            "flushdb" => &format!(
+                "is refused: it deletes all keys of database {database}; to allow it, add {database} \
+                 to allow_flushdb in spec.dynomite.settings"
+            ),
+            _ if self.settings.allow_flush => return Ok(()),
+            _ => {
+                "is refused: it deletes all keys of the ring; to allow it, set allow_flush to \
+                 \"true\" in spec.dynomite.settings"
+            }
+        };
         Err(error_text::about(command.name, text))
     }
 
@@ -162,6 +189,12 @@ impl Router<'_> {
         request: &Request,
     ) -> JobOrAnswer {
         self.check_flush(command)?;
+        if let Some(segment) = self
+            .database_segment()
+            .filter(|_| command.name == "flushdb")
+        {
+            return Ok(self.plan_decided(id, command, request.raw().clone(), segment, Merge::Only));
+        }
         self.plan_every_token(id, command, request.raw(), Ability::Flush)
     }
 

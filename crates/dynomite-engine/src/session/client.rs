@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::write;
 
 use super::client_line::ClientDetails;
@@ -55,6 +56,7 @@ pub(crate) struct Client {
     name: Vec<u8>,
     number: u64,
     modes: u16,
+    database: Database,
     consistency: Option<Consistency>,
     pub(super) address: String,
     pub(super) details: Box<ClientDetails>,
@@ -99,6 +101,14 @@ impl Client {
         Ok(())
     }
 
+    pub(crate) fn database(&self) -> Database {
+        self.database
+    }
+
+    pub(crate) fn select(&mut self, database: Database) {
+        self.database = database;
+    }
+
     /// The client's own level, which overrides the ring's.
     pub(crate) fn consistency(&self) -> Option<Consistency> {
         self.consistency
@@ -127,15 +137,16 @@ impl Client {
 
     /// Whether its user or earlier commands change the meaning of the next command.
     pub(crate) fn has_mode(&self) -> bool {
-        self.is_in_any(&[
-            Mode::Anonymous,
-            Mode::Restricted,
-            Mode::RefusedTransaction,
-            Mode::RefusedDatabase,
-            Mode::Tracking,
-            Mode::Transaction,
-            Mode::Subscriber,
-        ])
+        !self.database.is_zero()
+            || self.is_in_any(&[
+                Mode::Anonymous,
+                Mode::Restricted,
+                Mode::RefusedTransaction,
+                Mode::RefusedDatabase,
+                Mode::Tracking,
+                Mode::Transaction,
+                Mode::Subscriber,
+            ])
     }
 
     /// Whether the client would lose something with its connection.
@@ -154,6 +165,7 @@ impl Client {
     pub(crate) fn reset(&mut self) {
         self.name.clear();
         self.consistency = None;
+        self.database = Database::ZERO;
         for mode in [
             Mode::Resp3,
             Mode::RefusedTransaction,

@@ -157,7 +157,7 @@ impl Sessions {
         let [channels, patterns, shards] = facts.subscriptions;
         Some(format!(
             "id={number} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
-             idle={idle} flags={flags} db=0 sub={channels} psub={patterns} ssub={shards} \
+             idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \
              multi={multi} watch={watch} {buffers} cmd={command} user={user} redir={redirection} \
              resp={resp} lib-name={library} lib-ver={version} tot-net-in={received} \
              tot-net-out={sent} tot-cmds={answered}\n",
@@ -169,6 +169,7 @@ impl Sessions {
             age = since(details.connected),
             idle = since(client.heard.max(details.connected)),
             flags = flags(session, client),
+            database = client.database(),
             multi = facts.queued.map_or(-1, |(count, _)| count.cast_signed()),
             watch = client.watched_keys(),
             buffers = buffer_fields(session, facts),

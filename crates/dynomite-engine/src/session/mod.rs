@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::identify_bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::resp::Request;
 use slotmap::SlotMap;
@@ -188,6 +189,10 @@ impl Sessions {
 
     pub(crate) fn is_in(&self, id: SessionId, mode: Mode) -> bool {
         self.client(id).is_some_and(|client| client.is_in(mode))
+    }
+
+    pub(crate) fn database(&self, id: SessionId) -> Database {
+        self.client(id).map_or(Database::ZERO, Client::database)
     }
 
     /// Returns whether the client was in that mode before.

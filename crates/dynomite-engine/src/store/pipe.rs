@@ -11,6 +11,9 @@
 //! So the store executes all requests in the order in which they were pushed. The answer of a detour
 //! replaces the answer to the `PING`.
 //!
+//! A request for another database waits until its `SELECT` has succeeded. A store that runs a long script
+//! could refuse the `SELECT`, and then take the request. `MULTI` would spare that wait, but a full store refuses it.
+//!
 //! An echo (see [`pairing`](super::pairing)) precedes each fenced request, so that no other answer
 //! becomes part of its answer. An echo after every batch would slow plain requests down, so they get
 //! an echo only at a tick.
@@ -20,6 +23,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, reply, write};
 use dynomite_protocol::store::StoreKind;
 
@@ -31,6 +35,7 @@ use super::side_connection::SideEvent;
 use super::watches::WatchConnections;
 use super::{StoreProfile, commands};
 use crate::buffer::Outgoing;
+use crate::command::{is_named, split_database};
 use crate::interface::{Attempt, LinkId, Output};
 
 pub(super) const MULTI: Bytes = Bytes::from_static(b"*1\r\n$5\r\nMULTI\r\n");
@@ -41,6 +46,22 @@ const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 const INVALID: &str = "ERR Dynomite: the transaction has a command that the owner of its keys \
     refuses: give all engines the same release";
+
+/// These commands come between all others, and need no `SELECT`.
+const IN_ANY_DATABASE: &[&str] = &["ping", "publish", "info", "role"];
+
+pub(crate) fn select(database: Database) -> Bytes {
+    write::strings_reply(["SELECT", &database.in_store().to_string()])
+}
+
+/// A request without its wrapping, and its database.
+#[inline]
+fn unpacked(payload: &Bytes) -> (Database, Cow<'_, Bytes>) {
+    match split_database(payload) {
+        (Database::ZERO, _) => (Database::ZERO, Cow::Borrowed(payload)),
+        (database, request) => (database, Cow::Owned(payload.slice_ref(request))),
+    }
+}
 
 /// For a kind of store that cannot take every request of a client as it is.
 #[derive(Debug, Clone, Copy)]
@@ -98,7 +119,7 @@ impl Exception {
     }
 }
 
-/// How a request that has waited is sent.
+/// How a request is sent.
 #[derive(Debug, Clone, Copy)]
 enum Sending {
     Alone { is_fenced: bool },
@@ -111,15 +132,19 @@ enum Detour {
     /// The block waits for the earlier answers.
     Due(Block, BlockContent),
     Begun,
+    /// The last request on the shared connection selects the database of the first waiting request.
+    Select,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct StorePipe {
     pairing: Pairing,
     exceptions: VecDeque<Exception>,
+    /// That of the shared connection.
+    database: Database,
     detour: Option<Detour>,
     /// Requests behind the detour.
-    waiting: VecDeque<(Bytes, Sending)>,
+    waiting: VecDeque<(Database, Bytes, Sending)>,
     waiting_bytes: usize,
     watches: WatchConnections,
     adapter: Option<Adapter>,
@@ -150,6 +175,7 @@ impl StorePipe {
     pub(crate) fn reset(&mut self) {
         self.pairing.reset();
         self.waiting_bytes = 0;
+        self.database = Database::ZERO;
         self.detour = None;
         self.exceptions.clear();
         self.waiting.clear();
@@ -158,7 +184,7 @@ impl StorePipe {
 
     /// Closes the connections of all watches, at a store that no longer decides.
     pub(super) fn end_watches(&mut self) {
-        if self.detour.is_none() {
+        if matches!(self.detour, None | Some(Detour::Select)) {
             self.watches.close_all();
         }
     }
@@ -185,51 +211,62 @@ impl StorePipe {
 
     /// Checks the answers to all requests so far. It has no answer of its own.
     pub(super) fn push_echo(&mut self, out: &mut Outgoing) {
-        if self.detour.is_some() {
-            self.waiting.push_back((Bytes::new(), Sending::Echo));
-        } else {
-            self.pairing.push_echo(out);
-        }
+        self.enqueue(Database::ZERO, &Bytes::new(), Sending::Echo, out);
     }
 
     pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
-        if let Some(adapter) = self.adapter {
-            let (payload, is_fenced) = adapter.adapt(payload);
-            return self.push_request(&payload, is_fenced, out);
-        }
-        self.push_request(payload, needs_fence(payload), out);
+        let (database, payload) = unpacked(payload);
+        let (payload, is_fenced) = match self.adapter {
+            Some(adapter) => adapter.adapt(&payload),
+            None => (Cow::Borrowed(&*payload), needs_fence(&payload)),
+        };
+        self.enqueue(database, &payload, Sending::Alone { is_fenced }, out);
     }
 
     pub(super) fn push_unfenced(&mut self, payload: &Bytes, out: &mut Outgoing) {
-        self.push_request(payload, false, out);
+        let (database, payload) = unpacked(payload);
+        self.enqueue(database, &payload, Sending::Alone { is_fenced: false }, out);
     }
 
-    fn push_request(&mut self, payload: &Bytes, is_fenced: bool, out: &mut Outgoing) {
-        if self.detour.is_some() {
-            self.waiting_bytes += payload.len();
-            self.waiting
-                .push_back((payload.clone(), Sending::Alone { is_fenced }));
-        } else if is_block(payload) {
-            self.push_block(payload, out);
-        } else if is_fenced {
-            self.pairing.push_echo(out);
-            self.pairing.expect(1);
-            out.push(payload);
-            self.pairing.push_fence(out);
-        } else {
-            self.pairing.expect(1);
-            out.push(payload);
-        }
-    }
-
-    /// Sends so many `commands` between `MULTI` and `EXEC`, as one request.
+    /// Sends so many `commands` between `MULTI` and `EXEC`, as one request. They begin and end in database 0.
     pub(super) fn push_transaction(&mut self, payload: &Bytes, commands: u64, out: &mut Outgoing) {
-        if self.detour.is_some() {
-            self.waiting_bytes += payload.len();
-            self.waiting
-                .push_back((payload.clone(), Sending::Transaction { commands }));
-            return;
+        self.enqueue(
+            Database::ZERO,
+            payload,
+            Sending::Transaction { commands },
+            out,
+        );
+    }
+
+    #[inline]
+    fn enqueue(&mut self, database: Database, payload: &Bytes, how: Sending, out: &mut Outgoing) {
+        if self.detour.is_none() && database == self.database {
+            return self.send(payload, how, out);
         }
+        self.waiting_bytes += payload.len();
+        self.waiting.push_back((database, payload.clone(), how));
+        self.push_waiting(out);
+    }
+
+    fn send(&mut self, payload: &Bytes, how: Sending, out: &mut Outgoing) {
+        match how {
+            Sending::Alone { .. } if is_block(payload) => self.push_block(payload, out),
+            Sending::Alone { is_fenced: true } => {
+                self.pairing.push_echo(out);
+                self.pairing.expect(1);
+                out.push(payload);
+                self.pairing.push_fence(out);
+            }
+            Sending::Alone { is_fenced: false } => {
+                self.pairing.expect(1);
+                out.push(payload);
+            }
+            Sending::Transaction { commands } => self.send_transaction(payload, commands, out),
+            Sending::Echo => self.pairing.push_echo(out),
+        }
+    }
+
+    fn send_transaction(&mut self, payload: &Bytes, commands: u64, out: &mut Outgoing) {
         for bytes in [&MULTI, payload, &EXEC] {
             out.push(bytes);
         }
@@ -247,7 +284,7 @@ impl StorePipe {
             if content.needs_fence {
                 self.pairing.push_echo(out);
             }
-            self.push_transaction(&block.requests, content.requests, out);
+            self.send_transaction(&block.requests, content.requests, out);
             if content.needs_fence {
                 self.pairing.push_fence(out);
             }
@@ -282,7 +319,7 @@ impl StorePipe {
         let Some(Detour::Due(block, content)) = self.detour.take_if(is_due) else {
             return;
         };
-        match self.watches.begin(&block, content) {
+        match self.watches.begin(block, content, self.database) {
             Some(answer) => self.substitute(answer, out),
             None => self.detour = Some(Detour::Begun),
         }
@@ -290,15 +327,41 @@ impl StorePipe {
 
     fn push_waiting(&mut self, out: &mut Outgoing) {
         while self.detour.is_none()
-            && let Some((payload, sending)) = self.waiting.pop_front()
+            && let Some((database, payload, how)) = self.waiting.pop_front()
         {
-            self.waiting_bytes -= payload.len();
-            match sending {
-                Sending::Alone { is_fenced } => self.push_request(&payload, is_fenced, out),
-                Sending::Transaction { commands } => self.push_transaction(&payload, commands, out),
-                Sending::Echo => self.pairing.push_echo(out),
+            let may_go = database == self.database
+                || match how {
+                    Sending::Alone { .. } => is_named(&payload, IN_ANY_DATABASE),
+                    Sending::Transaction { .. } => false,
+                    Sending::Echo => true,
+                };
+            if may_go {
+                self.waiting_bytes -= payload.len();
+                self.send(&payload, how, out);
+            } else {
+                self.send(&select(database), Sending::Alone { is_fenced: false }, out);
+                self.waiting.push_front((database, payload, how));
+                self.detour = Some(Detour::Select);
             }
         }
+    }
+
+    /// Whether the answer that was read last is that of a `SELECT`.
+    fn has_selected(&self) -> bool {
+        matches!(self.detour, Some(Detour::Select)) && !self.pairing.owes_answers()
+    }
+
+    /// Returns an error, which is then the answer to the request that needed the database.
+    fn take_selection(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
+        let error = reply::is_error(&answer).then_some(answer);
+        if error.is_some() {
+            self.waiting_bytes -= self.waiting.pop_front()?.1.len();
+        } else {
+            self.database = self.waiting.front()?.0;
+        }
+        self.detour = None;
+        self.push_waiting(out);
+        error
     }
 
     /// The next answer of the shared connection. It must go to [`take`](Self::take) before the next call.
@@ -306,11 +369,14 @@ impl StorePipe {
         let answer = self.pairing.read(inbox)?;
         let number = self.pairing.received();
         let exception = self.exceptions.front().filter(|it| it.first <= number);
-        match exception.zip(answer.as_ref()) {
-            Some((exception, answer)) if !exception.admits(number, answer) => {
-                Err(self.pairing.record(OutOfStep::Misfit))
-            }
-            _ => Ok(answer),
+        let fits = |answer: &Bytes| match exception {
+            Some(exception) => exception.admits(number, answer),
+            None => !self.has_selected() || *answer == write::OK || reply::is_error(answer),
+        };
+        if answer.as_ref().is_none_or(fits) {
+            Ok(answer)
+        } else {
+            Err(self.pairing.record(OutOfStep::Misfit))
         }
     }
 
@@ -323,6 +389,9 @@ impl StorePipe {
     /// is complete now.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         let number = self.pairing.received();
+        if self.has_selected() {
+            return self.take_selection(answer, out);
+        }
         if self.detour.is_some() {
             self.begin_detour(out);
             self.push_waiting(out);
@@ -367,6 +436,7 @@ mod tests {
 
     use super::super::block::of;
     use super::*;
+    use crate::command::in_database;
     use crate::limits::MAX_WATCHES;
 
     const LINK: LinkId = LinkId::FIRST_WATCH;
@@ -392,6 +462,11 @@ mod tests {
         fn push(&mut self, verb: Verb, watch: &str, count: u64, requests: &[&str]) {
             let block = of(verb, watch, count, requests);
             self.0.push(&block.write(), &mut self.1);
+        }
+
+        fn push_in(&mut self, database: u8, payload: Bytes) {
+            let payload = in_database(Database::new(database).unwrap(), payload);
+            self.0.push(&payload, &mut self.1);
         }
 
         fn get(&mut self) {
@@ -448,6 +523,39 @@ mod tests {
             rig.answer(":1 +OK +QUEUED *1 :3 +OK -OOM -LATER -EXECABORT :2"),
             ":1;*1;:3;-OOM;:2;"
         );
+    }
+
+    #[test]
+    fn a_request_leaves_only_after_its_database_is_selected() {
+        let mut rig = Rig::new();
+        for (database, name) in [
+            (1, "INCR"),
+            (1, "DECR"),
+            (0, "PING"),
+            (1, "DEL"),
+            (0, "GET"),
+        ] {
+            rig.push_in(database, write::strings_reply([name, "k"]));
+        }
+        assert_eq!(
+            (&*rig.shared(), &*rig.answer("-BUSY")),
+            ("SELECT", "-BUSY;")
+        );
+        assert_eq!((&*rig.shared(), &*rig.answer("+OK")), ("SELECT", ""));
+        assert_eq!(rig.shared(), "DECR PING DEL SELECT");
+        assert_eq!(rig.answer(":1 +PONG :2 +OK"), ":1;+PONG;:2;");
+        assert_eq!((&*rig.shared(), rig.0.waiting_bytes()), ("GET", 0));
+    }
+
+    #[test]
+    fn a_watch_executes_nothing_in_the_wrong_database() {
+        for (selected, sent) in [("+OK\r\n", "MULTI INCR EXEC ECHO"), ("-BUSY\r\n", "")] {
+            let mut rig = Rig::watching();
+            rig.push_in(3, of(Verb::Exec, "w", 1, &["INCR k"]).write());
+            assert_eq!((&*rig.answer("+OK"), &*rig.aside()), ("", "SELECT ECHO"));
+            rig.event(SideEvent::Bytes(selected.into()));
+            assert_eq!(rig.aside(), sent);
+        }
     }
 
     #[test]

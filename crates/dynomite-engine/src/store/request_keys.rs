@@ -8,6 +8,7 @@ use super::stamp::Stamp;
 use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
 
+/// The keys are [qualified](dynomite_protocol::database::Database::qualify).
 pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
     if let Some(write) = write_in(payload) {
         return keys_of_unwrapped(write);
@@ -19,10 +20,11 @@ pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
 }
 
 fn keys_of_unwrapped(payload: &[u8]) -> Vec<Bytes> {
+    let (database, payload) = command::split_database(payload);
     let mut words = first_words(payload);
     let class = words.next().and_then(command::lookup).map(|it| it.class);
     if matches!(class, Some(Class::Keyed(Keys::First))) {
-        return words.take(1).map(Bytes::copy_from_slice).collect();
+        return words.take(1).map(|key| database.qualify(key)).collect();
     }
     let mut keys = Vec::new();
     for request in commands(requests_in(payload).unwrap_or(payload)) {
@@ -32,13 +34,14 @@ fn keys_of_unwrapped(payload: &[u8]) -> Vec<Bytes> {
             None => command::keys_of(Keys::First, &request),
         };
         let places = places.into_iter().flatten();
-        keys.extend(places.map(|at| Bytes::copy_from_slice(request.arg(at))));
+        keys.extend(places.map(|at| database.qualify(request.arg(at))));
     }
     keys
 }
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::database::Database;
     use dynomite_protocol::resp::Request;
 
     use super::*;
@@ -64,6 +67,15 @@ mod tests {
             (plain("FLUSHALL SYNC"), ""),
             (transaction.write(), "abc"),
         ] {
+            let third = Database::new(3).unwrap();
+            let qualified: Vec<_> = keys_in(&payload)
+                .iter()
+                .map(|it| third.qualify(it))
+                .collect();
+            assert_eq!(
+                keys_in(&command::in_database(third, payload.clone())),
+                qualified
+            );
             for wrapped in [ask_for_effects(&payload), stamp.put_on(&payload), payload] {
                 assert_eq!(keys_in(&wrapped).concat(), keys.as_bytes(), "{wrapped:?}");
             }

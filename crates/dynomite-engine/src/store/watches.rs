@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{reply, write};
 
 use super::block::{Block, BlockContent, Verb, outcome};
 use super::fence::Fence;
 use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
-use super::pipe::{EXEC, MULTI};
+use super::pipe::{EXEC, MULTI, select};
 use super::side_connection::{SideEvent, SideLink};
 use crate::buffer::inbox;
 use crate::error_text;
@@ -33,6 +34,7 @@ struct Connection {
     link: SideLink,
     inbox: BytesMut,
     pairing: Pairing,
+    database: Database,
     /// The name of its watch, and how many `WATCH` commands that has had.
     watch: Option<(Bytes, u64)>,
     /// The value of `WatchConnections::uses` at its last use.
@@ -45,6 +47,8 @@ struct Running {
     place: usize,
     verb: Verb,
     error: Option<Bytes>,
+    /// It waits for the answer to a `SELECT`.
+    unsent: Option<(Block, BlockContent)>,
 }
 
 #[derive(Debug, Default)]
@@ -95,6 +99,7 @@ impl WatchConnections {
         connection.link.disconnect(&mut self.outputs);
         connection.inbox = BytesMut::new();
         connection.pairing.reset();
+        connection.database = Database::ZERO;
     }
 
     /// Keeps a connection that watches nothing for the next watch, if there are few.
@@ -167,18 +172,18 @@ impl WatchConnections {
     }
 
     /// Starts a `WATCH` or an `EXEC`. Returns its answer if the store has nothing to do.
-    pub(super) fn begin(&mut self, block: &Block, content: BlockContent) -> Option<Bytes> {
+    pub(super) fn begin(
+        &mut self,
+        block: Block,
+        content: BlockContent,
+        database: Database,
+    ) -> Option<Bytes> {
         let verb = block.verb;
         let place = if verb == Verb::Exec {
             let Some(place) = self.whole_watch(&block.watch, block.count) else {
                 return Some(KEY_HAS_CHANGED);
             };
-            self.send(
-                place,
-                &[&MULTI, &block.requests, &EXEC],
-                content.requests + 2,
-                content.needs_fence,
-            );
+
             place
         } else {
             let place = match self.whole_watch(&block.watch, block.count.saturating_sub(1)) {
@@ -189,15 +194,38 @@ impl WatchConnections {
             };
             self.connections[place].watch = Some((block.watch.clone(), block.count));
             self.by_name.insert(block.watch.clone(), place);
-            self.send(place, &[&block.requests], 1, false);
+
             place
         };
+        // After an error the connection is closed, so it never has another database than this field.
+        let unsent =
+            if std::mem::replace(&mut self.connections[place].database, database) == database {
+                self.send_block(place, &block, content);
+                None
+            } else {
+                self.send(place, &[&select(database)], 1, false);
+                Some((block, content))
+            };
         self.running = Some(Running {
             place,
             verb,
             error: None,
+            unsent,
         });
         None
+    }
+
+    fn send_block(&mut self, place: usize, block: &Block, content: BlockContent) {
+        if block.verb == Verb::Exec {
+            self.send(
+                place,
+                &[&MULTI, &block.requests, &EXEC],
+                content.requests + 2,
+                content.needs_fence,
+            );
+        } else {
+            self.send(place, &[&block.requests], 1, false);
+        }
     }
 
     /// Returns whether the connection of the event is a present connection.
@@ -241,6 +269,15 @@ impl WatchConnections {
                 Err(fault) => return self.fail(place, Some(fault)),
             };
             let is_last = !connection.pairing.owes_answers();
+            if let Some(running) = self
+                .running
+                .as_mut()
+                .filter(|it| it.place == place && is_last && answer == write::OK)
+                && let Some((block, content)) = running.unsent.take()
+            {
+                self.send_block(place, &block, content);
+                continue;
+            }
             let is_exec = |it: &Running| it.place == place && it.verb == Verb::Exec;
             if is_last && answer.starts_with(b"+") && self.running.as_ref().is_some_and(is_exec) {
                 let fault = connection.pairing.record(OutOfStep::Misfit);
@@ -248,7 +285,7 @@ impl WatchConnections {
             }
             let is_error = reply::is_error(&answer);
             if let Some(running) = self.running.take_if(|it| it.place == place && is_last) {
-                if is_error {
+                if is_error || running.unsent.is_some() {
                     self.close(place);
                 } else if running.verb == Verb::Exec {
                     self.free(place);

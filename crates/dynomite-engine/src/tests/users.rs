@@ -348,6 +348,7 @@ fn a_monitor_needs_and_must_keep_the_right_to_see_everything() {
         "~app:* &* +@all",
         "%W~* &* +@all",
         "~* &app:* +@all",
+        "~* &* db=0 +@all",
         "~* &* +@all -@dangerous",
         "+monitor (~* &* +exists)",
     ] {

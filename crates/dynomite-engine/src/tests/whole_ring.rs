@@ -194,7 +194,7 @@ fn a_flush_reaches_every_token_or_no_store() {
     for (mut world, why) in [
         (
             ring(1, 2),
-            "allow_flush to \"true\" in spec.dynomite.settings",
+            "add 0 to allow_flushdb in spec.dynomite.settings",
         ),
         (allowing(2, 1, &|_| true), "spec.consistency.order"),
         (

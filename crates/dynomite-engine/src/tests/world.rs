@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::DatabaseSet;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::seeds::Seed;
@@ -543,6 +544,7 @@ pub(super) fn settings(own: &Seed, seeds: &[Seed]) -> Settings {
         max_clients: 100,
         share_clients: true,
         allow_flush: false,
+        allow_flushdb: DatabaseSet::NONE,
         store_kind: StoreKind::Redis,
         seeds: Some(seeds.to_vec()),
         ring: None,

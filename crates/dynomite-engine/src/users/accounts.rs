@@ -12,7 +12,7 @@ use super::Login;
 #[derive(Debug)]
 pub(crate) struct UserAccount {
     pub(super) user: User,
-    /// The statements that begin each of its scripts, made for its first script.
+    /// The body of the sandbox of its scripts, made for its first script.
     pub(super) sandbox: OnceLock<String>,
 }
 
@@ -28,8 +28,12 @@ pub(crate) enum Rights {
 
 impl Rights {
     fn of(account: &Arc<UserAccount>) -> Self {
-        let has_all =
-            |it: &Selector| it.has_all_commands() && it.has_all_keys() && it.has_all_channels();
+        let has_all = |it: &Selector| {
+            it.has_all_commands()
+                && it.has_all_keys()
+                && it.has_all_channels()
+                && it.has_all_databases()
+        };
         if account.user.selectors().any(has_all) {
             Self::All
         } else {

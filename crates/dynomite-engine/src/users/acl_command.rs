@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, write};
 
 use super::Users;
@@ -19,40 +20,49 @@ fn commands_in(category: &[u8]) -> Bytes {
     write::strings_reply(commands.map(|it| it.name))
 }
 
-/// Six elements: three names, each with its rules.
-fn describe_selector(out: &mut BytesMut, selector: &Selector) {
-    for (name, rules) in [
-        ("commands", selector.command_rules()),
-        ("keys", selector.key_rules()),
-        ("channels", selector.channel_rules()),
-    ] {
-        write::bulk(out, name.as_bytes());
-        write::bulk(out, rules.as_bytes());
-    }
+/// Names, each followed by its rules. Only Valkey has `databases`, so it shows only where it limits.
+fn describe_selector(selector: &Selector) -> Vec<String> {
+    let fields = [
+        ("commands", Some(selector.command_rules())),
+        ("keys", Some(selector.key_rules())),
+        ("channels", Some(selector.channel_rules())),
+        ("databases", selector.database_rule()),
+    ];
+    let pairs = fields
+        .into_iter()
+        .filter_map(|(name, rules)| Some([name.to_owned(), rules?]));
+    pairs.flatten().collect()
 }
 
 fn describe_user(user: &User) -> Bytes {
     let mut out = BytesMut::new();
-    write::array(&mut out, 12);
+    let selectors: Vec<_> = user.selectors().map(describe_selector).collect();
+    write::array(&mut out, 6 + selectors[0].len());
     write::bulk(&mut out, b"flags");
     let state = if user.is_on() { "on" } else { "off" };
     let nopass = user.takes_any_password().then_some("nopass");
     write::strings(&mut out, std::iter::once(state).chain(nopass));
     write::bulk(&mut out, b"passwords");
     write::strings(&mut out, &user.passwords);
-    let selectors: Vec<&Selector> = user.selectors().collect();
-    describe_selector(&mut out, selectors[0]);
+    for text in &selectors[0] {
+        write::bulk(&mut out, text.as_bytes());
+    }
     write::bulk(&mut out, b"selectors");
     write::array(&mut out, selectors.len() - 1);
     for selector in &selectors[1..] {
-        write::array(&mut out, 6);
-        describe_selector(&mut out, selector);
+        write::strings(&mut out, selector);
     }
     out.freeze()
 }
 
 impl Users {
-    pub(crate) fn answer_acl(&self, catalog: &Catalog, id: SessionId, request: &Request) -> Bytes {
+    pub(crate) fn answer_acl(
+        &self,
+        database: Database,
+        catalog: &Catalog,
+        id: SessionId,
+        request: &Request,
+    ) -> Bytes {
         let word = shown(request.arg(1)).to_ascii_lowercase();
         let users = self.accounts.by_name.values().map(|it| &it.user);
         match (word.as_str(), request.len()) {
@@ -65,12 +75,13 @@ impl Users {
                 Some(account) => describe_user(&account.user),
                 None => Bytes::from_static(b"$-1\r\n"),
             },
-            ("dryrun", 4..) => self.dry_run(catalog, request),
+            ("dryrun", 4..) => self.dry_run(database, catalog, request),
             _ => wrong_arity(&format!("acl|{word}")),
         }
     }
 
-    fn dry_run(&self, catalog: &Catalog, request: &Request) -> Bytes {
+    /// As in Valkey, the request is tried in the database of the client that asks.
+    fn dry_run(&self, database: Database, catalog: &Catalog, request: &Request) -> Bytes {
         let not_found = |what: &str, at: usize| {
             write::error_reply(&format!(
                 "ERR {what} '{}' not found",
@@ -88,7 +99,7 @@ impl Users {
         if !command.accepts(tried.len()) {
             return wrong_arity(command.name);
         }
-        match denial(&account.user, command, &tried) {
+        match denial(&account.user, database, command, &tried) {
             Some(denial) => write::bulk_reply(denial.explain(&account.user).as_bytes()),
             None => write::OK,
         }

@@ -5,12 +5,13 @@
 //! |---|---|
 //! | `mod` | the clients' logins: by password, by certificate, or as the default user |
 //! | `accounts` | the users, and the rights that a login has among them |
-//! | `permission`, `key_use` | whether a user may send a request |
+//! | `permission`, `key_use`, `database_use` | whether a user may send a request |
 //! | `sandbox` | the same for the calls of a script |
 //! | `acl_command` | `ACL` |
 
 mod accounts;
 mod acl_command;
+mod database_use;
 mod key_use;
 mod permission;
 mod sandbox;

@@ -1,11 +1,13 @@
 //! Whether a user may send a request.
 
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 use dynomite_protocol::resp::Request;
 
 use super::Users;
 use super::accounts::{Rights, UserAccount};
+use super::database_use::forbidden_database;
 use super::key_use::{allows_key, reads_all_keys, used_keys};
 use super::sandbox::function_objection;
 use crate::command;
@@ -19,6 +21,7 @@ pub(crate) const NO_LOGIN: &str = "NOAUTH Authentication required.";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Denial<'a> {
     Command(&'static str),
+    Database(&'a [u8]),
     Key(&'a [u8]),
     Channel(&'a [u8]),
 }
@@ -28,6 +31,7 @@ impl Denial<'_> {
     pub(super) fn explain(self, user: &User) -> String {
         let what = match self {
             Self::Command(name) => format!("run the '{name}' command"),
+            Self::Database(word) => format!("access database {}", shown(word)),
             Self::Key(key) => format!("access the '{}' key", shown(key)),
             Self::Channel(channel) => format!("access the '{}' channel", shown(channel)),
         };
@@ -37,6 +41,7 @@ impl Denial<'_> {
     fn error(self, user: &User) -> String {
         match self {
             Self::Command(_) => format!("NOPERM {}", self.explain(user)),
+            Self::Database(_) => "NOPERM No permissions to access database".to_owned(),
             Self::Key(_) => "NOPERM No permissions to access a key".to_owned(),
             Self::Channel(_) => "NOPERM No permissions to access a channel".to_owned(),
         }
@@ -96,12 +101,14 @@ fn may_monitor(user: &User) -> bool {
         AclCommand::named(b"monitor").is_some_and(|named| it.allows(named, b""))
             && reads_all_keys(it)
             && it.has_all_channels()
+            && it.has_all_databases()
     })
 }
 
 /// The right that a user lacks; `None` if one selector allows the whole request.
 pub(super) fn denial<'a>(
     user: &User,
+    database: Database,
     command: &Command,
     request: &'a Request,
 ) -> Option<Denial<'a>> {
@@ -119,9 +126,17 @@ pub(super) fn denial<'a>(
         "psubscribe" => (TopicKind::Pattern, usize::MAX),
         _ => (TopicKind::Channel, 0),
     };
+    let forbidden = |it: &Selector| forbidden_database(it, database, (command, named), request);
+    let mut selectors = user
+        .selectors()
+        .filter(|it| forbidden(it).is_none())
+        .peekable();
+    if selectors.peek().is_none() {
+        return user.selectors().find_map(forbidden).map(Denial::Database);
+    }
     let keys = used_keys(command, request);
     let mut denial = Denial::Command(named.map_or(command.name, |it| it.name));
-    for selector in user.selectors().filter(allows_command) {
+    for selector in selectors.filter(allows_command) {
         let mut topics = request.args_from(1).take(topics);
         let key = keys
             .clone()
@@ -135,22 +150,29 @@ pub(super) fn denial<'a>(
 }
 
 /// The error for a user's request; `None` if it may run.
-pub(super) fn objection(user: &User, command: &Command, request: &Request) -> Option<String> {
-    if let Some(denial) = denial(user, command, request) {
+pub(super) fn objection(
+    user: &User,
+    database: Database,
+    command: &Command,
+    request: &Request,
+) -> Option<String> {
+    if let Some(denial) = denial(user, database, command, request) {
         return Some(denial.error(user));
     }
+    let reads_all = |it: &Selector, database| reads_all_keys(it) && it.allows_database(database);
     match command.name {
         "sort" | "sort_ro" => {
             let (option, named) = (command::sort_pattern(request)?, named(command, request)?);
-            let allows = |it: &Selector| it.allows(named, request.arg(1)) && reads_all_keys(it);
+            let allows =
+                |it: &Selector| it.allows(named, request.arg(1)) && reads_all(it, database);
             let text =
                 format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
             (!user.selectors().any(allows)).then_some(text)
         }
-        OBSTACLES_COMMAND => (!user.selectors().any(reads_all_keys))
+        OBSTACLES_COMMAND => (!user.selectors().any(|it| reads_all(it, Database::ZERO)))
             .then(|| "NOPERM This command needs the right to read all keys".to_owned()),
         "monitor" => (!may_monitor(user)).then(|| {
-            "NOPERM MONITOR shows all keys and channels: it needs a user with %R~* and &*"
+            "NOPERM MONITOR shows all keys and channels: it needs a user with %R~*, &* and alldbs"
                 .to_owned()
         }),
         _ => function_objection(command),
@@ -173,6 +195,7 @@ impl Users {
     pub(crate) fn check(
         &self,
         id: SessionId,
+        database: Database,
         command: &Command,
         request: &Request,
     ) -> Option<Forbidden> {
@@ -180,15 +203,15 @@ impl Users {
             Rights::All => None,
             Rights::None => (!is_free(command)).then_some(Forbidden::WithoutLogin),
             Rights::Of(account) => {
-                objection(&account.user, command, request).map(Forbidden::ByRules)
+                objection(&account.user, database, command, request).map(Forbidden::ByRules)
             }
         }
     }
 }
 
 impl UserAccount {
-    pub(crate) fn may_run(&self, command: &Command, request: &Request) -> bool {
-        objection(&self.user, command, request).is_none()
+    pub(crate) fn may_run(&self, database: Database, command: &Command, request: &Request) -> bool {
+        objection(&self.user, database, command, request).is_none()
     }
 
     pub(crate) fn may_subscribe(&self, topic: &Topic) -> bool {

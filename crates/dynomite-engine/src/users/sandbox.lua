@@ -2,8 +2,9 @@
 --
 -- This is the body of a function. It has the user's name in `user`, the user's rules in `selectors`,
 -- and the list of known globals in `globals`. A list is a string such as ',get,set,'.
+-- The script is in database `here`. With `translated`, `redis` takes the clients' numbers of databases.
 
--- `R` is the store's own table. `redis` may be the table of the key guard.
+-- `R` is the store's own table. `redis` may be the table of a guard.
 local R, call, protected, meta = _G.redis, redis.call, redis.pcall, getmetatable
 local find, lower, match = string.find, string.lower, string.match
 
@@ -67,6 +68,18 @@ local function allows(rules, key)
   end
 end
 
+-- The number of the database that a call names, as text. A store takes the last DB of a COPY.
+local function target_of(c, ...)
+  local at = c == 'select' and 2 or c == 'move' and 3
+  if c == 'copy' then
+    local a = {...}
+    for i = 5, #a do at = word(a[i - 1]) == 'db' and i or at end
+  end
+  if not at then return end
+  local v = select(at, ...)
+  return type(v) == 'number' and tostring(v) or text(v)
+end
+
 -- The error for a call that no selector allows, or that the ring would refuse outside a script.
 local function objection(...)
   local name, first = ...
@@ -76,20 +89,19 @@ local function objection(...)
     return 'ACL failure in script: ' .. c .. ' is only for the scripts of a user with all rights'
   end
 
-  local function other(v) return v ~= 0 and v ~= '0' end
-  local leaves = c == 'move' or c == 'select' and other(first)
-  if c == 'copy' then
-    local a = {...}
-    for i = 4, #a - 1 do leaves = leaves or word(a[i]) == 'db' and other(a[i + 1]) end
-  end
-  if leaves then
-    return 'ACL failure in script: a ring has one database, number 0; remove ' .. c .. ' from the script'
+  local target = target_of(c, ...)
+  if target and not translated and (c == 'move' or target ~= '0' or here ~= '0') then
+    return 'ACL failure in script: this script must stay in its database; remove ' .. c .. ' from the script'
   end
 
-  -- One selector must allow the command, all its keys and its channel. A missing field allows everything.
+  -- One selector must allow the command, its databases, its keys and its channel. A missing field allows everything.
+  local has_database
   for _, s in ipairs(selectors) do
-    if not s.commands or has(s.commands, c)
-      or #text(first) < 256 and has(s.commands, c .. '|' .. lower(text(first))) then
+    local reaches = not s.databases or (not target or has(s.databases, target))
+      and (has(s.databases, here) or has(',select,publish,spublish,ping,echo,time,', c))
+    has_database = has_database or reaches
+    if reaches and (not s.commands or has(s.commands, c)
+      or #text(first) < 256 and has(s.commands, c .. '|' .. lower(text(first)))) then
       why = nil
       if s.keys then
         if not keys then
@@ -107,6 +119,7 @@ local function objection(...)
     end
   end
   return 'ACL failure in script: ' .. (why and 'No permissions to access a ' .. why
+    or not has_database and 'No permissions to access database'
     or 'User ' .. user .. ' has no permissions to run the \'' .. match(c, '^[%w._]*') .. '\' command')
 end
 
@@ -114,7 +127,9 @@ local function checked(run, fail)
   return function(...)
     local why = objection(...)
     if why then return fail(why) end
-    return run(...)
+    local answer = run(...)
+    if translated and word((...)) == 'select' and answer.ok then here = target_of('select', ...) end
+    return answer
   end
 end
 

@@ -16,6 +16,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use dynomite_protocol::acl::{AclCommand, KeyUse, Selector, User};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, write};
 
 use super::Users;
@@ -133,6 +134,11 @@ fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
         let rules = selector.channels().iter().map(|it| (it, KeyUse::Touch));
         fields.push(format!("channels={}", lua_rules(rules)));
     }
+    if !selector.has_all_databases() {
+        let allowed = Database::all().filter(|it| selector.allows_database(*it));
+        let numbers: Vec<String> = allowed.map(|it| it.to_string()).collect();
+        fields.push(format!("databases=',{},'", numbers.join(",")));
+    }
     format!("{{{}}}", fields.join(","))
 }
 
@@ -144,8 +150,8 @@ fn sandbox_of(user: &User, catalog: &Catalog) -> String {
         .collect();
     let (name, selectors) = (quoted(user.name.as_bytes()), selectors.join(","));
     format!(
-        "local {REPLACED},{HIDDEN}=(function() local user,selectors={name},{{{selectors}}} \
-         local globals=',{HARMLESS},{REPLACED},{HIDDEN},' {CHECKS} end)(...); "
+        "local user,selectors={name},{{{selectors}}} \
+         local globals=',{HARMLESS},{REPLACED},{HIDDEN},' {CHECKS}"
     )
 }
 
@@ -166,11 +172,14 @@ fn first_line(script: &[u8]) -> usize {
 
 impl Users {
     /// An `EVAL` with its script limited to the client's rights; `None` if the client has all rights.
+    ///
+    /// The script begins in `database`. It may name another only if a guard will translate the number.
     pub(crate) fn sandboxed(
         &self,
         settings: &Settings,
         catalog: &Catalog,
         id: SessionId,
+        (database, is_translated): (Database, bool),
         request: &Request,
     ) -> Result<Option<Request>, Bytes> {
         let account = match self.rights_of(id) {
@@ -184,8 +193,18 @@ impl Users {
         let sandbox = account
             .sandbox
             .get_or_init(|| sandbox_of(&account.user, catalog));
+        let start = format!(
+            "local {REPLACED},{HIDDEN}=(function() local here,translated='{database}',{is_translated} "
+        );
         let (first_line, code) = request.arg(1).split_at(first_line(request.arg(1)));
-        let script = [first_line, sandbox.as_bytes(), code].concat();
+        let script = [
+            first_line,
+            start.as_bytes(),
+            sandbox.as_bytes(),
+            b" end)(...); ",
+            code,
+        ]
+        .concat();
         let request = request.with_arg(1, &script);
         // A request above the limit of a peer would cost its connection.
         if request.raw().len() > settings.max_request_bytes {

@@ -333,7 +333,9 @@ fn catch_up(cx: &Context, until: Timestamp, cut: Box<CutPoint>) -> Outcome {
     if link.offset < cut.offset {
         return Outcome::Stay;
     }
-    if info.facts.keys != cut.keys && cx.desired.store_has(Ability::KeyCount) {
+    // The engine of a donor without databases counts only database 0.
+    let in_zero = info.facts.keys.saturating_sub(info.facts.other_keys);
+    if ![info.facts.keys, in_zero].contains(&cut.keys) && cx.desired.store_has(Ability::KeyCount) {
         let why = format!(
             "at offset {} the donor had {} keys and the copy has {}",
             cut.offset, cut.keys, info.facts.keys

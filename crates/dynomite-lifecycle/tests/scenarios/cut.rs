@@ -234,3 +234,11 @@ fn a_copy_with_a_position_follows_its_engine_instead_of_detaching() {
         assert_eq!(commands, expected);
     }
 }
+
+#[test]
+fn a_donor_that_counts_only_database_0_can_be_copied() {
+    let mut world = World::new(desired());
+    (world.numbered, world.other_keys) = (true, 5);
+    world.until_ready();
+    assert_eq!(copies(&world), 1);
+}

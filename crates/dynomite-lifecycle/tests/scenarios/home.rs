@@ -165,9 +165,9 @@ fn a_donor_needs_no_copy_and_a_remote_donor_is_the_home() {
 }
 
 #[test]
-fn keys_of_other_databases_are_data_only_without_a_home() {
+fn keys_in_the_engines_databases_are_data_only_without_a_home() {
     let mut world = World::unborn(crate::world::desired());
-    world.has_other_keys = true;
+    world.has_engine_keys = true;
     world.desire(|it| {
         it.donors.clear();
         it.grant = Some(bootstrap());

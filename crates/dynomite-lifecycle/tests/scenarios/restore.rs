@@ -39,6 +39,7 @@ fn order(goal: RestoreGoal) -> RestoreOrder {
         save_previous: false,
         direct: false,
         remove_expiry: false,
+        databases: None,
     }
 }
 

@@ -23,6 +23,20 @@ fn set(world: &mut World, name: &str, value: &str) {
 }
 
 #[test]
+fn the_backlog_shrinks_before_the_memory() {
+    let mut world = World::new(desired());
+    world.until_ready();
+    world.desire(|desired| desired.store.max_memory_bytes = 4 << 30);
+    world.steps(20);
+    world.log.clear();
+    world.desire(|desired| desired.store.max_memory_bytes = 20_000_000);
+    world.steps(20);
+    let place = |text| world.log.iter().position(|it| it.contains(text)).unwrap();
+    assert!(place("\"repl-backlog-size\", value: \"4194304\"") < place("\"maxmemory\""));
+    assert!(world.life.restart_required().is_empty());
+}
+
+#[test]
 fn settings_change_live_where_the_store_takes_them() {
     let mut world = World::new(desired());
     world.until_ready();
@@ -35,7 +49,7 @@ fn settings_change_live_where_the_store_takes_them() {
         desired
             .store
             .settings
-            .insert("databases".to_owned(), "2".to_owned());
+            .insert("databases".to_owned(), "32".to_owned());
         desired.engine.timeout_ms = 3000;
         desired
             .engine
@@ -224,4 +238,15 @@ fn a_store_that_dies_of_a_line_of_its_file_starts_without_it() {
         left_out(&world).contains(crate::world::TYPO),
         "it is found again"
     );
+}
+
+#[test]
+fn only_more_than_16_databases_need_a_restart() {
+    let mut world = World::new(crate::world::desired());
+    world.until_ready();
+    for (count, restarts) in [("1", 0), ("17", 1), ("16", 0)] {
+        world.desire(|it| it.store.settings = [("databases".into(), count.into())].into());
+        world.steps(40);
+        assert_eq!(world.life.restart_required().len(), restarts, "{count}");
+    }
 }

@@ -269,8 +269,8 @@ impl<S: Store> Driver<S> {
             );
         }
         self.conflicts += conflicts;
-        for command in repeated.iter().flat_map(|unit| &unit.commands) {
-            self.store.repeat(command);
+        for unit in repeated {
+            self.store.repeat(&unit.commands);
         }
         self.store.end_batch();
         if !self.store.is_idle() {

@@ -292,6 +292,9 @@ impl Leader {
         let awaits_commit = log.traffic_after(log.committed()) >= WINDOW_BYTES;
         let may_go = |it: &mut Queued| !(it.operation.quorum && awaits_commit);
         while driver.store().has_room()
+            && driver
+                .store_mut()
+                .prepare_for(self.queue.front().map(|it| &it.operation))
             && let Some(next) = self.queue.pop_front_if(may_go)
         {
             driver.execute_once(&next.operation, next.from, log, protections);

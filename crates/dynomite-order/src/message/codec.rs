@@ -1,6 +1,7 @@
 //! The layout of each message. All releases share it, so fields are only added at the end.
 
 use bytes::Bytes;
+use dynomite_protocol::token::Token;
 
 use super::peer_state::{Availability, Majority, PeerRole, Voting};
 use super::{
@@ -104,7 +105,9 @@ impl Field for Status {
             .field(&volume.files_of)
             .field(&(state.may_inherit(), state.reads_in_sync()))
             .field(&(self.unapplied, self.repairs_rejections))
-            .field(&self.delays);
+            .field(&self.delays)
+            .field(&(state.databases.known, state.databases.known_by_peers))
+            .field(&state.databases.first_group.map(|it| u64::from(it.0)));
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -143,6 +146,9 @@ impl Field for Status {
         };
         (status.unapplied, status.repairs_rejections) = (later(from), later(from));
         status.delays = later(from);
+        (state.databases.known, state.databases.known_by_peers) = later(from);
+        let first_group: Option<u64> = later(from);
+        state.databases.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         Some(status)
     }
 }

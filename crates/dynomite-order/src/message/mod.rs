@@ -12,7 +12,7 @@ use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
 pub(crate) use self::peer_state::{
-    Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
+    Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::interface::{Attempt, Delays, NodeId, Now, Opaque, Operation, Uptime, WallTime};
 use crate::log::{Cursor, Entry, Log, Run, Span};

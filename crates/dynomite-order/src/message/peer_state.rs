@@ -1,6 +1,7 @@
 //! What a replica says of itself in each heartbeat. Elections are decided from these states alone.
 
 use dynomite_protocol::order::Term;
+use dynomite_protocol::token::Token;
 
 use crate::interface::NodeId;
 
@@ -27,6 +28,7 @@ pub(crate) struct PeerState {
     pub successor: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
+    pub databases: DatabaseState,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -145,6 +147,16 @@ pub(crate) struct VolumeState {
     pub has_backlog: bool,
     /// The replica has no log yet, but may resume with entries of this history.
     pub files_of: Option<u64>,
+}
+
+/// The operators of linked rings learn from this when to switch on databases 1 to 15, and on which group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DatabaseState {
+    /// False for earlier engines.
+    pub known: bool,
+    /// The replica hears all its peers, and they know databases too. Only beacons say so.
+    pub known_by_peers: bool,
+    pub first_group: Option<Token>,
 }
 
 impl PeerState {

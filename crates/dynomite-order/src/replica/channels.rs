@@ -174,7 +174,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.remotes
             .prune(self.view().home().is_some(), &mut self.out);
         let (view, log) = (self.view(), self.life.based_log());
-        let (state, applied) = (announcement::own_state(&view), view.applied);
+        let (mut state, applied) = (announcement::own_state(&view), view.applied);
+        let able_peers = self.group.states().filter(|it| it.databases.known);
+        state.databases.known_by_peers = able_peers.count() == self.group.peers().len();
         let mut beacon = Beacon {
             serves: state.is_active()
                 && self.role.reader().is_none()

@@ -5,7 +5,7 @@ use dynomite_protocol::order::Term;
 use super::{epoch, resume};
 use crate::leader::Leader;
 use crate::message::{
-    Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
+    Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::state::{Life, Role, Source};
 use crate::view::View;
@@ -45,6 +45,11 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             saving: view.is_saving(),
             has_backlog: view.volume.is_some_and(|it| it.archived().is_some()),
             files_of: resume::history_of_files(view),
+        },
+        databases: DatabaseState {
+            known: true,
+            known_by_peers: false,
+            first_group: view.config.desired.and_then(|it| it.first_group),
         },
     }
 }

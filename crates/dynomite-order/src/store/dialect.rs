@@ -9,8 +9,8 @@ pub trait EffectFormat {
     /// Splits effects into their atomic parts. Only a repair calls it.
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a>;
 
-    /// Whether this key keeps its value through an [unbounded](Unit::unbounded) unit.
-    fn survives_flush(&self, key: &[u8]) -> bool;
+    /// Whether this key keeps its value through this [unbounded](Unit::unbounded) unit.
+    fn survives_flush(&self, unit: &Unit, key: &[u8]) -> bool;
 
     /// The effects for a clock that is `ahead_ms` ahead of their author's.
     fn shifted(&self, effects: &Bytes, ahead_ms: i64) -> Bytes;
@@ -62,7 +62,7 @@ pub enum Failure {
     JournalFull,
 }
 
-/// Commands that take effect together: one command, or a transaction.
+/// Commands that take effect together: one command, or a transaction. They do not depend on the units before them.
 #[derive(Debug, Default)]
 pub struct Unit {
     pub commands: Vec<Bytes>,
@@ -70,7 +70,7 @@ pub struct Unit {
     pub keys: Vec<Bytes>,
     /// It changes more than its keys, as a flush does.
     pub unbounded: bool,
-    /// The commands among `commands` that delete all keys.
+    /// The commands among `commands` that delete all keys, or all keys of a database. Each can be executed alone.
     pub flushes: Vec<Bytes>,
     /// The commands among `commands` that publish a message.
     pub messages: Vec<Bytes>,

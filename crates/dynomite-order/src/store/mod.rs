@@ -78,12 +78,18 @@ pub trait Store {
     /// Whether it leads and takes another operation now.
     fn has_room(&self) -> bool;
 
+    /// While it has room: begins work of its own that must precede the `next` operation, and that may be a batch.
+    /// Returns false while operations must wait.
+    fn prepare_for(&mut self, _next: Option<&Operation>) -> bool {
+        true
+    }
+
     /// While it leads: adds an operation to the open batch. A batch must not mix writes that need a
     /// quorum with other writes, because a repair repeats only the latter, and repeats whole entries.
     fn execute(&mut self, operation: &Operation, requester: Requester);
 
-    /// While it leads: adds one command of another replica's effects to the open batch.
-    fn repeat(&mut self, command: &Bytes);
+    /// While it leads: adds the commands of one [`Unit`] of another replica's effects to the open batch.
+    fn repeat(&mut self, unit: &[Bytes]);
 
     /// Closes the open batch, if there is one. Each batch becomes one entry.
     fn end_batch(&mut self);

@@ -6,6 +6,7 @@ use dynomite_api::contract::{
 };
 use dynomite_protocol::rescale::RescaleFacts;
 use dynomite_protocol::store::Release;
+use dynomite_protocol::token::Token;
 use serde_json::json;
 
 use super::{FakeCluster, Life};
@@ -21,6 +22,8 @@ pub(crate) struct Far {
     pub(crate) data: String,
     pub(crate) lag: RemoteLag,
     pub(crate) store: Option<Release>,
+    pub(crate) knows_databases: bool,
+    pub(crate) first_group: Option<Token>,
     /// The nodes that have copied it.
     pub(crate) copied_by: Vec<String>,
 }
@@ -129,6 +132,8 @@ impl Far {
             lag: Some(self.lag).filter(|_| is_proven && has_log),
             is_ahead: false,
             store_rank: self.store.map_or(0, Release::rank),
+            knows_databases: self.knows_databases,
+            first_group: self.first_group,
         };
         let leader = if is_home { "a" } else { "" };
         Some(OrderFacts {

@@ -171,6 +171,7 @@ impl FakeCluster {
         let seen = if self.mute.iter().any(|mute| mute == name) {
             Seen::Unknown("it does not answer".to_owned())
         } else {
+            life.order.knows_databases |= self.knows_databases || self.engines.is_some();
             let mut said = says(name, &uid, life, ready);
             said.store = Some(StoreFacts {
                 keys: life.keys,

@@ -1,6 +1,6 @@
 //! The token record: a ConfigMap that outlives its cluster, so that a recreated cluster finds its tokens.
 
-use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
+use dynomite_api::annotations::{ANNOTATION_FIRST_GROUP, ANNOTATION_SERVED_SINCE};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -78,6 +78,8 @@ fn build(
     annotations.extend(store_kind::annotation(cluster));
     if let Some(since) = served_since {
         annotations.insert(ANNOTATION_SERVED_SINCE.to_owned(), since.to_string());
+        let group = ring.databases.chosen_group();
+        annotations.extend(group.map(|id| (ANNOTATION_FIRST_GROUP.to_owned(), id.to_string())));
     }
     let map = ConfigMap {
         metadata: ObjectMeta {

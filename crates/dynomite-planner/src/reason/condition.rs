@@ -40,8 +40,8 @@ pub(crate) const CLASSICAL: &str = "Classical";
 pub(crate) const SINGLE_RACK: &str = "SingleRack";
 /// `OneOrder`: the ring is changing to one leader for each token.
 pub(crate) const BEGINNING: &str = "Beginning";
-/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader. For `Durable`, it does not
-/// know that field.
+/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader. For `Durable` and
+/// `Databases`, it does not know that feature.
 pub(crate) const ENGINE_UNAWARE: &str = "EngineUnaware";
 /// `OneOrder`: a node cannot begin to follow a leader. The message says why.
 pub(crate) const OBSTACLE: &str = "Obstacle";
@@ -51,6 +51,12 @@ pub(crate) const SYNCED: &str = "Synced";
 pub(crate) const NOT_SYNCING: &str = "NotSyncing";
 /// `Durable`: the ring follows a home, which decides what a write survives.
 pub(crate) const FOLLOWS_HOME: &str = "FollowsHome";
+/// `Databases`: clients have the databases 0 to 15.
+pub(crate) const ALL_DATABASES: &str = "AllDatabases";
+/// `Databases`: databases 1 to 15 wait for a node, another datacenter, or the end of a change of size.
+pub(crate) const DATABASES_PENDING: &str = "DatabasesPending";
+/// `Databases`: a ring with this spec has only database 0. The message says why.
+pub(crate) const ONE_DATABASE: &str = "OneDatabase";
 /// `Closed`: clients need a password and TLS, and peers need mutual TLS.
 pub(crate) const ALL_CLOSED: &str = "AllClosed";
 /// `Closed`: the ring demands passwords or TLS, but not everywhere.

@@ -1,7 +1,8 @@
 //! The store that a backup or a restore uses: which it is, where it lies, and whether it has credentials.
 
 use dynomite_api::contract::{
-    BackupPlace, DIR_IDENTITY, Provider, RestorePart, ServiceUrl, TokenRange, WebIdentity,
+    BackupPlace, DIR_IDENTITY, Provider, RestorePart, RestoredDatabases, ServiceUrl, TokenRange,
+    WebIdentity,
 };
 use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
 use k8s_openapi::api::core::v1::Volume;
@@ -300,4 +301,6 @@ pub(crate) struct Pinned {
     pub(crate) parts: Vec<RestorePart>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) keep: Option<TokenRange>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) databases: Option<RestoredDatabases>,
 }

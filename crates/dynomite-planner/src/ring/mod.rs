@@ -5,11 +5,12 @@
 //! `machine` which machines are down. `handover` looks at racks that leave.
 //! `votes` adds which replicas count for a majority in one order.
 //!
-//! `tokens`, `hash_tag`, `rescale` and `access` read the ring's records. `write_order`, `durability`,
-//! `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
+//! `tokens`, `hash_tag`, `rescale`, `databases` and `access` read the ring's records. `write_order`,
+//! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
 
 pub(crate) mod access;
 pub(crate) mod backup_store;
+pub(crate) mod databases;
 pub(crate) mod durability;
 pub(crate) mod handover;
 pub(crate) mod hash_tag;
@@ -48,6 +49,7 @@ use crate::observed::pod_status::{self, may_run};
 use crate::observed::{Observed, Seen, controller_uid, is_ours, owned_by};
 use crate::spec::{Cluster, DeclaredRack, ObjectKind};
 use access::RingAccess;
+use databases::Databases;
 use home::Home;
 use machine::{host_is_down, silence};
 use missed_writes::SyncState;
@@ -74,6 +76,7 @@ pub struct Ring<'a> {
     pub rescale: RescaleState,
     pub(crate) access: RingAccess,
     pub(crate) home: Home,
+    pub(crate) databases: Databases,
 }
 
 pub struct Node<'a> {
@@ -121,10 +124,14 @@ impl<'a> Ring<'a> {
             tokens,
             counted: Counted::default(),
             home: Home::default(),
+            databases: Databases::default(),
             access: RingAccess::new(cluster, observed),
         };
+        ring.databases = Databases::remembered(cluster, observed, &ring);
         ring.counted = Counted::new(cluster, &ring);
         Home::resolve(cluster, observed, &mut ring);
+        ring.databases = Databases::resolve(cluster, &ring);
+        ring.rescale.first_group = ring.databases.chosen_group();
         ring
     }
 

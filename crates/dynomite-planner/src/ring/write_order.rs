@@ -6,6 +6,7 @@
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::store::Ability;
+use dynomite_protocol::token::Token;
 
 use super::{Node, Ring, durability};
 use crate::helpers::quantity;
@@ -37,12 +38,7 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if cluster.spec.consistency.order == Some(WriteOrder::Classical) && !needs_log {
         return Some(Unwanted::Classical);
     }
-    if cluster.racks.len() < 2
-        && !needs_log
-        && cluster.spec.home.is_none()
-        && ring.leaving.is_empty()
-        && declared_backlog(cluster).unwrap_or(0) == 0
-    {
+    if needs_no_leader(cluster, ring) && !needs_log {
         return Some(Unwanted::SingleRack);
     }
     if let Some(unaware) = ring.all().find(|node| is_unaware(node)) {
@@ -64,6 +60,16 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     let mut lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node));
     let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
     Some(Unwanted::Behind(node))
+}
+
+/// Whether each token has one replica, and nothing else asks for a log.
+pub(super) fn needs_no_leader(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    cluster.racks.len() < 2
+        && cluster.spec.consistency.order.is_none()
+        && cluster.spec.home.is_none()
+        && ring.leaving.is_empty()
+        && declared_backlog(cluster).unwrap_or(0) == 0
+        && ring.databases.chosen_group().is_none()
 }
 
 /// A silent node does not count as unaware: a new ring has the order in its first documents, and a
@@ -99,6 +105,7 @@ pub(crate) fn desired_log(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -
             .wish_for(cluster, ring.rescale.is_vacant(node.token)),
         local_writes: ring.home.journal_bytes(),
         is_durable: durability::is_wanted(cluster, ring),
+        first_group: ring.databases.first_group().map(|it| Token(it.0)),
     }
 }
 
@@ -207,8 +214,8 @@ mod tests {
     }
 
     #[test]
-    fn a_single_rack_gets_a_log_only_with_a_declared_backlog() {
-        let mut world = asked(1);
+    fn a_single_rack_gets_a_log_with_a_declared_backlog() {
+        let mut world = FakeCluster::settled(1, 1);
         for (size, bytes, order) in [
             ("0", 0, DesiredWriteOrder::Classical),
             ("2Gi", 2 << 30, ONE),
@@ -339,8 +346,9 @@ mod tests {
     }
 
     #[test]
-    fn one_rack_needs_no_order() {
-        let world = asked(1);
+    fn one_rack_has_an_order_only_if_its_spec_asks_for_it() {
+        assert_eq!(held(&asked(1)), [ONE]);
+        let world = FakeCluster::settled(1, 1);
         assert_eq!(held(&world), [DesiredWriteOrder::Classical]);
         assert_eq!(said(&world).1, "SingleRack");
     }

@@ -8,7 +8,7 @@ use super::StatusInput;
 use crate::capabilities::repair::schedule;
 use crate::capabilities::{access, backup, hibernation};
 use crate::reason;
-use crate::ring::{Node, durability, home, remotes, write_order};
+use crate::ring::{Node, databases, durability, home, remotes, write_order};
 use crate::spec::datacenters::Remote;
 use crate::wait::Wait;
 
@@ -73,6 +73,7 @@ impl StatusInput<'_> {
             .and_then(|it| condition(&it.conditions, ConditionType::Durable))
             .is_some_and(|it| it.status == "True");
         let durable = durability::condition(cluster, ring, was_durable);
+        let databases = databases::condition(ring).filter(|_| !self.calm.keeps_any());
         let closed = observed
             .access
             .is_some()
@@ -89,6 +90,7 @@ impl StatusInput<'_> {
             (ConditionType::ReplicasLevel, in_sync),
             (ConditionType::OneOrder, order.map(value)),
             (ConditionType::Durable, durable.map(value)),
+            (ConditionType::Databases, databases.map(value)),
             (
                 ConditionType::DatacentersLevel,
                 home::notices::condition(cluster, ring).map(value),

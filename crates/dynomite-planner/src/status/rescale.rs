@@ -39,7 +39,7 @@ impl StatusInput<'_> {
     /// The groups that own keys. Clients do not need a new or an emptied group.
     pub(super) fn owning_tokens(&self) -> impl Iterator<Item = Token> {
         let ids = self.ring.tokens.by_ordinal.iter().copied();
-        ids.filter(|id| self.ring.rescale.token_of(*id).is_some())
+        ids.filter(|id| self.ring.rescale.owns_keys(*id))
     }
 
     pub(super) fn rescale(&self) -> Option<RescaleStatus> {

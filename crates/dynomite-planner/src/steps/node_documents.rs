@@ -255,8 +255,11 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         store,
         health: cluster.health.clone(),
     };
-    // An earlier sidecar drops the field, and would get its document again in every pass.
+    // An earlier sidecar drops these fields, and would get its document again in every pass.
     desired.log.is_durable &= report.has_feature(DesiredLog::FEATURE_DURABILITY);
+    if !report.has_feature(DesiredLog::FEATURE_DATABASES) {
+        desired.log.first_group = None;
+    }
     home::naming::fit_to_sidecar(&mut desired, report);
     desired
 }

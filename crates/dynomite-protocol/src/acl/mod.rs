@@ -60,7 +60,7 @@ pub enum AclMistake {
     Syntax,
     #[error("unknown command or category: ACL CAT lists the known names")]
     UnknownName,
-    #[error("`db=` needs numbers with commas between them; a ring has only `db=0`")]
+    #[error("`db=` needs numbers with commas between them, as in `db=0,1`")]
     BadDatabases,
     #[error("a password's hash must have 64 characters of 0-9 and a-f")]
     BadHash,
@@ -153,8 +153,6 @@ fn parse_user(line: &str) -> Result<User, (usize, AclMistake)> {
             None => open = Some((start, selector)),
         }
     }
-    user.root.finish();
-    user.further.iter_mut().for_each(Selector::finish);
     match open {
         Some((start, _)) => Err((start, AclMistake::OpenSelector)),
         None => Ok(user),
@@ -180,6 +178,14 @@ impl User {
             root: Selector::everything(),
             ..Self::without_rights(DEFAULT_USER)
         }
+    }
+
+    /// Keeps the user's rights in a ring of one database, with rules that every earlier engine can read.
+    pub fn replace_database_rules(&mut self) {
+        self.root.replace_database_rule();
+        self.further
+            .iter_mut()
+            .for_each(Selector::replace_database_rule);
     }
 
     fn without_rights(name: &str) -> Self {

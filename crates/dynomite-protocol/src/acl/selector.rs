@@ -1,9 +1,11 @@
-//! A set of rights: commands, keys and channels.
+//! A set of rights: commands, keys, channels and databases.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::categories::{is_unlisted, module_category};
 use super::{AclCommand, AclMistake, CATEGORIES, find_category, has_space};
+use crate::database::Database;
 
 /// A command's use of a key, or the use that a pattern allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,16 +96,8 @@ pub struct Selector {
     commands: Vec<(bool, Named)>,
     keys: Vec<KeyPattern>,
     channels: Vec<String>,
-    /// What the rules so far allow. [`Self::finish`] turns that into other rules.
-    databases: Databases,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Databases {
-    #[default]
-    All,
-    WithZero,
-    WithoutZero,
+    /// `None` allows all. A file from a server with more databases may have any number.
+    databases: Option<BTreeSet<u32>>,
 }
 
 fn all_keys() -> KeyPattern {
@@ -120,7 +114,7 @@ impl Selector {
             commands: Vec::new(),
             keys: vec![all_keys()],
             channels: vec!["*".to_owned()],
-            databases: Databases::All,
+            databases: None,
         }
     }
 
@@ -174,6 +168,15 @@ impl Selector {
         self.channels == ["*"]
     }
 
+    pub fn has_all_databases(&self) -> bool {
+        self.databases.is_none()
+    }
+
+    pub fn allows_database(&self, database: Database) -> bool {
+        let listed = self.databases.as_ref();
+        listed.is_none_or(|it| it.contains(&database.number().into()))
+    }
+
     pub fn keys(&self) -> &[KeyPattern] {
         &self.keys
     }
@@ -214,6 +217,18 @@ impl Selector {
         rules.collect::<Vec<_>>().join(" ")
     }
 
+    /// Its rule for databases, as `ACL GETUSER` shows it; `None` if it allows all.
+    pub fn database_rule(&self) -> Option<String> {
+        let numbers: Vec<String> = self
+            .databases
+            .as_ref()?
+            .iter()
+            .map(u32::to_string)
+            .collect();
+        let start = if numbers.is_empty() { "" } else { "db=" };
+        Some(format!("{start}{}", numbers.join(",")))
+    }
+
     pub(super) fn apply(&mut self, rule: &str) -> Result<(), AclMistake> {
         if has_space(rule) {
             return Err(AclMistake::Syntax);
@@ -221,15 +236,11 @@ impl Selector {
         let lower = rule.to_ascii_lowercase();
         match (lower.as_str(), rule.split_at_checked(1)) {
             ("allkeys" | "~*", _) => self.keys = vec![all_keys()],
-            ("alldbs", _) => self.databases = Databases::All,
-            ("resetdbs", _) => self.databases = Databases::WithoutZero,
+            ("alldbs", _) => self.databases = None,
+            ("resetdbs", _) => self.databases = Some(BTreeSet::new()),
             (word, _) if word.starts_with("db=") => {
-                let numbers: Result<Vec<u32>, _> = word[3..].split(',').map(str::parse).collect();
-                self.databases = if numbers.map_err(|_| AclMistake::BadDatabases)?.contains(&0) {
-                    Databases::WithZero
-                } else {
-                    Databases::WithoutZero
-                };
+                let numbers: Result<_, _> = word[3..].split(',').map(str::parse::<u32>).collect();
+                self.databases = Some(numbers.map_err(|_| AclMistake::BadDatabases)?);
             }
             ("resetkeys", _) => self.keys.clear(),
             ("allchannels" | "&*", _) => self.channels = vec!["*".to_owned()],
@@ -260,23 +271,20 @@ impl Selector {
         self.commands.push((allows, named));
     }
 
-    /// Follows the last rule. A ring has only database 0, so rights in other databases reach no data.
-    /// The result uses only rules that earlier engines can read.
-    pub(super) fn finish(&mut self) {
-        match std::mem::take(&mut self.databases) {
+    pub(super) fn replace_database_rule(&mut self) {
+        match self.databases.take().map(|it| it.contains(&0)) {
             // Only a script with all rights can leave database 0, so this selector must lack one.
-            // The ring refuses `MOVE` anyway.
-            Databases::WithZero if self.has_all_commands() => {
+            Some(true) if self.has_all_commands() => {
                 self.add_commands(false, Named::Command("move"));
             }
-            Databases::All | Databases::WithZero => {}
-            Databases::WithoutZero => {
+            Some(false) => {
                 self.keys.clear();
                 let categories = ["keyspace", "read", "write"].map(find_category);
                 for category in categories.into_iter().flatten() {
                     self.add_commands(false, Named::Category(category));
                 }
             }
+            _ => {}
         }
     }
 
@@ -333,6 +341,12 @@ impl fmt::Display for Selector {
             if !rules.is_empty() {
                 write!(f, "{rules} ")?;
             }
+        }
+        match self.database_rule().as_deref() {
+            // Some earlier engines cannot read `alldbs`.
+            None => {}
+            Some("") => f.write_str("resetdbs ")?,
+            Some(rule) => write!(f, "{rule} ")?,
         }
         f.write_str(&self.command_rules())
     }

@@ -30,10 +30,10 @@ fn later_rules_change_earlier_rules() {
     for (rules, line) in [
         ("", "off resetchannels -@all"),
         ("~* &* alldbs +@all", "off ~* &* +@all"),
-        ("~* &* resetdbs db=3,0 +@all", "off ~* &* +@all -move"),
+        ("~* &* resetdbs db=3,0 +@all", "off ~* &* db=0,3 +@all"),
         (
             "~* &* db=0 db=1 +@all (~a &* resetdbs +get)",
-            "off &* +@all -@keyspace -@read -@write (&* -@all +get -@keyspace -@read -@write)",
+            "off ~* &* db=1 +@all (~a &* resetdbs -@all +get)",
         ),
         (
             "ON >a NoPass allkeys allchannels allcommands",
@@ -106,7 +106,6 @@ fn commands_of_modules_are_allowed_by_name_or_by_their_category() {
         ("+@bloom +@search", [false, true]),
         ("+@all -bf.add", [true, false]),
         ("+@all -@write +bf.add", [false, true]),
-        ("+@bloom +vadd db=1", [false, false]),
     ] {
         let allows = |name| user(rules).root.allows_unknown(name, &categories);
         assert_eq!(["vadd", "bf.add"].map(allows), expected, "{rules}");
@@ -127,7 +126,7 @@ const WORDS: &[&str] = &[
     "on", "off", ">a", ">b", "<a", "nopass", "resetpass", "reset", "~a", "~", "~é)", "%R~a", "%W~a",
     "%R~*", "%W~*", "~*", "resetkeys", "&a", "&*", "resetchannels", "+@all", "-@all", "+@read",
     "-@read", "+get", "-get", "+get|a", "+config", "-config|get", "clearselectors", "(+get)",
-    "(~a +set)", "(", ")", "(&a", "-set)", "alldbs", "db=1", "+vadd", "-bf.add",
+    "(~a +set)", "(", ")", "(&a", "-set)", "alldbs", "resetdbs", "db=1", "db=99,0", "+vadd", "-bf.add",
 ];
 
 proptest! {

@@ -7,6 +7,7 @@ mod grid;
 mod blocking;
 mod compared;
 mod connecting;
+mod databases;
 pub(crate) mod differential;
 mod eviction;
 mod flush;

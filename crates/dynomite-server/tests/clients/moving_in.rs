@@ -49,6 +49,5 @@ fn a_ring_takes_the_requests_of_redis_shake_like_a_single_store() {
         if let [one, other] = &tags[..] {
             client.expect_error(&format!("RENAME {one}text {other}text"), "CROSSSLOT");
         }
-        client.expect_error("select 1", "database");
     }
 }

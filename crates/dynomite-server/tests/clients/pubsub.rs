@@ -20,6 +20,42 @@ fn expect_only(grid: &Grid, subscribers: &mut [Connection], messages: &[&str]) {
     }
 }
 
+fn events_and_monitors_have_the_clients_numbers(grid: &Grid, tags: &[String]) {
+    grid.configure_stores("notify-keyspace-events", "K$");
+    let mut client = grid.client(1);
+    for (topic, numbers) in [
+        ("__key*__:*", &[1, 2, 3, 15][..]),
+        ("__keyspace@?__:*", &[1, 2, 3]),
+        ("__keyspace@1__:*", &[1]),
+        ("__keyspace@1?__:*", &[15]),
+    ] {
+        let mut subscriber = grid.client(3);
+        subscriber.ask_text(&format!("SUBSCRIBE __keyspace@2__:end; PSUBSCRIBE {topic}"));
+        for (number, key) in [1, 2, 3, 15].into_iter().zip(tags.iter().cycle()) {
+            client.expect(&format!("SELECT {number}; SET {key} v"), "+OK; +OK");
+            if numbers.contains(&number) {
+                let event =
+                    format!("*[\"pmessage\" \"{topic}\" \"__keyspace@{number}__:{key}\" \"set\"]");
+                assert_eq!(subscriber.answer(), event);
+            }
+        }
+        // This stands for an event of the engine's own keys.
+        client.ask_text("EVAL redis.call('PUBLISH','__keyspace@1__:own','set') 0");
+        client.expect("SELECT 2; SET end v", "+OK; +OK");
+        assert_eq!(
+            subscriber.answer(),
+            "*[\"message\" \"__keyspace@2__:end\" \"set\"]"
+        );
+    }
+    let mut monitor = grid.client(0);
+    monitor.expect("MONITOR", "+OK");
+    client.ask_text("SET a 1; SELECT 1; GET a");
+    for start in [" [2 ", " [2 ", " [1 "] {
+        let line = monitor.answer();
+        assert!(line.contains(start), "{line}");
+    }
+}
+
 #[test]
 fn messages_of_every_origin_reach_every_node_once() {
     for grid in Grid::each(&[(1, 2), (2, 2)]) {
@@ -62,6 +98,10 @@ fn messages_of_every_origin_reach_every_node_once() {
         }
         all[0].expect_error("GET k", "only (P|S)SUBSCRIBE");
         drop(all);
+        // A ring of one rack has one database.
+        if count > tags.len() {
+            events_and_monitors_have_the_clients_numbers(&grid, &tags);
+        }
         eventually("no node and no store has a topic", || {
             let at_store = |node| grid.store(node).ask(&["PUBSUB", "NUMPAT"]).text();
             client.ask_text("PUBLISH c m") == ":0" && grid.all().all(|node| at_store(node) == "0")

@@ -1,8 +1,9 @@
-//! Scripts and functions must not take one node for the ring, or leave database 0.
+//! Scripts and functions must not take one node for the ring, or reach the engine's databases.
 
-use dynomite_rig::{Connection, stores};
+use dynomite_rig::{Connection, Ring, Shape, stores};
 
 use crate::clients::grid::Grid;
+use crate::engine;
 
 const SCRIPT: &str = "EVAL return~redis.call(unpack(ARGV))";
 const LIBRARY: &str = "#!lua~name=lib\n\
@@ -87,7 +88,7 @@ fn a_script_stays_in_database_0() {
             "MOVE {t}:w1 1",
             "COPY {t}:w1 {t}:w2 REPLACE db 1",
         ] {
-            client.expect_error(&format!("{caller} {call}"), "a ring has one database");
+            client.expect_error(&format!("{caller} {call}"), "must stay in its database");
         }
         for (call, answer) in [
             ("SELECT 0", "+OK"),
@@ -148,8 +149,95 @@ fn write_after_set_repl(client: &mut Connection, is_spread: bool) -> usize {
     count
 }
 
+/// Checks code that executes its arguments, for a client in database 1.
+fn use_other_databases(client: &mut Connection, caller: &str, is_spread: bool) {
+    client.expect(
+&format!("{caller} SET a 1; {caller} COPY a b DB 3 db\0x 2; {caller} move a 15; {caller} SELECT 2"),
+"+OK; :1; :1; +OK");
+    client.expect(
+        "DBSIZE; SELECT 2; DEL b; SELECT 15; DEL a; SELECT 1",
+        ":0; +OK; :1; +OK; :1; +OK",
+    );
+    for (call, error) in [
+        ("SELECT 16", "DB index is out of range"),
+        ("MOVE a -1", "DB index is out of range"),
+        ("SELECT 01", "not an integer"),
+        ("SELECT", "number of args"),
+        ("SWAPDB 3 4", "SWAPDB is refused"),
+    ] {
+        client.expect_error(&format!("{caller} {call}"), error);
+    }
+    if is_spread {
+        for call in ["SELECT 0", "MOVE a 0", "COPY a b DB 0", "FLUSHALL"] {
+            client.expect_error(&format!("{caller} {call}"), "Dynomite: ");
+        }
+    } else {
+        client.expect(&format!("{caller} SELECT 0"), "+OK");
+    }
+}
+
+fn write_in_other_databases(client: &mut Connection, is_spread: bool) {
+    client.expect("SELECT 1", "+OK");
+    for script in [
+        SCRIPT,
+        "EVAL redis.setresp(3)~return~server.pcall(unpack(ARGV))",
+    ] {
+        use_other_databases(client, &format!("{script} 0"), is_spread);
+    }
+    if client.ask_text(&format!("FUNCTION LOAD {LIBRARY}")) == "\"lib\"" {
+        if is_spread {
+            client.expect_error("FCALL run 0 GET a", "undeclared key");
+            for call in ["SELECT 0", "SELECT 1", "COPY a a DB 0"] {
+                client.expect_error(
+                    &format!("FCALL run 1 a {call}"),
+                    "must stay in its database",
+                );
+            }
+        } else {
+            use_other_databases(client, "FCALL run 0", false);
+        }
+    }
+    client.expect(if is_spread { "SELECT 3" } else { "SELECT 0" }, "+OK");
+    let ways = [
+        "redis.call",
+        "_G.redis.pcall",
+        "loadstring('return~re'..'dis')()['call']",
+        "redis.call=nil~redis.call",
+    ];
+    for (count, way) in (1..).zip(ways) {
+        client.expect(
+            &format!("EVAL {way}('SELECT',2)~return~redis.call('INCR','c') 0"),
+            &format!(":{count}"),
+        );
+    }
+    client.expect(
+        "SELECT 2; EVAL return~redis.call('GET','c') 0",
+        "+OK; \"4\"",
+    );
+}
+
 #[test]
-fn every_write_of_a_script_is_replicated_in_spite_of_set_repl() {
+fn a_script_that_begins_in_another_database_flushes_only_as_the_settings_allow() {
+    let Some(program) = stores::first() else {
+        return;
+    };
+    let shape = Shape::new(2, &[1000]).with_settings("  allow_flushdb: \"1\"\n");
+    let ring = Ring::start(&engine(), &program, shape);
+    ring.wait_until_serving();
+    let mut client = ring.node(0).client();
+    let flush =
+        |number: u8| format!("EVAL redis.pcall('SELECT',{number})~return~redis.call('FLUSHDB') 0");
+    client.expect(&flush(0), "+OK");
+    client.expect("SELECT 1; SET a 1; SELECT 2; SET a 1", "+OK; +OK; +OK; +OK");
+    client.expect_error(&flush(0), "add 0 to allow_flushdb");
+    client.expect_error(&flush(16), "add 2 to allow_flushdb");
+    client.expect_error(&format!("{SCRIPT} 0 FLUSHALL"), "FLUSHALL is refused");
+    client.expect(&flush(1), "+OK");
+    client.expect("DBSIZE; SELECT 1; DBSIZE", ":1; +OK; :0");
+}
+
+#[test]
+fn every_write_of_a_script_reaches_its_database_at_every_replica() {
     for (program, nodes) in stores::all().iter().flat_map(|it| [(it, 1), (it, 2)]) {
         let grid = Grid::start(program, (2, nodes));
         let mut client = grid.client(0);
@@ -164,6 +252,7 @@ fn every_write_of_a_script_is_replicated_in_spite_of_set_repl() {
                 &format!(":{}; +OK; :{}", count + 1, count + 2),
             );
         }
+        write_in_other_databases(&mut grid.client(1), nodes > 1);
         grid.wait_until_equal();
     }
 }

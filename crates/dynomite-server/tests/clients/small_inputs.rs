@@ -24,8 +24,8 @@ fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
             client.expect(&requests, "+OK; +OK; \"1\"");
         }
         client.expect_error("SORT ids BY w_* GET name_*", "BY and GET of SORT");
-        client.expect_error("COPY a a DB 1", "a ring has one database");
-        client.expect_error("SELECT 1", "a ring has one database");
+        client.expect_error("COPY a a DB 1", "ring has one database");
+        client.expect_error("SELECT 1", "ring has one database");
         client.expect_error("SET a 2", "not executed");
         client.expect("SELECT 0; GET a", "+OK; \"1\"");
         client.write(b"SET a \"b\"\r\nGET a\r\n").unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use dynomite_protocol::acl::parse_users;
-use dynomite_rig::{Connection, stores, strings};
+use dynomite_rig::{Connection, eventually, stores, strings};
 
 use crate::clients::grid::Grid;
 
@@ -80,6 +80,102 @@ fn clients_get_the_answers_of_a_store_with_the_same_users() {
         });
         assert_eq!(compared(ours), compared(theirs));
     });
+}
+
+const USERS_OF_DATABASES: [&str; 3] = [
+    "some on >pw ~* &* db=2,1 +@all",
+    "none on >pw ~* &* resetdbs +@all",
+    "mixed on >pw ~a db=1 +@all (~* db=3,99 +get +select)",
+];
+
+const IN_DATABASES: &[&str] = &[
+    "AUTH some pw; PING; PUBLISH c m; GET a; DBSIZE; SCAN 0; WATCH a; FLUSHDB; EVAL return~1 0; SELECT 0",
+    "AUTH some pw; SELECT 3; SELECT 99; SELECT x; SELECT 1; SET a 1; FLUSHALL; MOVE a 0; COPY a b DB 3",
+    "AUTH some pw; SELECT 1; COPY a b; COPY a c DB 2; MOVE b 2; MULTI; MOVE a 3; EXEC; SELECT 2; DBSIZE",
+    "AUTH none pw; PING; GET a; SELECT 1",
+    "AUTH mixed pw; SELECT 1; GET a; GET b; MOVE a 2; SELECT 3; GET b; SELECT 2",
+    "ACL GETUSER some; ACL GETUSER none; ACL GETUSER mixed",
+    "ACL DRYRUN some GET a; ACL DRYRUN some SELECT 3; ACL DRYRUN some MOVE a 3",
+];
+
+#[test]
+fn rights_by_database_are_those_of_valkey() {
+    let Some(program) = stores::first() else {
+        return;
+    };
+    let grid = Grid::start(&program, (2, 1));
+    grid.set_users(&USERS_OF_DATABASES.map(|it| format!("user {it}")).join("\n"));
+    for (number, program) in stores::all().iter().enumerate() {
+        let (store, mut bare) = grid.bare_store(program, &format!("bare{number}"));
+        let takes = |rules: &str| {
+            let request = format!("ACL SETUSER {rules}");
+            bare.send_bytes(&request.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            bare.answer() == "+OK"
+        };
+        if USERS_OF_DATABASES.into_iter().all(takes) {
+            for requests in IN_DATABASES {
+                let clients = [grid.client(0), Connection::to(store.address()).unwrap()];
+                let [ours, theirs] = clients.map(|mut it| common(&it.ask_text(requests)));
+                assert_eq!(ours, theirs, "{requests}");
+            }
+            break;
+        }
+    }
+    let mut client = grid.client(0);
+    client.expect("AUTH some pw", "+OK");
+    // Valkey 9.1 does not check the source.
+    for request in ["MOVE a 1", "COPY a a DB 1"] {
+        client.expect_error(request, "NOPERM");
+    }
+    if !client.ask_text("INFO server").contains("redis_version:6.") {
+        scripts_have_rights_by_database(&mut client);
+    }
+    let [mut blocked, mut queued] = [0, 1].map(|node| grid.client(node));
+    blocked.expect("AUTH some pw; SELECT 2", "+OK; +OK");
+    blocked.send_text("BLPOP q 0");
+    queued.expect(
+        "AUTH some pw; SELECT 2; MULTI; GET a",
+        "+OK; +OK; +OK; +QUEUED",
+    );
+    eventually("the client is blocked", || {
+        grid.client(0)
+            .ask_text("INFO clients")
+            .contains("blocked_clients:1")
+    });
+    grid.set_users("user some on >pw ~* &* db=0,1 +@all");
+    assert_eq!(blocked.answer(), "closed");
+    queued.expect_error("EXEC", "EXECABORT");
+    grid.client(0).expect(
+        "ACL DRYRUN some GET a; SELECT 2; ACL DRYRUN some GET a",
+        "+OK; +OK; \"User some has no permissions to access database GET\"",
+    );
+}
+
+fn scripts_have_rights_by_database(client: &mut Connection) {
+    let eval = |calls: &str| format!("EVAL local~r=redis.pcall~{calls} 0");
+    client.expect("SELECT 2; SET s 1; SELECT 1", "+OK; +OK; +OK");
+    client.expect(&eval("r('SELECT',2)~return~r('MOVE','s',1)"), ":1");
+    client.expect("GET s", "\"1\"");
+    for call in [
+        "'SELECT',0",
+        "'SELECT',16",
+        "'MOVE','s',3",
+        "'COPY','s','s','DB',2,'DB',0",
+    ] {
+        client.expect_error(
+            &eval(&format!("return~r({call})")),
+            "No permissions to access database",
+        );
+    }
+    client.expect("AUTH mixed pw", "+OK");
+    client.expect(&eval("r('SELECT',3)~return~r('GET','s')==false"), ":1");
+    for calls in [
+        "r('SELECT',3)~return~r('SET','a',1)",
+        "r('SELECT',3,3)~return~r('GET','s')",
+        "redis.acl_check_cmd('SELECT',3)~return~r('GET','s')",
+    ] {
+        client.expect_error(&eval(calls), "ACL failure in script");
+    }
 }
 
 #[test]

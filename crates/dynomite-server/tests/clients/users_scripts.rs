@@ -98,7 +98,7 @@ const LEAVING: &[&str] = &[
 ];
 
 #[test]
-fn only_a_script_with_all_rights_leaves_database_0() {
+fn in_a_ring_with_one_database_only_a_script_with_all_rights_leaves_it() {
     for program in stores::all() {
         let grid = Grid::start(&program, (1, 1));
         grid.set_users("user zero on >pw ~* &* +@all db=0\nuser some on >pw ~{t}* +@all db=0,1");

@@ -3,7 +3,7 @@
 use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 
 use crate::order::race::Race;
-use crate::order::{start_ring, start_ring_with};
+use crate::order::{databases, start_ring, start_ring_with};
 
 #[test]
 fn every_store_leads_follows_and_is_repaired() {
@@ -224,6 +224,10 @@ fn a_tail_is_repaired(ring: &Ring) {
     ring.set_level("dc_one");
     let write = |rack, requests: &[&[&str]]| write(ring, rack, requests);
     write(deposed, &[&["MSET", "kept", "old", "deleted", "old"]]);
+    databases::write(
+        ring.client(deposed),
+        "SELECT 2; SET moved old; SELECT 4; SET flushed old",
+    );
     ring.wait_until_level();
 
     ring.isolate(deposed);
@@ -236,6 +240,10 @@ fn a_tail_is_repaired(ring: &Ring) {
             &["DEL", "deleted"],
         ],
     );
+    databases::write(
+        ring.client(deposed),
+        "SELECT 1; INCR both; SELECT 2; MOVE moved 3; SELECT 4; SET lost 1",
+    );
     // Redis 6.2 has no functions.
     let load = |rack, name: &str| {
         let code = format!("#!lua name={name}\nredis.register_function('{name}',function() end)");
@@ -244,6 +252,10 @@ fn a_tail_is_repaired(ring: &Ring) {
     let has_functions = load(deposed, "minority");
     let leader = ring.leader_among(&ring.racks_without(deposed));
     load(leader, "majority");
+    databases::write(
+        ring.client(leader),
+        "SELECT 3; SET moved new; SELECT 4; MULTI; FLUSHDB; SET lost 2; EXEC; SET minority 1",
+    );
     write(
         leader,
         &[
@@ -268,6 +280,7 @@ fn a_tail_is_repaired(ring: &Ring) {
     assert_expires_within(ring, "minority", 1000);
     let libraries = ring.ask_stores(&["FUNCTION", "LIST"]);
     assert_eq!(libraries[deposed], libraries[leader]);
-    assert_eq!(ring.facts(leader).conflicts, 2 + u64::from(has_functions));
+    store.expect("SELECT 16; GET both; SELECT 17; GET moved; SELECT 3; GET moved; SELECT 4; MGET flushed lost", r#"+OK; "1"; +OK; "old"; +OK; "new"; +OK; *[$-1 "2"]"#);
+    assert_eq!(ring.facts(leader).conflicts, 5 + u64::from(has_functions));
     ring.set_level("dc_quorum");
 }

@@ -211,8 +211,13 @@ fn expiry_and_events(both: &Datacenters, here: &mut Connection) {
             &format!("pmessage __key* __keyevent@0__:{event} brief"),
         );
     }
-    assert_eq!(ask(here, "INCR brief"), "1");
-    all_get(&mut all, "pmessage __key* __keyevent@0__:incrby brief");
+    for database in [1, 12, 0] {
+        assert_eq!(ask(here, &format!("SELECT {database}; INCR brief")), "1");
+        all_get(
+            &mut all,
+            &format!("pmessage __key* __keyevent@{database}__:incrby brief"),
+        );
+    }
     notify("");
 }
 
@@ -332,14 +337,17 @@ fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters() {
 }
 
 #[test]
-fn each_datacenter_knows_the_others_store_even_after_a_cut() {
+fn each_datacenter_knows_the_others_store_and_databases_even_after_a_cut() {
     let Some(both) = start(Shape::ONE_NODE) else {
         return;
     };
     let release = Info::parse(&both.home.store(0).ask_text("INFO server")).release();
     assert!(release.is_some());
     let remote = |ring: &Ring| ring.facts(0).home?.remotes.pop();
-    let knows = |ring| remote(ring).and_then(|it| Release::of_rank(it.store_rank)) == release;
+    let knows = |ring| {
+        let able = remote(ring).filter(|it| it.knows_databases && it.first_group.is_some());
+        able.and_then(|it| Release::of_rank(it.store_rank)) == release
+    };
     let rings = [&both.home, &both.following];
     eventually("both know the release", || rings.into_iter().all(knows));
     both.cut();

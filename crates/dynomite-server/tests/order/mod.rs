@@ -5,6 +5,7 @@ mod repertoire;
 pub(crate) mod restarts;
 
 mod costs;
+mod databases;
 mod durability;
 mod each_store;
 mod eviction;

@@ -7,7 +7,7 @@ use dynomite_rig::{Connection, Reply, Ring, Shape, alone, eventually, stores};
 
 use crate::order::heavy::beside_counters;
 use crate::order::restarts::{resume, wait_for_file};
-use crate::order::{start_datacenters, start_ring, start_ring_with};
+use crate::order::{databases, start_datacenters, start_ring, start_ring_with};
 
 /// Makes `key` a string behind the order's back, so that these stores reject a push to it.
 fn spoil(ring: &Ring, racks: &[usize], key: &str) {
@@ -48,6 +48,13 @@ fn a_rejected_effect_costs_only_its_keys() {
                 assert_eq!(ring.store(rack).ask(&["LINDEX", &key, "0"]), Reply::of("x"));
             }
         });
+        for rack in &followers {
+            databases::write(ring.store(*rack), "SELECT 16; SET list wrong");
+        }
+        databases::write(
+            ring.client(leader),
+            "SELECT 1; MULTI; RPUSH list x; MOVE list 2; EXEC",
+        );
         ring.wait_until_level();
         ring.wait_until_equal();
         let rack = *followers
@@ -222,10 +229,11 @@ fn a_store_is_copied_if_the_keys_around_a_rejected_effect_are_unknown() {
     };
     let leader = ring.leader();
     spoil(&ring, &ring.racks_without(leader), "list");
-    let script =
-        "redis.call('RPUSH', 'list', 'x') redis.call('SELECT', 5) redis.call('SET', 'a', 1)";
-    let reply = ring.client(leader).ask(&["EVAL", script, "1", "list"]);
-    assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
+    // No client can write to this database of the store.
+    databases::write(
+        ring.store(leader),
+        "MULTI; RPUSH list x; SELECT 2; SET a 1; EXEC",
+    );
     for rack in ring.racks_without(leader) {
         eventually("the follower leaves", || ring.facts(rack).needs_copy);
         assert!(rejections(&ring, rack).awaits_copy && !ring.facts(rack).cannot_repeat);

@@ -1,6 +1,7 @@
 //! A connection that watches one key, so that a repair never replaces a client's write.
 
 use dynomite_api::contract::Key;
+use dynomite_protocol::database::Database;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, Value};
 
@@ -13,13 +14,14 @@ const REWRITE: &str = include_str!("rewrite.lua");
 /// Each method fails, and changes nothing, if the key was written since the watch began.
 pub(super) struct KeyWatch<'a> {
     connection: MultiplexedConnection,
-    key: &'a Key,
+    /// The name within the connection's database.
+    key: &'a [u8],
 }
 
 impl<'a> KeyWatch<'a> {
     pub(super) async fn at_own_store(site: &Site, key: &'a Key) -> Result<Self, StoreError> {
         let socket = ConnectionAddr::Unix(store::sockets::current(site));
-        Self::begin(store::connect(socket).await?, key).await
+        Self::begin(store::connect(socket).await?, key, Database::in_store).await
     }
 
     /// Its write goes through the log to all replicas. A change of the leader ends the watch.
@@ -30,12 +32,23 @@ impl<'a> KeyWatch<'a> {
             Ok(connection) => connection,
             Err(_) => store::connect(port).await?,
         };
-        Self::begin(connection, key).await
+        Self::begin(connection, key, |it| it.number().into()).await
     }
 
-    async fn begin(connection: MultiplexedConnection, key: &'a Key) -> Result<Self, StoreError> {
+    /// A store and an engine have different numbers for the same database.
+    async fn begin(
+        connection: MultiplexedConnection,
+        key: &'a Key,
+        number: fn(Database) -> u32,
+    ) -> Result<Self, StoreError> {
+        let (database, key) = Database::split(&key.0);
         let mut watch = Self { connection, key };
-        watch.ask(redis::cmd("WATCH").arg(&key.0)).await?;
+        if !database.is_zero() {
+            watch
+                .ask(redis::cmd("SELECT").arg(number(database)))
+                .await?;
+        }
+        watch.ask(redis::cmd("WATCH").arg(key)).await?;
         Ok(watch)
     }
 
@@ -62,7 +75,7 @@ impl<'a> KeyWatch<'a> {
 
     pub(super) async fn dump(mut self) -> Result<Vec<u8>, CompareError> {
         // A full store refuses even a read within a transaction.
-        let dump = self.ask(redis::cmd("DUMP").arg(&self.key.0)).await?;
+        let dump = self.ask(redis::cmd("DUMP").arg(self.key)).await?;
         self.confirm().await?;
         match dump {
             Value::BulkString(dump) => Ok(dump),
@@ -73,7 +86,7 @@ impl<'a> KeyWatch<'a> {
     /// Writes the key again as it is, so that the followers get the leader's value.
     pub(super) async fn rewrite(self) -> Result<(), CompareError> {
         let mut script = redis::cmd("EVAL");
-        script.arg(REWRITE).arg(1).arg(&self.key.0);
+        script.arg(REWRITE).arg(1).arg(self.key);
         self.commit(Some(&script)).await
     }
 
@@ -83,13 +96,13 @@ impl<'a> KeyWatch<'a> {
         expires_at: Option<i64>,
     ) -> Result<(), CompareError> {
         let mut restore = redis::cmd("RESTORE");
-        restore.arg(&self.key.0).arg(expires_at.unwrap_or(0));
+        restore.arg(self.key).arg(expires_at.unwrap_or(0));
         restore.arg(dump).arg("REPLACE").arg("ABSTTL");
         self.commit(Some(&restore)).await
     }
 
     pub(super) async fn delete(self) -> Result<(), CompareError> {
         let key = self.key;
-        self.commit(Some(redis::cmd("UNLINK").arg(&key.0))).await
+        self.commit(Some(redis::cmd("UNLINK").arg(key))).await
     }
 }

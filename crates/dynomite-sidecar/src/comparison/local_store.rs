@@ -7,10 +7,12 @@ use dynomite_api::contract::{
     Broken, CompareKeys, Coverage, DIGEST_SCRIPT, FieldExpiry, Hidden, Key, KeyVote, ValueDetail,
 };
 use dynomite_lifecycle::vote_without_key;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::store::{Info, StoreKind};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
+use super::key_names::database_of;
 use crate::store::{self, StoreError, redis::facts};
 
 static VOTES: LazyLock<String> =
@@ -36,6 +38,7 @@ const FLEETING_MS: i64 = 30_000;
 #[derive(Debug)]
 pub(super) struct LocalStore {
     connection: MultiplexedConnection,
+    selected: Database,
     /// Whether the store evicts keys when its memory is full.
     evicts: bool,
     /// The commands so far.
@@ -53,6 +56,7 @@ impl LocalStore {
         let connection = store::connect(address).await;
         let mut own = Self {
             connection: connection.map_err(|error| away(&error.into()))?,
+            selected: Database::ZERO,
             evicts: false,
             asked: 0,
             value_readers: store::of(kind).value_readers(),
@@ -115,34 +119,69 @@ impl LocalStore {
         Ok(())
     }
 
-    pub(super) async fn keys(&mut self, cursor: &str) -> Result<CompareKeys, StoreError> {
+    async fn select(&mut self, database: Database) -> Result<(), StoreError> {
+        if self.selected != database {
+            self.ask::<Value>(redis::cmd("SELECT").arg(database.in_store()))
+                .await?;
+            self.selected = database;
+        }
+        Ok(())
+    }
+
+    /// Scans one database after the other. Beyond database 0, a cursor has the form `database:cursor`.
+    pub(super) async fn keys(
+        &mut self,
+        cursor: &str,
+        all_databases: bool,
+    ) -> Result<CompareKeys, StoreError> {
+        let beyond = cursor.split_once(':').filter(|_| all_databases);
+        let (database, cursor) = beyond
+            .and_then(|(number, rest)| Some((Database::new(number.parse::<u8>().ok()?)?, rest)))
+            .unwrap_or((Database::ZERO, cursor));
+        self.select(database).await?;
         let mut scan = redis::cmd("SCAN");
         scan.arg(cursor).arg("COUNT").arg(STEP);
-        let (cursor, keys): (String, Vec<Vec<u8>>) = self.ask(&scan).await?;
-        let (keys, long): (Vec<_>, Vec<_>) = keys
-            .into_iter()
-            .map(Key)
-            .partition(|key| key.0.len() <= KEY_MAX);
+        let (mut cursor, keys): (String, Vec<Vec<u8>>) = self.ask(&scan).await?;
+        if cursor == "0" && all_databases {
+            let info: String = self.ask(redis::cmd("INFO").arg("keyspace")).await?;
+            let has_keys = |it| Info::parse(&info).count_in(it, "keys") > 0;
+            if let Some(next) = Database::all().find(|it| *it > database && has_keys(*it)) {
+                cursor = format!("{next}:0");
+            }
+        } else if !database.is_zero() {
+            cursor = format!("{database}:{cursor}");
+        }
+        let (keys, long): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.len() <= KEY_MAX);
+        let keys = keys.iter().map(|key| Key(database.qualify(key).into()));
         Ok(CompareKeys {
             cursor,
-            keys,
+            keys: keys.collect(),
             long_names: long.len() as u64,
             reads_pieces: true,
+            knows_databases: all_databases,
         })
     }
 
-    fn script(&self, source: &str, keys: &[Key]) -> Cmd {
+    /// Selects the database of the first key. The call ends before the first key of another database.
+    async fn script(&mut self, source: &str, keys: &[Key]) -> Result<Cmd, StoreError> {
+        let keys = by_database(keys).next().unwrap_or_default();
+        self.select(keys.first().map_or(Database::ZERO, database_of))
+            .await?;
         let mut script = redis::cmd(self.value_readers.map_or("EVAL", |_| "EVAL_RO"));
         script.arg(source).arg(keys.len());
         for key in keys {
-            script.arg(&key.0);
+            script.arg(Database::split(&key.0).1);
         }
-        script
+        Ok(script)
     }
 
     /// Keeps only the keys that the store does not have.
     pub(super) async fn absent(&mut self, keys: Vec<Key>) -> Result<Vec<Key>, StoreError> {
-        let lacks: Vec<bool> = self.ask(&self.script(LACKS, &keys)).await?;
+        let mut lacks = Vec::new();
+        for keys in by_database(&keys) {
+            let script = self.script(LACKS, keys).await?;
+            lacks.extend(self.ask::<Vec<bool>>(&script).await?);
+        }
         let pairs = keys.into_iter().zip(lacks);
         Ok(pairs
             .filter_map(|(key, lacks)| lacks.then_some(key))
@@ -165,7 +204,7 @@ impl LocalStore {
             readers,
             include_str!("pieces.lua"),
         ];
-        let mut script = self.script(&source.concat(), keys);
+        let mut script = self.script(&source.concat(), keys).await?;
         script.arg(progress).arg(self.has_field_expiry);
         let (seconds, rows, progress): (i64, Vec<Row>, Vec<u8>) = self.ask(&script).await?;
         self.unfinished = keys
@@ -212,7 +251,8 @@ impl LocalStore {
             // Such a store is never merged, so its keys can wait until all sidecars read pieces.
             return Ok(vec![KeyVote::Unknown; keys.len()]);
         }
-        let values: Vec<Value> = self.ask(&self.script(&VOTES, keys)).await?;
+        let script = self.script(&VOTES, keys).await?;
+        let values: Vec<Value> = self.ask(&script).await?;
 
         let mut values = values.into_iter();
         let seconds: i64 = values
@@ -234,6 +274,10 @@ impl LocalStore {
         }
         Ok(votes)
     }
+}
+
+fn by_database(keys: &[Key]) -> impl Iterator<Item = &[Key]> {
+    keys.chunk_by(|left, right| database_of(left) == database_of(right))
 }
 
 fn vote_for_value(digest: String, detail: ValueDetail, expiry: i64, now: i64) -> KeyVote {

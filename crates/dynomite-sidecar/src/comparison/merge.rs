@@ -26,7 +26,7 @@ impl Comparer {
         let mut attempt = 1;
         loop {
             let mut replicas = Replicas::new(self, work, false);
-            meet(&mut replicas).await?;
+            meet(&mut replicas, work).await?;
             match self.walk(&mut replicas, merge).await {
                 Err(_) if attempt < ATTEMPTS => attempt += 1,
                 ended => return ended,

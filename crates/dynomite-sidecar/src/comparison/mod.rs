@@ -14,6 +14,7 @@
 //! a node writes through the token's leader instead. If a store cannot rewrite keys, or a key is too
 //! large for that, the node is only reported as outvoted, and the operator renews it.
 
+mod key_names;
 mod key_watch;
 mod local_store;
 mod merge;
@@ -97,6 +98,9 @@ struct Assignment {
     token: dynomite_api::Token,
     /// Whether the token has one order, so that repairs must go through the engine.
     is_ordered: bool,
+    /// Whether this is the first group. Other groups may have keys of databases 1 to 15 from an earlier
+    /// restore. No client sees those keys, and their repair would overwrite the first group's keys.
+    has_databases: bool,
     proof_since: Option<Timestamp>,
     settle: Duration,
 }
@@ -230,7 +234,9 @@ impl Comparer {
         let timeout = Duration::from_millis(u64::from(desired.engine.timeout_ms));
         let facts = view.report.engine.as_ref().and_then(|it| it.order.as_ref());
         let has_role = facts.is_some_and(|facts| facts.role != OrderRole::Classical);
+        let first_group = desired.log.first_group;
         Some(Assignment {
+            has_databases: first_group.is_some_and(|it| it.0 == desired.node.token.0),
             proof_since: view.report.proof.since,
             is_ordered: has_role && order.merge.is_none(),
             order: order.clone(),
@@ -323,7 +329,7 @@ impl Comparer {
         &self,
         view: &watch::Receiver<SidecarView>,
         from: &ReplicationAsk,
-        question: CompareQuestion,
+        mut question: CompareQuestion,
     ) -> Result<CompareReply, CompareError> {
         let work = self.work(&view.borrow()).filter(|work| {
             (work.order.round, &work.cluster_uid, work.token)
@@ -332,11 +338,21 @@ impl Comparer {
         let Some(work) = work else {
             return Err(CompareError::NoOrder);
         };
+        if !question.all_databases {
+            key_names::convert(&mut question.ask, key_names::from_plain);
+        } else if !work.has_databases {
+            return Err(CompareError::NotAllowed);
+        }
         match question.ask {
             CompareAsk::Keys { cursor } => {
                 let mut lent = self.own().await?;
-                let keys = lent.own.keys(&cursor).await;
-                json(&lent.back(keys)?)
+                let found = lent.own.keys(&cursor, question.all_databases).await;
+                let mut found = lent.back(found)?;
+                found.knows_databases = work.has_databases;
+                if !question.all_databases {
+                    found.keys.iter_mut().for_each(key_names::to_plain);
+                }
+                json(&found)
             }
             CompareAsk::Votes { keys, resumes }
                 if keys.len() <= COMPARE_KEYS_MAX && !keys.is_empty() =>
@@ -351,6 +367,7 @@ impl Comparer {
             }
             CompareAsk::Level { keys } if keys.len() <= COMPARE_REPAIR_MAX && work.order.repair => {
                 let mut replicas = Replicas::new(self, &work, question.in_pieces);
+                replicas.all_databases = question.all_databases;
                 json(&self.repair_here(&mut replicas, keys).await)
             }
             _ => Err(CompareError::NotAllowed),

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::{Assignment, CompareError, Comparer, broken};
+use super::{Assignment, CompareError, Comparer, broken, key_names};
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::CompareLink;
 
@@ -37,6 +37,8 @@ pub(super) struct Replicas<'a> {
     comparer: &'a Comparer,
     round: u64,
     in_pieces: bool,
+    /// Whether databases 1 to 15 are compared too.
+    pub(super) all_databases: bool,
     /// In the order of the replicas; `None` for this node.
     links: Vec<(String, Option<CompareLink>)>,
     /// This node's index in `links`.
@@ -64,6 +66,7 @@ impl<'a> Replicas<'a> {
             comparer,
             round: work.order.round,
             in_pieces,
+            all_databases: false,
             links: links.collect(),
             own: replicas.iter().position(|r| r.name == work.own),
             are_ordered: work.is_ordered,
@@ -83,7 +86,7 @@ impl<'a> Replicas<'a> {
         self.links.len()
     }
 
-    async fn ask(&mut self, at: usize, ask: CompareAsk) -> Result<Bytes, Broken> {
+    async fn ask(&mut self, at: usize, mut ask: CompareAsk) -> Result<Bytes, Broken> {
         let (name, link) = &mut self.links[at];
         let Some(link) = link else {
             return Err(broken(
@@ -91,10 +94,14 @@ impl<'a> Replicas<'a> {
                 "a node cannot send a request to itself",
             ));
         };
+        if !self.all_databases {
+            key_names::convert(&mut ask, key_names::to_plain);
+        }
         let question = CompareQuestion {
             round: self.round,
             ask,
             in_pieces: self.in_pieces,
+            all_databases: self.all_databases,
         };
         let body = serde_json::to_vec(&question);
         let body = body.map_err(|error| broken("Unspeakable", error.to_string()))?;
@@ -112,7 +119,11 @@ impl<'a> Replicas<'a> {
 
     /// The next batch of another replica's keys.
     pub(super) async fn keys(&mut self, at: usize, cursor: String) -> Result<CompareKeys, Broken> {
-        self.hear(at, CompareAsk::Keys { cursor }).await
+        let mut found: CompareKeys = self.hear(at, CompareAsk::Keys { cursor }).await?;
+        if !self.all_databases {
+            found.keys.iter_mut().for_each(key_names::from_plain);
+        }
+        Ok(found)
     }
 
     async fn votes_of(&mut self, at: usize, keys: &[Key]) -> Result<Vec<KeyVote>, Broken> {

@@ -35,7 +35,7 @@ impl Comparer {
         let mut replicas = Replicas::new(self, work, false);
         let began = Instant::now();
         let mut round = Comparison::default();
-        if meet(&mut replicas).await? {
+        if meet(&mut replicas, work).await? {
             replicas.read_in_pieces();
         }
         // First the local keys, then the keys that only other replicas have.
@@ -69,7 +69,9 @@ impl Comparer {
             .await?;
         self.repair(&mut replicas, &mut round, work).await?;
         self.tell(&round);
-        if replicas.are_read_in_pieces() && round.tally().left == 0 && !round.tally().more {
+        let is_whole =
+            replicas.are_read_in_pieces() && replicas.all_databases == work.has_databases;
+        if is_whole && round.tally().left == 0 && !round.tally().more {
             self.state().equal_in = term;
         }
         Ok(())
@@ -110,7 +112,7 @@ impl Comparer {
     ) -> Result<CompareKeys, Broken> {
         if replicas.own == Some(at) {
             let mut lent = self.own().await?;
-            let keys = lent.own.keys(&cursor).await;
+            let keys = lent.own.keys(&cursor, replicas.all_databases).await;
             return lent.back(keys).map_err(|why| local_store::away(&why));
         }
         let mut found = replicas.keys(at, cursor).await?;
@@ -148,14 +150,16 @@ impl Comparer {
 
 /// Waits until every other replica has the order for the round. The operator sends desired
 /// documents one after the other. Returns whether all replicas can read keys in pieces.
-pub(super) async fn meet(replicas: &mut Replicas<'_>) -> Result<bool, Broken> {
-    let mut read_pieces = true;
+/// Databases 1 to 15 take part only if every replica knows them.
+pub(super) async fn meet(replicas: &mut Replicas<'_>, work: &Assignment) -> Result<bool, Broken> {
+    let (mut read_pieces, mut all_databases) = (true, work.has_databases);
     let deadline = Instant::now() + MEETING;
     for at in 0..replicas.count() {
         while replicas.own != Some(at) {
             match replicas.keys(at, "0".to_owned()).await {
                 Ok(found) => {
                     read_pieces &= found.reads_pieces;
+                    all_databases &= found.knows_databases;
                     break;
                 }
                 Err(broken) if Instant::now() >= deadline => return Err(broken),
@@ -163,5 +167,6 @@ pub(super) async fn meet(replicas: &mut Replicas<'_>) -> Result<bool, Broken> {
             }
         }
     }
+    replicas.all_databases = all_databases;
     Ok(read_pieces)
 }

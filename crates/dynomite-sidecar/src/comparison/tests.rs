@@ -1,5 +1,6 @@
 //! Replicas with different data: real stores behind real mutual-TLS ports.
 
+mod databases;
 mod kvrocks;
 mod leaders;
 mod pieces;
@@ -11,6 +12,7 @@ use dynomite_api::contract::{
     CN_NODE, COMPARE_KEYS_MAX, CompareAsk, CompareQuestion, CompareTally, Donor, Merge,
     PORT_SECURE, PORT_STORE_FEED, ProofKind,
 };
+use dynomite_protocol::token::Token;
 use dynomite_rig::{Node, stores};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
@@ -146,6 +148,13 @@ impl TestReplicas {
 }
 
 impl<S> Replica<S> {
+    fn hold_databases(&self) {
+        self.view.send_modify(|view| {
+            let desired = Arc::make_mut(view.desired.as_mut().expect("a document"));
+            desired.log.first_group = Some(Token(desired.node.token.0));
+        });
+    }
+
     fn new(
         authority: &Authority,
         at: usize,
@@ -421,6 +430,7 @@ async fn nobody_is_answered_outside_a_comparison() {
                 round,
                 ask,
                 in_pieces: true,
+                all_databases: false,
             };
             let answer = replica
                 .comparer
@@ -435,6 +445,7 @@ async fn nobody_is_answered_outside_a_comparison() {
             round: 7,
             ask: keys(),
             in_pieces: true,
+            all_databases: false,
         };
         let answer = replica
             .comparer
@@ -463,6 +474,9 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
         for (at, value) in ["x", "y", "z"].into_iter().enumerate() {
             replicas.at(at, &["SET", "undecided", value]);
         }
+        for at in [1, 2] {
+            databases::ask(&replicas, at, 16, "SET missed 2");
+        }
         // The first store was a follower. Its feed does not answer any more.
         let host = fixture::own_loopback();
         let _feed = std::net::TcpListener::bind((host, PORT_STORE_FEED)).expect("a free address");
@@ -470,6 +484,7 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
             0,
             &["REPLICAOF", &host.to_string(), &PORT_STORE_FEED.to_string()],
         );
+        replicas.0.iter().for_each(Replica::hold_databases);
         let third = replicas.0[2].store.contents();
         for replica in &replicas.0 {
             replica.view.send_modify(|view| {
@@ -492,8 +507,9 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
         let round = round().expect("it has ended");
         assert_eq!(
             (round.broken, round.found.repaired, round.found.left),
-            (None, 3, 1)
+            (None, 4, 1)
         );
+        assert_eq!(databases::ask(&replicas, 0, 16, "GET missed"), "2");
         replicas.at(1, &["SET", "undecided", "x"]);
         assert_eq!(leader.store.contents(), replicas.0[1].store.contents());
         assert_eq!(replicas.0[2].store.contents(), third);

@@ -98,6 +98,11 @@ impl Page {
             self.family("node_info", "The node's identity", [(labels, 1)]);
             let help = "Version of the configuration that the node holds";
             self.gauge("node_desired_generation", help, desired.generation);
+            if let Some(group) = desired.log.first_group {
+                let help =
+                    "The token of the nodes that hold databases 1 to 15; absent without them";
+                self.gauge("node_databases_token", help, group.0.into());
+            }
         }
         let help = "Whether the node may get client traffic";
         self.gauge("node_ready", help, view.ready.into());
@@ -181,7 +186,7 @@ impl Page {
         let Some(store) = &view.report.store else {
             return;
         };
-        self.gauge("store_keys", "Keys of database 0", store.keys);
+        self.gauge("store_keys", "Keys of all databases", store.keys);
         let help = "Whether the store still loads its files";
         self.gauge("store_loading", help, store.loading.into());
         let help = "Memory the store uses";
@@ -261,6 +266,8 @@ mod tests {
     /// A node that has a sample of every metric.
     fn full_view(now: Instant) -> SidecarView {
         let mut view = fixture::view();
+        let desired = std::sync::Arc::make_mut(view.desired.as_mut().unwrap());
+        desired.log.first_group = Some(dynomite_protocol::token::Token(7));
         view.operator_heard_at = Some(now);
         view.report.findings = vec![Finding {
             reason: "StoreHangs".to_owned(),
@@ -318,6 +325,7 @@ mod tests {
             "dynomite_process_running{process=\"store\"} 1",
             "dynomite_process_starts_total{process=\"engine\"} 1",
             "dynomite_store_keys 42",
+            "dynomite_node_databases_token 7",
             "dynomite_store_memory_used_bytes 1048576",
             "dynomite_engine_state{state=\"Normal\"} 1",
             "dynomite_engine_uptime_seconds 7",

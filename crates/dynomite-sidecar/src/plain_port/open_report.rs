@@ -18,18 +18,18 @@ const FIELDS: &[(&str, &str)] = &[
         history"),
     ("/desired/history", ALL),
     ("/desired/order", "kind waitSeconds"),
-    ("/desired/log", "backlogBytes yields home localWrites isDurable"),
+    ("/desired/log", "backlogBytes yields home localWrites isDurable firstGroup"),
     ("/proof", "kind since exact before remembered servedUntil accepted"),
     ("/unproven", "since permission account bookmark"),
     ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),
-    ("/store", "runId version make role loading keys usedMemoryBytes maxMemoryBytes \
+    ("/store", "runId version make role loading keys otherKeys usedMemoryBytes maxMemoryBytes \
         replicationOffset complaint"),
     ("/engine", "state incarnation version uptimeSeconds peersConnected received quorumRacks order \
         storeConnected unreached forwarding access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
-        resumable resumption knowsHomes home rescale lineage isDurable"),
+        resumable resumption knowsHomes knowsDatabases home rescale lineage isDurable"),
     ("/engine/order/resumption", "kind done left why"),
     ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
         localWrites"),
@@ -131,6 +131,18 @@ mod tests {
         rescale["separable"]["example"] = json!("MSETNX");
         rescale["failure"]["message"] = json!("the key of 9 MiB cannot move");
         assert_eq!(open, expected);
+    }
+
+    #[test]
+    fn the_facts_of_databases_are_open() {
+        let mut report = released();
+        report["desired"]["log"]["firstGroup"] = json!(7);
+        report["store"]["otherKeys"] = json!(3);
+        report["engine"]["order"]["knowsDatabases"] = json!(true);
+        let open = of(&serde_json::from_value(report).unwrap());
+        assert_eq!(open["desired"]["log"]["firstGroup"], 7);
+        assert_eq!(open["store"]["otherKeys"], 3);
+        assert_eq!(open["engine"]["order"]["knowsDatabases"], true);
     }
 
     #[test]

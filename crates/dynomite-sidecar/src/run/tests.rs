@@ -401,7 +401,7 @@ async fn settings_that_the_store_refuses_are_told_apart_and_left_out_of_its_file
     let settings = [
         ("maxmemory-polcy", "allkeys-lru"),
         ("hz", "often"),
-        ("databases", "4"),
+        ("databases", "32"),
         ("maxclients", "100"),
     ];
     desired.store.settings = settings.map(|(k, v)| (k.into(), v.into())).into();
@@ -429,7 +429,7 @@ async fn settings_that_the_store_refuses_are_told_apart_and_left_out_of_its_file
     assert_eq!(fakes.pod().engine_timeout, "3000");
     let file = std::fs::read_to_string(site.store_conf()).expect("there is a file");
     assert!(!file.contains("polcy") && !file.contains("often"), "{file}");
-    assert!(file.contains("databases 4"), "{file}");
+    assert!(file.contains("databases 34"), "{file}");
     node.driver.abort();
 }
 

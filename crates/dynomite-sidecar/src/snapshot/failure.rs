@@ -82,6 +82,17 @@ impl From<dynomite_bucket::BucketError> for JobFailure {
     }
 }
 
+impl From<dynomite_snapshot::hidden_keys::RemoverError> for JobFailure {
+    fn from(error: dynomite_snapshot::hidden_keys::RemoverError) -> Self {
+        use dynomite_snapshot::hidden_keys::RemoverError as Of;
+        let reason = match &error {
+            Of::Rdb(_) => FAILURE_NOT_WHOLE,
+            Of::KeyTwice(_) => "SameKeyTwice",
+        };
+        Self::retryable(reason, error.to_string())
+    }
+}
+
 impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
         use dynomite_snapshot::transfer::TransferError as Of;

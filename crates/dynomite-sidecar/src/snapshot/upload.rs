@@ -18,6 +18,7 @@ use dynomite_protocol::hash::Placement;
 use dynomite_protocol::rescale::RescaleTask;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::contents::{Contents, SnapshotFormat};
+use dynomite_snapshot::databases::DatabaseShare;
 use dynomite_snapshot::envelope::{self, EncryptionKey, SALT, Secret};
 use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
@@ -25,7 +26,7 @@ use dynomite_snapshot::manifest::{
     Archive, Cipher, Compression, Encryption, Extent, Snapshot, SourceNode,
 };
 use dynomite_snapshot::token_ranges::Ownership;
-use dynomite_snapshot::transfer::{SnapshotEncoder, TransferError};
+use dynomite_snapshot::transfer::SnapshotEncoder;
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
@@ -268,14 +269,19 @@ impl SnapshotJob {
         let mut snapshot = store.snapshot(site, self.order.source, persistence).await?;
         let mut throttle = Throttle::new(self.order.bytes_per_second);
         let has_home = self.desired.log.home.is_some();
+        let share = match self.desired.log.first_group {
+            None => DatabaseShare::ByToken,
+            Some(first) if first.0 == self.desired.node.token.0 => DatabaseShare::All,
+            Some(_) => DatabaseShare::Zero,
+        };
         let mut remover = (store.format() == SnapshotFormat::Rdb)
-            .then(|| HiddenKeyRemover::new(range_of(&self.desired), has_home));
+            .then(|| HiddenKeyRemover::new(range_of(&self.desired), has_home, share));
         let (mut kept, mut packed) = (Vec::new(), Vec::new());
         while let Some(piece) = snapshot.next().await? {
             throttle.pass(piece.len()).await;
             let mut raw = &piece[..];
             if let Some(remover) = &mut remover {
-                remover.push(raw, &mut kept).map_err(TransferError::from)?;
+                remover.push(raw, &mut kept)?;
                 raw = &kept;
             }
             object.push(pack.push(raw, &mut packed)?).await?;

@@ -85,6 +85,7 @@ impl Scratch {
             save_previous: false,
             direct: false,
             remove_expiry: false,
+            databases: None,
         };
         let question = staging::digest(&order);
         let mut done = self.done.lock().await;

@@ -126,9 +126,9 @@ pub(crate) fn for_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobF
     Err(JobFailure::retryable("NoRoom", message))
 }
 
-/// Estimates this node's share of a part's bytes. Adds a margin, because keys are not spread
+/// Estimates the bytes of a part in this node's range. Adds a margin, because keys are not spread
 /// quite evenly.
-pub(super) fn kept_of(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
+pub(super) fn in_range(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
     let Some(keep) = &order.keep else {
         return bytes;
     };

@@ -2,11 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use dynomite_protocol::database::Database;
+
+use crate::key_name::join;
 use crate::ring::Ring;
 
 /// A key with this many writes of unknown outcome gets no more writes: each of them doubles the
 /// checker's work.
 const MAX_UNKNOWN: usize = 5;
+
+type SeriesName = (Database, String);
+
+fn key((database, prefix): &SeriesName, number: u64) -> String {
+    join(*database, &format!("{prefix}{number}")).into_owned()
+}
 
 /// A series of keys, of which the last key is written.
 #[derive(Default)]
@@ -17,7 +26,7 @@ struct Series {
 
 #[derive(Default)]
 pub struct Mix {
-    series: BTreeMap<String, Series>,
+    series: BTreeMap<SeriesName, Series>,
     is_wide: bool,
 }
 
@@ -38,9 +47,15 @@ impl Mix {
         } else {
             ""
         };
-        let counter = &format!("c{set}");
-        let register = &format!("{}{set}", ring.random.choose(&["ra", "rb"]));
-        let expiring = ring.random.below(3);
+        let database = ring.any_database();
+        let counter = &(database, format!("c{set}"));
+        let register = &(
+            database,
+            format!("{}{set}", ring.random.choose(&["ra", "rb"])),
+        );
+        let expiring = format!("e{set}{}", ring.random.below(3));
+        let expiring = join(database, &expiring);
+        let ending = join(database, set);
         match ring.random.below(22) {
             0..=3 => format!("INCR {}", self.written(ring, counter)),
             4..=5 => format!("GET {}", self.read(ring, counter)),
@@ -49,21 +64,18 @@ impl Mix {
             10 => format!("SETNX {} v{unique}", self.written(ring, register)),
             11 => format!("GETSET {} v{unique}", self.written(ring, register)),
             12 => format!("DEL {}", self.written(ring, register)),
-            13..=14 => format!("RPUSH list{set} v{unique}"),
-            15..=16 => format!("SADD pool{set} v{unique}"),
-            17 => format!("SPOP pool{set}"),
-            18 => format!(
-                "SET e{set}{expiring} 1 NX PX {}",
-                1 + ring.random.below(900)
-            ),
-            19 | 20 => format!("SET u{unique} 1"),
-            _ if ring.random.one_in(2) => format!("INCR e{set}{expiring}"),
-            _ => format!("PEXPIRE e{set}{expiring} {}", 1 + ring.random.below(900)),
+            13..=14 => format!("RPUSH list{ending} v{unique}"),
+            15..=16 => format!("SADD pool{ending} v{unique}"),
+            17 => format!("SPOP pool{ending}"),
+            18 => format!("SET {expiring} 1 NX PX {}", 1 + ring.random.below(900)),
+            19 | 20 => format!("SET {} 1", ring.numbered_key("u", unique)),
+            _ if ring.random.one_in(2) => format!("INCR {expiring}"),
+            _ => format!("PEXPIRE {expiring} {}", 1 + ring.random.below(900)),
         }
     }
 
-    fn written(&mut self, ring: &Ring, name: &str) -> String {
-        let series = self.series.entry(name.to_owned()).or_default();
+    fn written(&mut self, ring: &Ring, name: &SeriesName) -> String {
+        let series = self.series.entry(name.clone()).or_default();
         let open = &mut series.open_writes;
         open.retain(|it| !ring.operations[*it].is_acknowledged());
         if open.len() >= MAX_UNKNOWN {
@@ -71,19 +83,19 @@ impl Mix {
             series.number += 1;
         }
         open.push(ring.operations.len());
-        format!("{name}{}", series.number)
+        key(name, series.number)
     }
 
-    fn read(&mut self, ring: &mut Ring, name: &str) -> String {
-        let last = self.series.entry(name.to_owned()).or_default().number;
+    fn read(&mut self, ring: &mut Ring, name: &SeriesName) -> String {
+        let last = self.series.entry(name.clone()).or_default().number;
         let back = u64::from(ring.random.one_in(4));
-        format!("{name}{}", last.saturating_sub(back))
+        key(name, last.saturating_sub(back))
     }
 
     /// A read of every counter and register, so that a lost write shows in the history.
     pub fn last_reads(&self) -> impl Iterator<Item = String> {
         self.series.iter().flat_map(|(name, series)| {
-            (0..=series.number).map(move |number| format!("GET {name}{number}"))
+            (0..=series.number).map(move |number| format!("GET {}", key(name, number)))
         })
     }
 }

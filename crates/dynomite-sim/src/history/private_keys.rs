@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::check;
+use crate::key_name;
 use crate::ring::{Operation, Ring};
 use crate::store::Value;
 
@@ -17,6 +18,8 @@ pub fn send_pipeline(ring: &mut Ring, client: usize) {
     let first = ring.random.below(KEYS_OF_A_CLIENT);
     let second = first + ring.random.between(1, KEYS_OF_A_CLIENT - 1);
     let [a, b] = [first, second].map(|it| format!("{PREFIX}{client}.{}", it % KEYS_OF_A_CLIENT));
+    let database = ring.any_database();
+    let [a, b] = [&a, &b].map(|key| key_name::join(database, key));
     let mut requests = Vec::new();
     for _ in 0..ring.random.between(1, 4) {
         let value = format!("v{}", ring.operations.len() + requests.len());

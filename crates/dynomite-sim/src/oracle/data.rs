@@ -232,7 +232,7 @@ impl World {
             .insert((run_id.to_owned(), proof.since))
             || self.config.follows
             // A new group begins in this way, and has no keys to lose.
-            || !self.ring.has_range(desired.node.token)
+            || !self.ring.owns_keys(desired.node.token)
         {
             return;
         }

@@ -155,7 +155,7 @@ impl World {
                 self.oracle.served.insert(*token);
             }
         }
-        self.oracle.served.retain(|it| self.ring.has_range(*it));
+        self.oracle.served.retain(|it| self.ring.owns_keys(*it));
         let poor = |token: &&Token| ready.get(token).copied().unwrap_or(0) < required;
         let served = self.oracle.served.iter();
         served

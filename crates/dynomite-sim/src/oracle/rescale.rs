@@ -45,7 +45,7 @@ impl World {
                     .nodes()
                     .all(|node| node.rescale_wish().is_some_and(lacks))
         };
-        if group.is_some_and(|it| self.ring.has_range(it) && !is_given_up(it)) {
+        if group.is_some_and(|it| self.ring.owns_keys(it) && !is_given_up(it)) {
             self.oracle
                 .fail(format!("{name} is removed while its group owns a range"));
         }

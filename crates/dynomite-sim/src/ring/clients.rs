@@ -4,11 +4,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::resp::reply::{ReplyParser, elements};
 
 use super::Ring;
 use super::network::Part;
+use crate::key_name;
+
+/// Database 0 is spread over the ring, database 1 has another number in the stores, and database 3 has not.
+pub const SEVERAL_DATABASES: &[u8] = &[0, 1, 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
@@ -93,8 +98,23 @@ pub(super) struct Client {
     wire: Option<usize>,
     parser: ReplyParser,
     inbox: BytesMut,
-    pending: VecDeque<usize>,
+    /// The operations without a reply. `None` stands for a `SELECT`.
+    pending: VecDeque<Option<usize>>,
+    /// The database of the last `SELECT`.
+    database: Database,
+    must_select_again: bool,
     last: Option<usize>,
+}
+
+impl Client {
+    /// The client does not wait for the reply, so the engine must refuse the requests behind a failed `SELECT`.
+    fn select(&mut self, database: Database, out: &mut BytesMut) {
+        if self.must_select_again || self.database != database {
+            (self.database, self.must_select_again) = (database, false);
+            out.extend_from_slice(Request::from_args(&["SELECT", &database.to_string()]).raw());
+            self.pending.push_back(None);
+        }
+    }
 }
 
 impl Ring {
@@ -132,7 +152,26 @@ impl Ring {
         self.clients[client].last.map(|it| &self.operations[it])
     }
 
-    /// Sends requests in one piece, and returns their places in `operations`.
+    /// One of the clients' databases. With a single database, it draws no random number.
+    pub(crate) fn any_database(&mut self) -> Database {
+        let number = match self.databases {
+            [only] => *only,
+            all => self.random.choose(all),
+        };
+        Database::new(number).expect("a database from 0 to 15")
+    }
+
+    /// A name that differs for each number. Successive numbers get the same key in different databases.
+    pub(crate) fn numbered_key(&self, prefix: &str, number: usize) -> String {
+        let count = self.databases.len();
+        let database = Database::new(self.databases[number % count]);
+        // A quotient would repeat earlier names when the clients get more databases.
+        let key = format!("{prefix}{}", number - number % count);
+        key_name::join(database.expect("a database from 0 to 15"), &key).into_owned()
+    }
+
+    /// Sends requests in one piece, and returns their places in `operations`. All their keys must be of one
+    /// database, as `a@3` and `b@3` are.
     pub fn pipeline(&mut self, client: usize, requests: &[&str]) -> std::ops::Range<usize> {
         let Client { node, wire, .. } = self.clients[client];
         let wire = wire
@@ -140,12 +179,15 @@ impl Ring {
         self.clients[client].wire = Some(wire);
         let first = self.operations.len();
         let mut bytes = BytesMut::new();
+        let names = requests.iter().flat_map(|it| it.split(' '));
+        let database = names.map(|it| key_name::split(it).0).max();
+        self.clients[client].select(database.unwrap_or_default(), &mut bytes);
         for request in requests {
-            let words: Vec<&str> = request.split(' ').collect();
+            let words: Vec<&str> = request.split(' ').map(|it| key_name::split(it).1).collect();
             bytes.extend_from_slice(Request::from_args(&words).raw());
             self.clients[client]
                 .pending
-                .push_back(self.operations.len());
+                .push_back(Some(self.operations.len()));
             self.clients[client].last = Some(self.operations.len());
             self.operations.push(Operation {
                 client,
@@ -173,7 +215,10 @@ impl Ring {
         let client = &mut self.clients[client];
         client.inbox.extend_from_slice(bytes);
         while let Some(reply) = client.parser.parse(&mut client.inbox, 1 << 20).unwrap() {
-            let operation = client.pending.pop_front().expect("a reply has a request");
+            let Some(operation) = client.pending.pop_front().expect("a reply has a request") else {
+                client.must_select_again |= reply.starts_with(b"-");
+                continue;
+            };
             self.operations[operation].returned = self.now;
             self.operations[operation].reply = Some(Reply::parse(&reply));
         }
@@ -186,7 +231,8 @@ impl Ring {
             last,
             ..Client::default()
         };
-        for operation in std::mem::replace(&mut self.clients[client], fresh).pending {
+        let lost = std::mem::replace(&mut self.clients[client], fresh);
+        for operation in lost.pending.into_iter().flatten() {
             self.operations[operation].returned = self.now;
             self.operations[operation].reply = Some(Reply::Error("connection lost".to_owned()));
         }

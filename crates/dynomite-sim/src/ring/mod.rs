@@ -22,11 +22,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use dynomite_api::Token;
 use dynomite_engine::limits::TICK;
 use dynomite_protocol::ring_map::RingMap;
 
 use self::clients::Client;
-pub use self::clients::{Operation, Reply};
+pub use self::clients::{Operation, Reply, SEVERAL_DATABASES};
 use self::network::{Network, Part};
 pub use self::node::{Freeze, Node};
 pub use self::server::Commit;
@@ -76,6 +77,8 @@ pub struct Ring {
     pub pace: Pace,
     /// Whether engines start NORMAL, or else on standby.
     pub starts_normal: bool,
+    /// The databases over which random requests spread their keys.
+    pub databases: &'static [u8],
     /// All requests of clients, with their replies.
     pub operations: Vec<Operation>,
     /// Warm-ups that began.
@@ -90,6 +93,8 @@ pub struct Ring {
     pub log: Vec<String>,
     without: Without,
     map: Option<RingMap>,
+    /// The group of the first node, which must hold databases 1 to 15.
+    first_group: Option<Token>,
     clients: Vec<Client>,
     /// The latest wire between each two replicas in different datacenters.
     channels: BTreeMap<(usize, usize), usize>,
@@ -114,6 +119,7 @@ impl Ring {
             network: Network::default(),
             pace: Pace::default(),
             starts_normal: true,
+            databases: &[0],
             operations: Vec::new(),
             copies: 0,
             distant_copies: 0,
@@ -125,6 +131,7 @@ impl Ring {
             log: Vec::new(),
             without,
             map: None,
+            first_group: None,
             clients: Vec::new(),
             verbosity: verbosity.and_then(|it| it.parse().ok()).unwrap_or(0),
             queue: BTreeMap::new(),

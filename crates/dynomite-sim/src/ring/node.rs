@@ -39,6 +39,8 @@ pub struct Node {
     pub uid: String,
     pub(crate) address: String,
     pub(crate) has_newer_image: bool,
+    /// Whether sidecar and engine report as a release without databases does.
+    pub(crate) is_earlier_release: bool,
     /// Since when the pod is told to end.
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has ended after the other containers.

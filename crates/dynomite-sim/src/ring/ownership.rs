@@ -6,6 +6,7 @@ use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use dynomite_protocol::ring_map::RingMap;
 
 use super::{Node, Ring};
+use crate::key_name;
 use crate::store::Item;
 
 impl Ring {
@@ -16,6 +17,7 @@ impl Ring {
 
     /// A power cut can make all nodes forget that a move was completed. They then end its epoch again.
     pub(super) fn note_maps(&mut self) {
+        self.first_group = self.first_group.or_else(|| self.nodes.first()?.token());
         let maps = self
             .nodes
             .iter()
@@ -35,6 +37,9 @@ impl Ring {
 
     /// The id of the group that owns a key.
     pub fn group_of(&self, key: &str) -> Option<Token> {
+        if !key_name::split(key).0.is_zero() {
+            return self.first_group;
+        }
         let place = Placement::default().token(key.as_bytes());
         if let Some(map) = &self.map {
             return Some(Token(map.owners.group_of(place).0));
@@ -43,9 +48,11 @@ impl Ring {
         ids.min_by_key(|id| id.0.wrapping_sub(place.0))
     }
 
-    pub(crate) fn has_range(&self, group: Token) -> bool {
+    /// Whether a group has a range, or databases that the clients use.
+    pub(crate) fn owns_keys(&self, group: Token) -> bool {
         let is_listed = |map: &RingMap| map.owners.list().iter().any(|it| it.group.0 == group.0);
         self.map.as_ref().is_none_or(is_listed)
+            || (self.databases != [0] && self.first_group == Some(group))
     }
 
     /// A key as the replicas of its owner have it.

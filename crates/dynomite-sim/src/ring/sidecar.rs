@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use dynomite_api::contract::{DesiredMark, Grant, NodeDesired, NodeReport};
+use dynomite_api::contract::{DesiredLog, DesiredMark, Grant, NodeDesired, NodeReport};
 use dynomite_lifecycle::{
     Addressee, Beginning, Command, CommandId, DesiredRefusal, Event, HaltedProcesses, Lifecycle,
     NodeEffect, Outline, ProcessName, Record, accept,
@@ -334,6 +334,14 @@ impl Ring {
             saved_copy: outline.saved_copy,
             ..NodeReport::new(&pod.name, &pod.uid, "1", clock)
         };
+        if pod.is_earlier_release {
+            report
+                .features
+                .retain(|it| it != DesiredLog::FEATURE_DATABASES);
+            if let Some(facts) = report.engine.as_mut().and_then(|it| it.order.as_mut()) {
+                facts.knows_databases = false;
+            }
+        }
         self.without.hide_in(&mut report);
         Some(report)
     }

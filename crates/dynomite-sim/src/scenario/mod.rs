@@ -1,6 +1,7 @@
 //! The list of scenarios, and how one is configured, run and reported.
 
 mod changes;
+mod databases;
 mod datacenters;
 mod durability;
 mod incidents;
@@ -125,6 +126,12 @@ pub enum Scenario {
     DurableTrouble,
     /// Only the leader's volume outlasts a power cut, and a person follows the manual.
     DurableLoneLeader,
+    /// Another scenario, which the seed names, with equal keys in several databases.
+    Databases,
+    /// A ring with keys only in database 3 restarts as a whole, grows, shrinks and loses its power.
+    OnlyDatabase3,
+    /// A ring of an earlier release gets its databases when its last pod is upgraded.
+    DatabasesAfterUpgrade,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -178,6 +185,9 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("durable_power_cut", Scenario::DurablePowerCut),
     ("durable_trouble", Scenario::DurableTrouble),
     ("durable_lone_leader", Scenario::DurableLoneLeader),
+    ("databases", Scenario::Databases),
+    ("only_database_3", Scenario::OnlyDatabase3),
+    ("databases_after_upgrade", Scenario::DatabasesAfterUpgrade),
 ];
 
 impl Scenario {
@@ -276,13 +286,28 @@ impl std::error::Error for FailedRun {}
 
 /// Runs a scenario with a seed; `without` leaves a protection out.
 pub fn run(scenario: Scenario, seed: u64, without: Without) -> Result<FinishedRun, Box<FailedRun>> {
-    if scenario == Scenario::CrashAfterEveryAction {
-        return crash_after_every_action(seed, without);
+    match scenario {
+        Scenario::CrashAfterEveryAction => crash_after_every_action(seed, without),
+        Scenario::Databases => databases::replay(seed, without),
+        Scenario::OnlyDatabase3 => run_in(&[3], scenario, seed, without),
+        _ => run_in(&[0], scenario, seed, without),
     }
-    if let Some(outcome) = datacenters::run(scenario, seed, without) {
+}
+
+fn run_in(
+    databases: &'static [u8],
+    scenario: Scenario,
+    seed: u64,
+    without: Without,
+) -> Result<FinishedRun, Box<FailedRun>> {
+    if let Some(outcome) = datacenters::run(databases, scenario, seed, without) {
         return outcome;
     }
-    let mut world = World::new(seed, config_of(scenario, seed, without));
+    let config = WorldConfig {
+        databases,
+        ..config_of(scenario, seed, without)
+    };
+    let mut world = World::new(seed, config);
     world.say(format!("{:?}", world.config));
     let went = play(scenario, seed, &mut world)
         .and_then(|()| ends_in_sync(&mut world))
@@ -383,6 +408,9 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         Scenario::DurablePowerCut | Scenario::DurableTrouble | Scenario::DurableLoneLeader => {
             (config.nodes, config.write_every, config.misses_writes) = (1, 2, true);
         }
+        Scenario::OnlyDatabase3 | Scenario::DatabasesAfterUpgrade => {
+            databases::configure(scenario, &mut config);
+        }
         _ => {}
     }
     if scenario.is_durable(seed) {
@@ -429,6 +457,8 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
         Scenario::DurablePowerCut | Scenario::DurableTrouble | Scenario::DurableLoneLeader => {
             durability::play(scenario, seed, world)
         }
+        Scenario::OnlyDatabase3 => databases::only_database_3(world),
+        Scenario::DatabasesAfterUpgrade => databases::after_upgrade(world),
         _ => unreachable!("{scenario:?} makes its own worlds"),
     }
 }
@@ -523,8 +553,9 @@ fn ends_in_sync(world: &mut World) -> Result<(), String> {
     {
         return Err(format!("a settled ring fails a request: {failed:?}"));
     }
-    let is_single = world.server.resource.spec.racks.len() == 1;
-    if !world.runs_in_mode(world.config.classical || is_single) {
+    // A ring that has shrunk to one rack keeps its order, because its databases need it.
+    let needs_no_order = world.config.racks == 1 && !world.config.asks_for_order();
+    if !world.runs_in_mode(world.config.classical || needs_no_order) {
         return Err("the engines do not run in the mode of the spec".to_owned());
     }
     world.check_in_sync()

@@ -177,6 +177,11 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn resize_calmly(&mut self, size: u32) -> Result<(), String> {
+        self.resize(size, |_, _| Ok(()))?;
+        self.ring.check_no_foreign_key()
+    }
+
     /// Fills a ring of one node in each rack.
     fn fill(&mut self) -> Result<(), String> {
         self.settle()?;
@@ -260,8 +265,7 @@ pub(super) fn calm(world: &mut World) -> Result<(), String> {
         &[]
     };
     for size in SIZES.iter().chain(further) {
-        world.resize(*size, |_, _| Ok(()))?;
-        world.ring.check_no_foreign_key()?;
+        world.resize_calmly(*size)?;
     }
     check(pods.iter().all(|it| world.pod_uids().contains(it)), || {
         "a change of size has replaced a pod".to_owned()

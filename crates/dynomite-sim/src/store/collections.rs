@@ -139,7 +139,7 @@ impl Execution<'_> {
         if self.item(key).is_none() {
             self.put(key, kind(VecDeque::new()), None);
         }
-        let value = self.keys.get_mut(key).map(|item| &mut item.value);
+        let value = self.stored(key).map(|item| &mut item.value);
         let Some(Value::List(items) | Value::Set(items) | Value::Hash(items)) =
             value.filter(|it| is_of(it, kind))
         else {
@@ -147,7 +147,7 @@ impl Execution<'_> {
         };
         let result = change(items);
         if items.is_empty() {
-            self.keys.remove(key);
+            self.remove(key);
         }
         Ok(result)
     }

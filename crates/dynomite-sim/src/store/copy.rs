@@ -92,6 +92,7 @@ impl Store {
                     StoreRole::Primary
                 },
                 keys,
+                other_keys: self.data.other_keys(),
                 replication_offset: offset,
                 complaint: self.refusal.map(str::to_owned),
                 ..StoreFacts::default()

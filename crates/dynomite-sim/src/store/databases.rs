@@ -1,15 +1,19 @@
 //! The numbered databases of a model store, and the commands that concern more than one key space.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::database::{Database, ENGINE_DATABASES};
 use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::keyspace::{Execution, Expiry, Outcome};
 use super::{Keys, Store, Value};
+use crate::key_name;
 
-pub(super) const DATABASES: usize = 3;
+const OF_ENGINE: usize = ENGINE_DATABASES as usize;
+const DATABASES: usize = Database::COUNT as usize + OF_ENGINE;
 
 /// A command for the replication stream, with its database.
 pub(super) type Effect = (usize, Request);
@@ -17,23 +21,50 @@ pub(super) type Effect = (usize, Request);
 /// The data of a store, in memory or in its files.
 #[derive(Clone, Debug, Default)]
 pub struct StoreFiles {
-    /// Database 0, which clients use.
+    /// All databases of the clients. The key `list` of database 3 has the name `list@3`.
     pub keys: Keys,
     /// The engine's databases: for the bookmark and the ledger, and for drafts.
-    further: [Keys; DATABASES - 1],
+    further: [Keys; OF_ENGINE],
+    /// The databases above the engine's that a command has used. Periodic work skips the rest.
+    used: BTreeSet<usize>,
 }
 
 pub(super) fn database(word: &str) -> usize {
     let number = word.parse().ok().filter(|it| *it < DATABASES);
-    number.expect("the engine uses three databases")
+    number.expect("a store has 18 databases")
 }
 
 impl StoreFiles {
-    fn database(&mut self, number: usize) -> &mut Keys {
-        match number {
-            0 => &mut self.keys,
-            _ => &mut self.further[number - 1],
+    fn database(&mut self, number: usize) -> (Database, &mut Keys) {
+        if number > OF_ENGINE {
+            self.used.insert(number);
         }
+        match Database::of_store(number) {
+            Some(database) => (database, &mut self.keys),
+            None => (Database::ZERO, &mut self.further[number - 1]),
+        }
+    }
+
+    /// The databases that may have keys.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = usize> + use<> {
+        (0..=OF_ENGINE).chain(self.used.clone())
+    }
+
+    /// The keys of a database, and how many of them expire.
+    fn count(&self, number: usize) -> (usize, usize) {
+        let database = Database::of_store(number);
+        let keys = database.map_or_else(|| &self.further[number - 1], |_| &self.keys);
+        let only = database.filter(|_| !self.used.is_empty());
+        keys.iter()
+            .filter(|(name, _)| only.is_none_or(|it| key_name::split(name).0 == it))
+            .fold((0, 0), |(all, expiring), (_, item)| {
+                (all + 1, expiring + usize::from(item.expires.is_some()))
+            })
+    }
+
+    /// The number of keys in the clients' databases 1 to 15.
+    pub(super) fn other_keys(&self) -> u64 {
+        self.used.iter().map(|it| self.count(*it).0 as u64).sum()
     }
 
     pub(crate) fn bookmark(&self) -> Option<AppliedPosition> {
@@ -45,11 +76,9 @@ impl StoreFiles {
 
     /// The section `keyspace` of `INFO`.
     pub(super) fn info(&self) -> String {
-        let all = [&self.keys].into_iter().chain(&self.further).enumerate();
+        let all = self.numbers().map(|it| (it, self.count(it)));
         let mut text = String::new();
-        for (number, keys) in all.filter(|it| !it.1.is_empty()) {
-            let expiring = keys.values().filter(|it| it.expires.is_some()).count();
-            let keys = keys.len();
+        for (number, (keys, expiring)) in all.filter(|(_, (keys, _))| *keys > 0) {
             write!(
                 text,
                 "db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"
@@ -95,20 +124,22 @@ impl Store {
 
     pub(super) fn within<T>(
         &mut self,
-        database: usize,
+        number: usize,
         expiry: Expiry,
         effects: &mut Vec<Effect>,
         act: impl FnOnce(&mut Execution) -> T,
     ) -> T {
+        let (database, keys) = self.data.database(number);
         let mut execution = Execution {
-            keys: self.data.database(database),
+            keys,
+            database,
             random: &mut self.random,
             clock: self.clock,
             expiry,
             effects: Vec::new(),
         };
         let result = act(&mut execution);
-        effects.extend(execution.effects.into_iter().map(|it| (database, it)));
+        effects.extend(execution.effects.into_iter().map(|it| (number, it)));
         result
     }
 }

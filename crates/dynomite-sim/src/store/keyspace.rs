@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::resp::{Request, write};
 
+use crate::key_name;
 use crate::random::Random;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub(super) enum Expiry {
 /// The execution of commands at one moment.
 pub(super) struct Execution<'a> {
     pub(super) keys: &'a mut Keys,
+    /// The part of `keys` that commands see.
+    pub(super) database: Database,
     pub(super) random: &'a mut Random,
     pub(super) clock: i64,
     pub(super) expiry: Expiry,
@@ -125,6 +129,7 @@ fn has(options: &[&str], name: &str) -> bool {
 pub(crate) fn execute_alone(keys: &mut Keys, clock: i64, request: &str) -> Bytes {
     let mut execution = Execution {
         keys,
+        database: Database::ZERO,
         random: &mut Random::new(0),
         clock,
         expiry: Expiry::Delete,
@@ -232,7 +237,8 @@ impl Execution<'_> {
                 Ok(bulk(text.as_deref()))
             }
             ["FLUSHDB", ..] => {
-                self.keys.clear();
+                self.keys
+                    .retain(|name, _| key_name::split(name).0 != self.database);
                 self.effect(words);
                 Ok(ok())
             }
@@ -254,17 +260,17 @@ impl Execution<'_> {
             )),
             ["RENAME", from, to] => {
                 let item = self.item(from).ok_or("ERR no such key")?.clone();
-                self.keys.remove(from);
+                self.remove(from);
                 self.put(to, item.value, item.expires);
                 self.effect(words);
                 Ok(ok())
             }
-            ["DBSIZE"] => Ok(count(self.keys.len())),
+            ["DBSIZE"] => Ok(count(self.visible_keys().count())),
             ["SCAN", cursor, "COUNT", _] => Ok(self.scan(number(cursor)?)),
             ["KEYS", pattern] => {
                 let prefix = pattern.trim_end_matches('*');
                 Ok(write::strings_reply(
-                    self.keys.keys().filter(|key| key.starts_with(prefix)),
+                    self.visible_keys().filter(|key| key.starts_with(prefix)),
                 ))
             }
             ["MEMORY", "USAGE", key, ..] => Ok(self
@@ -279,7 +285,7 @@ impl Execution<'_> {
     fn scan(&self, cursor: i64) -> Bytes {
         let place =
             |key: &str| i64::from(Placement::default().token(key.as_bytes()).0.reverse_bits());
-        let keys = self.keys.keys().map(|key| (place(key), key));
+        let keys = self.visible_keys().map(|key| (place(key), key));
         let mut rest: Vec<_> = keys.filter(|it| it.0 >= cursor).collect();
         rest.sort_unstable();
         let next = rest.get(PAGE_KEYS).map_or(0, |it| it.0).to_string();
@@ -290,7 +296,10 @@ impl Execution<'_> {
 
     /// Deletes every key that has expired by this time.
     pub(super) fn sweep(&mut self, time: i64) {
-        let over = |(key, item): (&String, &Item)| (item.expires? < time).then(|| key.clone());
+        let over = |(name, item): (&String, &Item)| {
+            item.expires.filter(|at| *at < time)?;
+            self.visible(name).map(str::to_owned)
+        };
         for key in self.keys.iter().filter_map(over).collect::<Vec<_>>() {
             self.delete(&key);
         }
@@ -303,19 +312,32 @@ impl Execution<'_> {
     }
 
     pub(super) fn item(&mut self, key: &str) -> Option<&mut Item> {
-        if self
-            .keys
-            .get(key)?
-            .expires
-            .is_some_and(|at| at < self.clock)
-        {
+        if self.stored(key)?.expires.is_some_and(|at| at < self.clock) {
             match self.expiry {
                 Expiry::Delete | Expiry::Overwrite => drop(self.delete(key)),
                 Expiry::Hide => return None,
                 Expiry::Ignore => {}
             }
         }
-        self.keys.get_mut(key)
+        self.stored(key)
+    }
+
+    /// A key, even if it has expired.
+    pub(super) fn stored(&mut self, key: &str) -> Option<&mut Item> {
+        self.keys.get_mut(&*key_name::join(self.database, key))
+    }
+
+    pub(super) fn remove(&mut self, key: &str) -> Option<Item> {
+        self.keys.remove(&*key_name::join(self.database, key))
+    }
+
+    fn visible<'n>(&self, name: &'n str) -> Option<&'n str> {
+        let (database, key) = key_name::split(name);
+        (database == self.database).then_some(key)
+    }
+
+    fn visible_keys(&self) -> impl Iterator<Item = &str> {
+        self.keys.keys().filter_map(|name| self.visible(name))
     }
 
     fn text(&mut self, key: &str) -> Result<Option<String>, &'static str> {
@@ -327,11 +349,12 @@ impl Execution<'_> {
     }
 
     pub(super) fn put(&mut self, key: &str, value: Value, expires: Option<i64>) {
-        self.keys.insert(key.to_owned(), Item { value, expires });
+        let name = key_name::join(self.database, key).into_owned();
+        self.keys.insert(name, Item { value, expires });
     }
 
     fn delete(&mut self, key: &str) -> bool {
-        let existed = self.keys.remove(key).is_some();
+        let existed = self.remove(key).is_some();
         if existed {
             self.effect(&["DEL", key]);
         }

@@ -13,7 +13,7 @@ use dynomite_protocol::order::{OrderRole, OrderWish};
 use dynomite_sim::history::{Checker, check, judge, judge_dc_one};
 use dynomite_sim::mutation::Without;
 use dynomite_sim::random::Random;
-use dynomite_sim::ring::Freeze;
+use dynomite_sim::ring::{Freeze, SEVERAL_DATABASES};
 use dynomite_sim::time::ms;
 
 use crate::load::Load;
@@ -34,15 +34,21 @@ struct Chaos {
 
 impl Chaos {
     fn new(seed: u64, without: Option<Protection>) -> Self {
-        Self::at(Consistency::DcQuorum, seed, without)
+        Self::at(Consistency::DcQuorum, &[0], seed, without)
     }
 
-    fn at(level: Consistency, seed: u64, without: Option<Protection>) -> Self {
+    fn at(
+        level: Consistency,
+        databases: &'static [u8],
+        seed: u64,
+        without: Option<Protection>,
+    ) -> Self {
         let mut random = Random::new(!seed);
         let racks = random.choose(&[2, 3, 3, 3, 3, 3, 3, 5]);
         let plan = Plan {
             seed,
             level,
+            databases,
             lasting: seed % 3 == 2,
             without: without.map_or(Without::Nothing, Without::Engine),
             tokens: if racks < 5 && random.one_in(8) { 2 } else { 1 },
@@ -292,13 +298,37 @@ fn random_faults_lose_no_acknowledged_write() {
 #[test]
 fn random_faults_at_dc_one_end_in_equal_stores() {
     let failure = |seed| {
-        let mut chaos = Chaos::at(Consistency::DcOne, seed, None);
+        let mut chaos = Chaos::at(Consistency::DcOne, &[0], seed, None);
         // A copy of an unelected leader's tail has no entry in common with another leader's log.
         chaos.world.copies_when_apart = true;
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
     expect_none(seeds().step_by(8).filter_map(failure).collect());
+}
+
+#[test]
+fn random_faults_keep_equal_keys_of_several_databases_apart() {
+    let mut checker = Checker::from_environment();
+    let mut failures = Vec::new();
+    for seed in testbed::seeds(16, 2 * SHORT_SEEDS) {
+        let is_quorum = seed % 4 != 3;
+        let level = if is_quorum {
+            Consistency::DcQuorum
+        } else {
+            Consistency::DcOne
+        };
+        let mut chaos = Chaos::at(level, SEVERAL_DATABASES, seed, None);
+        chaos.world.copies_when_apart = !is_quorum;
+        if let Err(fault) = chaos.run() {
+            failures.push(format!("seed {seed}: {fault}\n{}", chaos.world.report()));
+        }
+        if let Some(checker) = checker.as_mut().filter(|_| is_quorum) {
+            checker.add(seed, &chaos.world);
+        }
+    }
+    failures.extend(checker.iter_mut().flat_map(Checker::check));
+    expect_none(failures);
 }
 
 /// Distributed writes promise no equal stores under faults, so only the roles are judged.
@@ -400,6 +430,16 @@ fn the_comparison_of_positions_in_a_vote_is_needed() {
 #[test]
 fn the_repair_of_a_tail_is_needed() {
     expect_needed(Protection::Order(Rule::Repair), Checker::from_environment());
+}
+
+#[test]
+fn the_repair_of_a_tail_is_needed_in_other_databases() {
+    let run = |seed, without| Chaos::at(Consistency::DcQuorum, &[1, 3], seed, without).run();
+    let shows_need = |seed| {
+        run(seed, Some(Protection::Order(Rule::Repair))).is_err_and(|it| it == "the stores differ")
+            && run(seed, None).is_ok()
+    };
+    assert!((0..SHORT_SEEDS).any(shows_need));
 }
 
 #[test]

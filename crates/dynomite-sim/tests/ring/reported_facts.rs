@@ -47,6 +47,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
         home: None,
         local_writes: None,
         is_durable: false,
+        first_group: None,
     });
     let mut world = Testbed::new(Plan {
         wish,

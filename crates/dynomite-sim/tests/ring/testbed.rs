@@ -57,6 +57,8 @@ pub(super) struct Plan {
     pub(super) abroad: bool,
     /// Whether the nodes have volumes.
     pub(super) lasting: bool,
+    /// The databases of a random load. The group of node 0 holds databases 1 to 15.
+    pub(super) databases: &'static [u8],
     pub(super) timeout: Duration,
     pub(super) without: Without,
 }
@@ -75,6 +77,7 @@ impl Plan {
             skew: Duration::ZERO,
             abroad: false,
             lasting: false,
+            databases: &[0],
             timeout: TIMEOUT,
             without: Without::Nothing,
         }
@@ -103,6 +106,7 @@ impl Plan {
         let is_replica = |it: &usize| {
             it % self.tokens == node % self.tokens && is_abroad(*it) == is_abroad(node)
         };
+        let first_group = (self.databases != [0]).then(|| token(0, self.tokens));
         let level = self.level.to_string();
         let document = json!({
             "cluster": {"namespace": "data", "name": "ring", "uid": "cluster-uid"},
@@ -114,7 +118,7 @@ impl Plan {
             "order": self.order(), "rescale": self.rescale,
             "engine": {"timeoutMs": self.timeout.as_millis(), "settings": {"share_clients": "false"}},
             "store": {"kind": "redis", "persistence": if self.lasting { "aof" } else { "none" }, "maxMemoryBytes": 0},
-            "log": {"backlogBytes": self.lasting.then_some(1 << 20)},
+            "log": {"backlogBytes": self.lasting.then_some(1 << 20), "firstGroup": first_group},
             "health": HealthSettings::default(),
         });
         serde_json::from_value(document).unwrap()
@@ -176,6 +180,7 @@ impl Testbed {
         let names = (0..plan.racks * plan.tokens).map(|node| format!("n{node}"));
         let mut ring = Ring::new(plan.seed, names, plan.without);
         ring.network.delay = plan.delay;
+        ring.databases = plan.databases;
         ring.pace = Pace {
             command: 10,
             copy: 150,

@@ -343,6 +343,21 @@ fn rescale_other_work() {
 }
 
 #[test]
+fn databases() {
+    seeds(Scenario::Databases, 3);
+}
+
+#[test]
+fn only_database_3() {
+    seeds(Scenario::OnlyDatabase3, 1);
+}
+
+#[test]
+fn databases_after_upgrade() {
+    seeds(Scenario::DatabasesAfterUpgrade, 1);
+}
+
+#[test]
 fn a_seed_gives_the_same_history_again() {
     let first = run(Scenario::KillThings, 7, Without::Nothing).expect("it holds");
     let again = run(Scenario::KillThings, 7, Without::Nothing).expect("it holds");

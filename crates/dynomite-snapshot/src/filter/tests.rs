@@ -286,3 +286,52 @@ fn keys_lose_their_expiry_and_nothing_else() {
         }
     }
 }
+
+#[test]
+fn the_first_group_gets_the_other_databases_of_recorded_files_whatever_their_tokens() {
+    let tokens = ring(3);
+    let range = |place: usize| Ownership::new(&tokens, tokens[place]);
+    for bytes in [REDIS_6, REDIS_7, VALKEY_9] {
+        // An earlier release has spread all databases by token.
+        let parts = [0, 1, 2].map(|it| copy(&[(bytes, None)], range(it), 5000));
+        for (place, share) in [
+            (0, DatabaseShare::All),
+            (1, DatabaseShare::All),
+            (2, DatabaseShare::Others),
+            (2, DatabaseShare::Zero),
+        ] {
+            let mut filter = Filter::new(Placement::default(), range(place), Some(range(0)), now());
+            filter.take_databases(share);
+            let mut out = Vec::new();
+            for (number, part) in parts.iter().enumerate() {
+                if number > 0 {
+                    filter.next(Some(range(number)), &mut out).expect("whole");
+                }
+                filter.push(part, &mut out).expect("in order");
+            }
+            assert_eq!(filter.finish(&mut out).expect("whole").elsewhere, 0);
+            let (mut expected, own) = (entries(bytes), entries(&parts[place]));
+            expected.retain(|key, _| match key.0 {
+                0 => share != DatabaseShare::Others && own.contains_key(key),
+                _ => share != DatabaseShare::Zero,
+            });
+            assert_eq!(entries(&out), expected, "{share:?}");
+        }
+    }
+}
+
+#[test]
+fn a_long_key_does_not_keep_a_snapshot_from_being_renumbered() {
+    let mut source = b"REDIS0004\0".to_vec();
+    length(&mut source, 2 * MAX_HELD as u64);
+    source.extend(vec![b'k'; 2 * MAX_HELD]);
+    source.extend(b"\0\xfe\x01\0\x01k\0\xfe\x10\0\x01k\0\xff");
+    let mut filter = Filter::new(Placement::default(), everything(), None, now());
+    filter.take_databases(DatabaseShare::All);
+    let mut out = Vec::new();
+    for piece in source.chunks(1 << 16) {
+        filter.push(piece, &mut out).expect("in order");
+    }
+    assert_eq!(filter.finish(&mut out).expect("whole").elsewhere, 1);
+    assert!(summary(&out).databases.into_keys().eq([0, 16, 18]));
+}

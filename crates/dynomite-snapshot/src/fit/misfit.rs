@@ -55,6 +55,8 @@ pub enum Misfit {
         needed: u64,
         has: u64,
     },
+    /// Follows the first group's lack of room, if the data has other databases than 0.
+    FirstGroupFull(Token),
     Unknown {
         /// Memory or disk.
         what: &'static str,
@@ -130,6 +132,10 @@ impl fmt::Display for Misfit {
                 f,
                 "the node of token {token} needs about {needed} bytes of {what} and has {has}: \
                  give it more, or restore onto more nodes"
+            ),
+            Self::FirstGroupFull(token) => write!(
+                f,
+                "more nodes share only database 0: all other databases must fit on token {token}"
             ),
             Self::Unknown { what, why } => write!(
                 f,

@@ -10,6 +10,7 @@ fn wish(tokens: &[u32]) -> TargetRing {
         store_kind: StoreKind::Redis,
         tokens: tokens.iter().copied().map(Token).collect(),
         placement: Placement::default(),
+        first_group: None,
         takes_untagged: true,
         reads: Some(Version::Redis(10)),
         stores: [Release::new(None, "7.0.15")].into(),
@@ -124,7 +125,6 @@ fn a_ring_with_a_hash_tag_reads_every_object_of_a_backup_without_one() {
         bytes: 100,
         rdb: Version::Redis(10),
         memory_bytes: None,
-        unreachable: 0,
     };
     let plan = fits_files(&[file(0), file(HALF)], &ring).expect("files fit too");
     assert!(plan.adds_hash_tag && plan.nodes.iter().all(|load| load.parts.len() == 2));
@@ -176,14 +176,12 @@ fn file(token: Option<u32>) -> File {
         bytes: 1000,
         rdb: Version::Redis(9),
         memory_bytes: None,
-        unreachable: 3,
     }
 }
 
 #[test]
 fn file_of_any_store_is_shared_out() {
     let plan = fits_files(&[file(None)], &wish(&[0, HALF])).expect("fits");
-    assert_eq!(plan.unreachable, 3);
     for node in &plan.nodes {
         assert_eq!((node.parts[0].owned.clone(), node.raw), (None, 500));
         assert!(node.keep.is_some());
@@ -244,6 +242,50 @@ fn an_archive_needs_its_kind_its_tokens_and_disk_but_no_memory() {
         assert!(
             misfits.len() == 1 && misfits[0].to_string().contains(advice),
             "{misfits:?}"
+        );
+    }
+}
+
+#[test]
+fn the_first_group_reads_the_objects_with_other_databases_and_needs_room_for_them() {
+    let tokens = [0, HALF / 2, HALF];
+    let mut backup = manifest(&tokens);
+    let counts = backup.snapshots[0].counts();
+    backup.snapshots[0].keys = [(3, counts.clone()), (16, counts)].into();
+    let mut ring = wish(&tokens);
+    assert_eq!(fits(&backup, &ring).expect("fits").unreachable, 20_000);
+    ring.first_group = Some(FirstGroup::At(Token(HALF)));
+    let plan = fits(&backup, &ring).expect("fits");
+    assert_eq!(plan.unreachable, 10_000);
+    let loads = plan
+        .nodes
+        .iter()
+        .map(|it| (it.databases, it.keep.is_some(), it.memory));
+    assert_eq!(
+        loads.collect::<Vec<_>>(),
+        [
+            (DatabaseShare::Zero, false, 0),
+            (DatabaseShare::Zero, false, 2_000_000),
+            (DatabaseShare::All, true, 4_000_000)
+        ]
+    );
+    assert_eq!(
+        objects(&plan.nodes[2]),
+        ["2147483648-0.rdb.zst.enc", "0-0.rdb.zst.enc"]
+    );
+    let plan = fits_files(&tokens.map(|it| file(Some(it))), &ring).expect("fits");
+    assert!(plan.nodes.iter().map(|it| it.parts.len()).eq([1, 1, 3]));
+    ring.memory = Room::Bytes(3_000_000);
+    let misfits = fits(&backup, &ring).expect_err("the first group is too small");
+    assert_eq!(misfits[1..], [Misfit::FirstGroupFull(Token(HALF))]);
+
+    // The id of a group may be the end of another group's range.
+    ring.first_group = Some(FirstGroup::WithoutRange(Token(HALF)));
+    for (backup, memory) in [(backup, 2_000_000), (manifest(&tokens), 0)] {
+        let load = fits(&backup, &ring).expect("fits").nodes.remove(3);
+        assert_eq!(
+            (load.databases, load.parts.len(), load.memory),
+            (DatabaseShare::Others, 1, memory)
         );
     }
 }

@@ -49,9 +49,9 @@ impl Counts {
         all
     }
 
-    /// The keys outside database 0, which no client of Dynomite can reach.
-    pub fn outside_default(databases: &BTreeMap<u32, Self>) -> u64 {
-        Self::sum(databases.range(1..).map(|(_, counts)| counts)).total()
+    /// The keys in database `first` and above.
+    pub fn from_database(databases: &BTreeMap<u32, Self>, first: u32) -> u64 {
+        Self::sum(databases.range(first..).map(|(_, counts)| counts)).total()
     }
 
     /// Counts a key, as of `now`.

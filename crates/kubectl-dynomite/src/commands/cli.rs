@@ -6,13 +6,19 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow};
 use dynomite_api::contract::PORT_CLIENT;
+use dynomite_protocol::database::Database;
 
 use crate::kubernetes::NO_KUBECTL;
 use crate::ring::Ring;
 use crate::scrape;
 use crate::store::{engine_address, ensure_client, redis_cli};
 
-pub(super) async fn run(ring: &Ring, node: Option<&str>, words: &[String]) -> Result<ExitCode> {
+pub(super) async fn run(
+    ring: &Ring,
+    node: Option<&str>,
+    database: Database,
+    words: &[String],
+) -> Result<ExitCode> {
     ring.ensure_awake()?;
     ensure_client(ring).map_err(|why| {
         let (name, namespace) = (ring.name(), ring.api().namespace());
@@ -43,6 +49,13 @@ pub(super) async fn run(ring: &Ring, node: Option<&str>, words: &[String]) -> Re
     };
     let mut command = redis_cli(ring.api(), &node.name, flags);
     command.args(engine_address(ring));
+    if !database.is_zero() {
+        // After a refused SELECT, redis-cli may run the command in database 0.
+        let mut scrapes = scrape::all(ring).await;
+        scrapes.retain(|name, _| *name == node.name);
+        scrape::first_group(&scrapes)?;
+        command.args(["-n", &database.to_string()]);
+    }
     if stdout().is_terminal() {
         // redis-cli then spells out the control characters in values.
         command.arg("--no-raw");

@@ -1,4 +1,7 @@
 -- Describes the key ARGV[1] without its value. It follows the script that defines digest and expiry.
+if ARGV[2] ~= '0' then
+  redis.call('SELECT', ARGV[2])
+end
 local key = ARGV[1]
 local kind = redis.call('TYPE', key).ok
 

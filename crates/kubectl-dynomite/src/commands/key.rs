@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_api::contract::DIGEST_SCRIPT;
 use dynomite_api::crd::{NodeStatus, RangeStatus};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hash::{HashTag, Placement};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::headline::Health;
 use crate::output::{self, Format};
 use crate::ring::Ring;
+use crate::scrape;
 use crate::store::{StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
 
@@ -28,9 +30,11 @@ const NO_DIGEST: &str = "?";
 #[serde(rename_all = "camelCase")]
 struct Location {
     key: String,
+    database: u8,
     hash: u32,
     token: Token,
-    range_end: Token,
+    /// `None` in databases 1 to 15, which lie whole on one token.
+    range_end: Option<Token>,
     verdict: Verdict,
     replicas: Vec<Replica>,
 }
@@ -62,6 +66,7 @@ enum Verdict {
 
 pub(super) async fn show(
     ring: &Ring,
+    database: Database,
     name: &str,
     is_hex: bool,
     format: Format,
@@ -73,17 +78,22 @@ pub(super) async fn show(
         name.into()
     };
     let hash = placement(ring)?.token(key).0;
-    // The key's range has the next end at or above the hash, going round the ring.
-    let range = ring
-        .ranges()
-        .into_iter()
-        .min_by_key(|range| range.end.0.wrapping_sub(hash));
-    let RangeStatus { end, token } =
-        range.context("the ring has no tokens yet: `kubectl dynomite status` says why")?;
+    let (token, range_end) = if database.is_zero() {
+        // The key's range has the next end at or above the hash, going round the ring.
+        let range = ring
+            .ranges()
+            .into_iter()
+            .min_by_key(|range| range.end.0.wrapping_sub(hash));
+        let RangeStatus { end, token } =
+            range.context("the ring has no tokens yet: `kubectl dynomite status` says why")?;
+        (token, Some(end))
+    } else {
+        (scrape::first_group(&scrape::all(ring).await)?, None)
+    };
     let mut replicas = Vec::new();
     for _ in 0..ATTEMPTS {
         let owners = ring.nodes().filter(|node| node.token == token);
-        replicas = join_all(owners.map(|node| read(ring, node, key))).await;
+        replicas = join_all(owners.map(|node| read(ring, node, database, key))).await;
         if verdict(&replicas) != Verdict::Differ {
             break;
         }
@@ -94,9 +104,10 @@ pub(super) async fn show(
         } else {
             name.to_owned()
         },
+        database: database.number(),
         hash,
         token,
-        range_end: end,
+        range_end,
         verdict: verdict(&replicas),
         replicas,
     };
@@ -133,13 +144,13 @@ fn placement(ring: &Ring) -> Result<Placement> {
     })
 }
 
-async fn read(ring: &Ring, node: &NodeStatus, key: &[u8]) -> Replica {
+async fn read(ring: &Ring, node: &NodeStatus, database: Database, key: &[u8]) -> Replica {
     let value = async {
         ensure_client(ring)?;
         ensure!(node.ready, "the node is not ready");
         let script = [DIGEST_SCRIPT, include_str!("key.lua")].concat();
         StoreSession::open(ring.api(), &node.name)?
-            .eval(&script, key)
+            .eval(&script, database, key)
             .await
     }
     .await;
@@ -214,12 +225,17 @@ fn draw(location: &Location) -> String {
     });
     let Location {
         key,
+        database,
         hash,
         range_end,
         ..
     } = location;
+    let place = match range_end {
+        Some(end) => format!("has the hash {hash}, and belongs to token {end}"),
+        None => format!("belongs to database {database}, which lies whole on these nodes"),
+    };
     format!(
-        "{verdict}\nKey \"{}\" has the hash {hash}, and belongs to token {range_end}.\n\n{}",
+        "{verdict}\nKey \"{}\" {place}.\n\n{}",
         plain(key),
         table(["NODE", "TYPE", "MEMORY", "EXPIRES", "DIGEST"], rows)
     )

@@ -39,10 +39,19 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             ..
         } => return status::show(ring, format).await,
         Command::Key {
-            name, hex, format, ..
-        } => return key::show(ring, &name, hex, format).await,
-        Command::Cli { node, command, .. } => {
-            return cli::run(ring, node.as_deref(), &command).await;
+            name,
+            hex,
+            database,
+            format,
+            ..
+        } => return key::show(ring, database, &name, hex, format).await,
+        Command::Cli {
+            node,
+            database,
+            command,
+            ..
+        } => {
+            return cli::run(ring, node.as_deref(), database, &command).await;
         }
         Command::Status { format, .. } => status::watch(ring, format).await,
         Command::Top { format, keys, .. } => top::show(ring, keys, format).await,
@@ -139,6 +148,9 @@ fn needed_ability(command: &Command) -> Option<Ability> {
         Command::Join { .. } | Command::Promote { .. } => Some(Ability::Datacenters),
         Command::Scale { .. } | Command::Obstacles { .. } => Some(Ability::Resharding),
         Command::Switchover { clear: false, .. } => Some(Ability::OneOrder),
+        Command::Key { database, .. } | Command::Cli { database, .. } if !database.is_zero() => {
+            Some(Ability::Databases)
+        }
         Command::Hibernate { .. } => Some(Ability::Volume),
         _ => None,
     }

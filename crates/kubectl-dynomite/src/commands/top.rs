@@ -1,10 +1,11 @@
 //! `top`: the traffic of each node, and the slow commands and notable keys of the whole ring.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::Result;
+use dynomite_protocol::database::Database;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
@@ -84,6 +85,8 @@ impl SlowCommand {
 
 #[derive(Clone, Serialize, Deserialize)]
 struct KeyFacts {
+    #[serde(default)]
+    database: u8,
     key: String,
     bytes: u64,
     /// The store's logarithmic counter of uses, from 0 to 255.
@@ -108,7 +111,7 @@ impl Rankings {
         self.hottest.sort_by_key(|it| Reverse(it.frequency));
         let mut seen = BTreeSet::new();
         self.hottest
-            .retain(|it| seen.len() < PLACES && seen.insert(it.key.clone()));
+            .retain(|it| seen.len() < PLACES && seen.insert((it.database, it.key.clone())));
     }
 }
 
@@ -160,7 +163,7 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     let searches = stream::iter(&view.nodes).map(async |node| {
         (
             node,
-            search(ring, node, keys_max, is_measured(node), &bar).await,
+            search(ring, view, node, keys_max, is_measured(node), &bar).await,
         )
     });
     let mut rankings = Rankings::default();
@@ -181,6 +184,7 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
 /// hot keys, because a read counts only at the replica that answers it.
 async fn search(
     ring: &Ring,
+    view: &View,
     node: &Node,
     keys_max: u64,
     is_measured: bool,
@@ -190,15 +194,29 @@ async fn search(
     let mut store = StoreSession::open(ring.api(), &node.name)?;
     let mut found = Rankings::default();
     found.absorb(Rankings {
-        slowest: store.eval(include_str!("top_commands.lua"), "").await?,
+        slowest: store
+            .eval(include_str!("top_commands.lua"), Database::ZERO, "")
+            .await?,
         ..Rankings::default()
     });
     for command in &mut found.slowest {
         command.node.clone_from(&node.name);
     }
-    let mut cursor = "0".to_owned();
-    while found.examined_keys < keys_max {
-        let page: KeyPage = store.eval(include_str!("top_keys.lua"), &cursor).await?;
+    // The databases take turns, so that a large database does not use up the limit.
+    let holds = |it: Database| {
+        view.databases_token == Some(node.token) && view.databases.contains_key(&it.number())
+    };
+    let databases = Database::all().filter(|it| it.is_zero() || holds(*it));
+    let mut scans: VecDeque<_> = databases.map(|it| (it, "0".to_owned())).collect();
+    while found.examined_keys < keys_max
+        && let Some((database, cursor)) = scans.pop_front()
+    {
+        let mut page: KeyPage = store
+            .eval(include_str!("top_keys.lua"), database, &cursor)
+            .await?;
+        for key in &mut page.keys {
+            key.database = database.number();
+        }
         if is_measured {
             bar.inc(page.keys.len() as u64);
         } else if page.keys.iter().any(|it| it.frequency.is_none()) {
@@ -215,9 +233,8 @@ async fn search(
                 .collect(),
             largest: page.keys,
         });
-        cursor = page.cursor;
-        if cursor == "0" {
-            break;
+        if page.cursor != "0" {
+            scans.push_back((database, page.cursor));
         }
     }
     if !is_measured {
@@ -270,16 +287,24 @@ fn draw(top: &Top) -> String {
         ),
         table(["TOOK", "WHEN", "NODE", "SLOWEST COMMANDS"], slowest),
         table(
-            ["MEMORY", "LARGEST KEYS"],
-            largest
-                .iter()
-                .map(|it| [text::bytes(Some(it.bytes)), it.key.clone()]),
+            ["MEMORY", "DB", "LARGEST KEYS"],
+            largest.iter().map(|it| {
+                [
+                    text::bytes(Some(it.bytes)),
+                    it.database.to_string(),
+                    it.key.clone(),
+                ]
+            }),
         ),
         table(
-            ["FREQUENCY", "HOTTEST KEYS"],
-            hottest
-                .iter()
-                .map(|it| [or_gap(it.frequency), it.key.clone()]),
+            ["FREQUENCY", "DB", "HOTTEST KEYS"],
+            hottest.iter().map(|it| {
+                [
+                    or_gap(it.frequency),
+                    it.database.to_string(),
+                    it.key.clone(),
+                ]
+            }),
         ),
     ];
     parts.retain(|table| table.lines().count() > 1);
@@ -297,11 +322,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_ranks_once_with_the_count_of_its_busiest_replica() {
+    fn a_key_of_a_database_ranks_once_with_the_count_of_its_busiest_replica() {
         let mut rankings = Rankings::default();
-        for replica in [[("a", 6), ("b", 5)], [("a", 5), ("b", 14)]] {
-            let hottest = replica.map(|(key, frequency)| KeyFacts {
-                key: key.to_owned(),
+        for replica in [[(0, 6), (3, 5)], [(0, 5), (3, 14)]] {
+            let hottest = replica.map(|(database, frequency)| KeyFacts {
+                database,
+                key: "a".to_owned(),
                 bytes: 1,
                 frequency: Some(frequency),
             });
@@ -310,8 +336,11 @@ mod tests {
                 ..Rankings::default()
             });
         }
-        let found = rankings.hottest.iter().map(|it| (&*it.key, it.frequency));
-        assert_eq!(found.collect::<Vec<_>>(), [("b", Some(14)), ("a", Some(6))]);
+        let found = rankings
+            .hottest
+            .iter()
+            .map(|it| (it.database, it.frequency));
+        assert_eq!(found.collect::<Vec<_>>(), [(3, Some(14)), (0, Some(6))]);
     }
 
     #[test]

@@ -1,4 +1,7 @@
 -- Measures one page of keys from the cursor ARGV[1]. A small page keeps the store free for clients.
+if ARGV[2] ~= '0' then
+  redis.call('SELECT', ARGV[2])
+end
 local page = redis.call('SCAN', ARGV[1], 'COUNT', 500)
 -- Only an LFU policy counts uses. A refused call would add to the store's count of errors.
 local counts_uses = string.find(redis.call('INFO', 'memory'), 'maxmemory_policy:%a+%-lfu')

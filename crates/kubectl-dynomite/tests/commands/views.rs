@@ -494,3 +494,27 @@ fn cli_explains_where_a_command_goes() {
         server.expect(words, code, "put -- before a Redis command");
     }
 }
+
+#[test]
+fn other_databases_are_found_on_the_nodes_that_hold_them() {
+    let server = Server::healthy();
+    for words in ["key a --database 3", "cli --database 3"] {
+        server.expect(words, 1, "has only database 0");
+    }
+    server.expect("key a --database 16", 2, "from 0 to 15");
+    for node in nodes(&mut server.get(RING)) {
+        let page = "dynomite_node_databases_token 3530913378\ndynomite_store_keys 9\n\
+                    dynomite_store_database_keys{database=\"0\"} 5\n\
+                    dynomite_store_database_keys{database=\"3\"} 4\n";
+        server.put(&metrics_path(node["name"].as_str().unwrap()), &json!(page));
+    }
+    server.expect("status", 0, "18 keys (4 in database 3)");
+    let ranges = json!([{"end": 7, "token": 1_383_429_731}]);
+    server.put(RING, &json!({"status": {"ranges": ranges}}));
+    server.expect("status", 0, "13 keys (4 in database 3)");
+    let text = server.expect("key a --database 3", 3, "belongs to database 3");
+    assert!(
+        text.contains("dc1-a-1") && !text.contains("dc1-a-0"),
+        "{text}"
+    );
+}

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
 
 use super::sensor::{Sensed, Sensor};
 use crate::interface::Attempt;
@@ -20,7 +21,9 @@ type LineMember = (Asker, u64);
 /// Clients of one kind compete for the content of a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LineId {
+    /// It comes first, because a store reports a changed key without its database.
     pub(super) key: Bytes,
+    pub(super) database: Database,
     pub(super) kind: Bytes,
 }
 
@@ -64,9 +67,13 @@ impl WaitingLines {
         self.leave(client);
         // Copies, because a slice would keep the whole receive buffer alive.
         let kind = Bytes::copy_from_slice(kind);
-        let line = |key: &Bytes| LineId {
-            key: Bytes::copy_from_slice(key),
-            kind: kind.clone(),
+        let line = |qualified: &Bytes| {
+            let (database, key) = Database::split(qualified);
+            LineId {
+                key: Bytes::copy_from_slice(key),
+                database,
+                kind: kind.clone(),
+            }
         };
         let lines: Vec<LineId> = keys.iter().map(line).collect();
         if self.bytes + bytes_of(&lines) > MAX_LINES_BYTES {
@@ -121,6 +128,7 @@ impl WaitingLines {
     pub(super) fn review_key(&mut self, key: &Bytes) {
         let first = LineId {
             key: key.clone(),
+            database: Database::ZERO,
             kind: Bytes::new(),
         };
         let ids = self.by_id.range(first..).map(|(id, _)| id.clone());
@@ -193,6 +201,7 @@ mod tests {
         let mut lines = WaitingLines::new(Endpoint::Unix("/store".to_owned()), true);
         let peer = Some(SessionId::from(KeyData::from_ffi(1)));
         let id = LineId {
+            database: Database::ZERO,
             key: "k".into(),
             kind: "l".into(),
         };

@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::resp::Request;
-use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use self::attempt::{AttemptOutcome, BlockingCommand};
@@ -40,6 +40,8 @@ use crate::interface::{Attempt, LinkId, SessionId};
 use crate::job::JobOrAnswer;
 use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES, SILENT_COORDINATOR};
 use crate::link::{Asker, Links, Notice};
+use crate::ring::Place;
+use crate::route::Router;
 use crate::session::Parked;
 use crate::store::{ChangedKeys, SideEvent};
 use crate::{command, error_text};
@@ -66,7 +68,8 @@ struct Blocked {
     /// As the client sent it.
     request: (&'static Command, Request),
     wanted: BlockingCommand,
-    token: Token,
+    database: Database,
+    place: Place,
     _charge: Charge,
     deadline: Duration,
     at_deadline: Bytes,
@@ -80,7 +83,8 @@ struct Blocked {
 
 impl Blocked {
     fn is_in(&self, range: &Range) -> bool {
-        command::key_args(self.request.0, &self.request.1).any(|key| range.contains(key))
+        self.database.is_zero()
+            && command::key_args(self.request.0, &self.request.1).any(|key| range.contains(key))
     }
 
     fn key_places(&self) -> SmallVec<[usize; 4]> {
@@ -154,7 +158,8 @@ impl Blocking {
         let blocked = Blocked {
             session: id,
             sequence: cx.sessions.newest(id),
-            token: cx.settings.placement.token(&wanted.keys[0]),
+            database: cx.database,
+            place: router.place_of(&wanted.keys[0])?,
             request: (command, request.copy_from(0)),
             wanted,
             _charge: charge,
@@ -261,18 +266,22 @@ impl Blocking {
         (blocked.step, blocked.is_woken) = (AttemptState::Trying, false);
         let (id, sequence) = (blocked.session, blocked.sequence);
         let (command, payload) = (blocked.wanted.command, blocked.wanted.payload());
-        let segment = cx.ring.topology().segment_of(blocked.token);
+        let router = Router {
+            database: blocked.database,
+            ..cx.router()
+        };
         // A move may have separated the keys.
-        let router = cx.router();
-        if router.common_segment(&blocked.request.1, &blocked.key_places()) == Ok(None) {
-            let answer = router.cross_slot("this command");
-            return self.unblock(cx, ticket, answer);
+        let segment = router.common_segment(&blocked.request.1, &blocked.key_places());
+        let planned = segment.and_then(|segment| {
+            let segment = segment.ok_or_else(|| router.cross_slot("this command"))?;
+            router.check_decider(command.name, segment)?;
+            let plan = router.plan_decided(id, command, payload, segment, Merge::Attempt(ticket));
+            Ok(plan.in_database(router.database))
+        });
+        match planned {
+            Ok(plan) => cx.start(id, sequence, plan),
+            Err(answer) => self.unblock(cx, ticket, answer),
         }
-        if let Err(answer) = router.check_decider(command.name, segment) {
-            return self.unblock(cx, ticket, answer);
-        }
-        let plan = router.plan_decided(id, command, payload, segment, Merge::Attempt(ticket));
-        cx.start(id, sequence, plan);
     }
 
     pub(super) fn unblock(&mut self, cx: &mut Context<'_>, ticket: u64, answer: Bytes) {
@@ -289,13 +298,18 @@ impl Blocking {
     }
 
     fn stand_in_line(&mut self, cx: &mut Context<'_>, ticket: u64) {
-        let token = self.by_ticket.get(&ticket).map(|it| it.token);
-        let keeper = token.and_then(|token| keeper_of(cx, cx.ring.topology().segment_of(token)));
+        let place = self.by_ticket.get(&ticket).map(|it| it.place);
+        let keeper = place.and_then(|place| keeper_of(cx, cx.ring.segment_at(place).ok()?));
         let blocked = self.by_ticket.get_mut(&ticket);
         let Some(blocked) = blocked.filter(|blocked| blocked.keeper != keeper) else {
             return;
         };
-        let (kind, keys) = (blocked.wanted.kind.clone(), blocked.wanted.keys.clone());
+        let keys = blocked
+            .wanted
+            .keys
+            .iter()
+            .map(|key| blocked.database.qualify(key));
+        let (kind, keys) = (blocked.wanted.kind.clone(), keys.collect());
         if let Some((former, _)) = std::mem::replace(&mut blocked.keeper, keeper) {
             self.notify(cx, former, Notice::Leave(ticket));
         }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 
 use super::attempt::{LIST, SORTED_SET};
@@ -38,6 +39,7 @@ enum Asked {
 pub(super) struct Sensor {
     pub(super) store: SideConnection,
     asked: VecDeque<Asked>,
+    database: Database,
     has_tracking: bool,
 }
 
@@ -46,6 +48,7 @@ impl Sensor {
         Self {
             store: SideConnection::new(LinkId::SENSOR, endpoint),
             asked: VecDeque::new(),
+            database: Database::ZERO,
             has_tracking,
         }
     }
@@ -53,6 +56,7 @@ impl Sensor {
     pub(super) fn open(&mut self) {
         self.store.open();
         self.asked.clear();
+        self.database = Database::ZERO;
         if !self.has_tracking {
             return;
         }
@@ -76,6 +80,12 @@ impl Sensor {
             SORTED_SET => b"ZCARD",
             _ => b"EXISTS",
         };
+        if std::mem::replace(&mut self.database, line.database) != line.database {
+            self.send(
+                &["SELECT", &line.database.in_store().to_string()],
+                Asked::Success,
+            );
+        }
         self.send(&[command, &line.key.clone()], Asked::Line(line));
     }
 
@@ -128,6 +138,7 @@ mod tests {
     fn answers_and_changes_are_read_byte_by_byte() {
         let mut sensor = Sensor::new(Endpoint::Unix("/store".to_owned()), true);
         let line = LineId {
+            database: Database::ZERO,
             key: "k\n".into(),
             kind: LIST.into(),
         };

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::write;
 
+use super::events::{self, EventChannel};
 use super::{Topics, envelope, push_head};
 use crate::feature::context::Context;
 use crate::interface::{Attempt, SessionId};
@@ -102,34 +103,45 @@ impl Topics {
                 channel,
                 payload,
             } = publication;
-            let is_event =
-                channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
-            // With a home, the other databases hold the ledger and the drafts of local writes.
-            if is_event && has_home && !channel[b"__keyspace@".len()..].starts_with(b"0__") {
-                continue;
-            }
-            // The copy of a move and the deletions of a sweep are no news for clients.
-            let key = channel.strip_prefix(b"__keyspace@0__:").unwrap_or(payload);
-            if is_event && owned.as_ref().is_some_and(|it| !it.contains(key)) {
+            let event = EventChannel::parse(channel);
+            let is_hidden = event.is_some_and(|event| {
+                // The copy of a move and the deletions of a sweep are no news for clients.
+                let is_foreign = || {
+                    owned
+                        .as_ref()
+                        .is_some_and(|it| !it.contains(event.key(payload)))
+                };
+                event
+                    .database()
+                    .is_none_or(|it| it.is_zero() && is_foreign())
+            });
+            if is_hidden {
                 continue;
             }
             let is_marker = channel.starts_with(b"dynomite:") && payload == "x";
-            let racks = match (has_home, is_event) {
+            let racks = match (has_home, event.is_some()) {
                 (false, _) | (true, true) if leads => Racks::All,
                 (true, true) => continue,
                 _ if served.is_empty() => continue,
                 _ => Racks::Only(&served),
             };
+            let renumbered = event.and_then(EventChannel::renumbered);
             if channel == envelope::CHANNEL {
                 if topic.kind == TopicKind::Channel
                     && let Some((topic, payload)) = envelope::open(&cx.settings.datacenter, payload)
                 {
                     self.publish(cx, topic, &payload, racks);
                 }
+            } else if let Some(channel) = &renumbered {
+                // Any other topic has matched the store's number.
+                if topic.name == events::RENUMBERED {
+                    self.publish(cx, Topic::new(TopicKind::Channel, channel), payload, racks);
+                }
             } else if !is_marker {
                 self.spread(cx, publication, racks);
             }
-            if is_event && topic.name == envelope::EVENTS {
+            if event.is_some() && events::OF_CLIENTS.contains(&&topic.name[..]) {
+                let channel = renumbered.as_ref().unwrap_or(channel);
                 envelope::send(cx, &Topic::new(TopicKind::Channel, channel), payload);
             }
         }

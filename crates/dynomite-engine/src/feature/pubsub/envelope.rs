@@ -16,9 +16,6 @@ use crate::store::commands;
 
 pub(super) const CHANNEL: &[u8] = b"dynomite:envelopes";
 
-/// All keyspace events. A following store cannot give them itself: to it, an expiry is a `DEL`.
-pub(super) const EVENTS: &[u8] = b"__key?????@0__:*";
-
 static PUBLISH: Command = row("publish", 3, Access::Write, Class::Store);
 
 /// Writes a message into the log. No client waits for that, so local messages work without the home.

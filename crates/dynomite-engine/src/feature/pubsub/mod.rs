@@ -15,12 +15,14 @@
 //! | `commands` | the commands of clients |
 //! | `delivery` | the way of a message, and subscribers that do not read |
 //! | `envelope` | messages for other datacenters |
+//! | `events` | the databases of keyspace events |
 //! | `listener` | messages from the own store |
 //! | `monitor` | `MONITOR`, a subscription to the commands of all clients |
 
 mod commands;
 mod delivery;
 mod envelope;
+mod events;
 mod listener;
 mod monitor;
 
@@ -73,6 +75,8 @@ pub(crate) struct Topics {
     listener: Listener,
     /// Whether [`Topic::MONITOR`] has an audience. Each request asks, so it must not cost a search.
     is_monitored: bool,
+    /// How many topics need [`events::RENUMBERED`].
+    renumbered_needs: usize,
 }
 
 impl Topics {
@@ -85,6 +89,7 @@ impl Topics {
             last_sync: 0,
             listener: Listener::new(store),
             is_monitored: false,
+            renumbered_needs: 0,
         }
     }
 
@@ -104,9 +109,20 @@ impl Topics {
         if topic.kind == TopicKind::Monitor {
             self.is_monitored = has_members;
         }
+        if was_known != has_members && events::needs_renumbered(&topic) {
+            self.count_renumbered(has_members);
+        }
         if has_members {
             self.audiences.insert(topic, audience);
         }
+    }
+
+    fn count_renumbered(&mut self, is_added: bool) {
+        let before = self.renumbered_needs;
+        let count = if is_added { before + 1 } else { before - 1 };
+        self.renumbered_needs = count;
+        let topic = Topic::new(TopicKind::Pattern, events::RENUMBERED);
+        self.change(&topic, |it| it.has_engine = count > 0);
     }
 
     fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = (&Topic, &Audience)> {
@@ -178,7 +194,9 @@ impl Topics {
         if cx.replication.order().has_home() {
             for (kind, name) in [
                 (TopicKind::Channel, envelope::CHANNEL),
-                (TopicKind::Pattern, envelope::EVENTS),
+                // A following store cannot give the events itself: to it, an expiry is a `DEL`.
+                (TopicKind::Pattern, events::OF_CLIENTS[0]),
+                (TopicKind::Pattern, events::OF_CLIENTS[1]),
             ] {
                 self.change(&Topic::new(kind, name), |it| it.has_engine = true);
             }

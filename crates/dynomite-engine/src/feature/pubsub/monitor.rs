@@ -59,11 +59,12 @@ impl Topics {
         // Like a mistyped `AUTH`, these may have a password anywhere, as `MIGRATE` and `CONFIG SET` do.
         let is_hidden =
             matches!(command.class, Class::Refused(_)) || is_administration(command, request);
-        if is_hidden || cx.users.check(id, command, request).is_some() {
+        let database = cx.sessions.database(id);
+        if is_hidden || cx.users.check(id, database, command, request).is_some() {
             return;
         }
         let (seconds, millis) = (cx.now.unix_millis / 1000, cx.now.unix_millis % 1000);
-        let mut line = format!("{seconds}.{millis:03}000 [0 {}]", client.address());
+        let mut line = format!("{seconds}.{millis:03}000 [{database} {}]", client.address());
         // Writing to memory does not fail.
         let _ = write_arguments(&mut line, command, request);
         let publication = Publication {

@@ -9,12 +9,13 @@ mod cache;
 mod functions;
 
 use bytes::Bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, write};
 
 use super::context::Context;
 use crate::command::{Command, Keys};
 use crate::error_text::wrong_arity;
-use crate::guard::{KeyScope, guarded, may_reach_set_repl};
+use crate::guard::{DatabaseScope, KeyScope, guarded, may_call_for_databases, may_reach_set_repl};
 use crate::interface::SessionId;
 use crate::job::JobOrAnswer;
 use crate::route::Reach;
@@ -41,8 +42,9 @@ impl Scripts {
                 .ok_or_else(|| script_spans_nodes(cx))?
         } else {
             let name = format!("{} with 0 keys", command.name);
-            cx.router().check_decider(&name, cx.ring.own_segment())?;
-            cx.ring.own_segment()
+            let segment = cx.router().keyless_segment();
+            cx.router().check_decider(&name, segment)?;
+            segment
         };
         if command.needs_decider {
             cx.router().check_decider(command.name, segment)?;
@@ -88,11 +90,21 @@ impl Scripts {
             None
         };
         let request = spelled_out.as_ref().unwrap_or(request);
-        let sandboxed = cx.users.sandboxed(cx.settings, cx.catalog, id, request)?;
+        let is_indirect = may_reach_set_repl(request.arg(1));
+        let scope = match script_scope(cx) {
+            KeyScope::Databases(_) if !is_indirect && !may_call_for_databases(request.arg(1)) => {
+                KeyScope::All
+            }
+            scope => scope,
+        };
+        let start = (cx.database, matches!(scope, KeyScope::Databases(_)));
+        let sandboxed = cx
+            .users
+            .sandboxed(cx.settings, cx.catalog, id, start, request)?;
         // A user's sandbox hides `set_repl` already.
-        let hides_set_repl = sandboxed.is_none() && may_reach_set_repl(request.arg(1));
+        let hides_set_repl = sandboxed.is_none() && is_indirect;
         let request = sandboxed.as_ref().unwrap_or(request);
-        Ok(guarded(request, key_scope(cx), hides_set_repl)
+        Ok(guarded(request, scope, hides_set_repl)
             .or(sandboxed)
             .or(spelled_out))
     }
@@ -125,9 +137,26 @@ pub(super) fn note_refused_debugger(cx: &mut Context<'_>, id: SessionId, request
     }
 }
 
+fn script_scope(cx: &Context<'_>) -> KeyScope {
+    if cx.database.is_zero() {
+        return key_scope(cx);
+    }
+    let (router, reaches_zero) = (cx.router(), !cx.ring.is_spread());
+    KeyScope::Databases(DatabaseScope::Limited {
+        start: cx.database,
+        reaches_zero,
+        may_flush: Database::all().filter(|it| router.may_flush(*it)).collect(),
+        may_flush_all: reaches_zero && cx.settings.allow_flush,
+    })
+}
+
+/// The scope of code that may begin in database 0, as every function may. With one node in each rack,
+/// such code can flush whatever the settings say, as in earlier releases.
 fn key_scope(cx: &Context<'_>) -> KeyScope {
     if cx.ring.is_spread() {
         KeyScope::Declared(cx.settings.placement.hash_tag)
+    } else if cx.ring.first_group().is_some() {
+        KeyScope::Databases(DatabaseScope::All)
     } else {
         KeyScope::All
     }

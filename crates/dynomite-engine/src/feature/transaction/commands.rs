@@ -3,7 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
 
-use crate::answer::{AnswerSource, ExecLayout, Shape, as_primary, resp3, with_counts};
+use crate::answer::{
+    AnswerSource, ExecLayout, Shape, as_primary, resp3, with_clients_databases, with_counts,
+};
 use crate::command::{Access, Class, Command};
 use crate::error_text;
 use crate::feature::context::Context;
@@ -47,8 +49,10 @@ pub(super) fn prepare(
                 scripts.script_to_send(cx, id, command, request)?,
             ));
         }
-        Class::Own if command.name == "select" && request.arg(1) != b"0" => {
-            return Err(write::error_reply(error_text::ONE_DATABASE));
+        Class::Own
+            if command.name == "select" && cx.router().database_at(request, 1)? != cx.database =>
+        {
+            return Err(not_in_transaction(command));
         }
         _ if changes_answers(command, request) => {
             return Err(not_in_transaction(command));
@@ -74,7 +78,11 @@ pub(super) fn prepare(
             return Ok((AnswerSource::Store, Some(libraries_to_send(cx, request)?)));
         }
         Class::Function if !cx.ring.is_spread() => AnswerSource::Libraries,
-        Class::WholeRing(_) if !cx.ring.is_spread() => AnswerSource::Store,
+        Class::WholeRing(_) if !cx.router().is_spread() => AnswerSource::Store,
+        Class::Flush if command.name == "flushdb" && !cx.database.is_zero() => {
+            cx.router().check_flush(command)?;
+            AnswerSource::Store
+        }
         Class::Flush => {
             cx.router().check_flush(command)?;
             if cx.ring.is_spread() {
@@ -88,13 +96,14 @@ pub(super) fn prepare(
         }
     };
     cx.router().check_sort_patterns(command, request)?;
-    Ok((source, None))
+    Ok((source, cx.router().with_store_target(command, request)?))
 }
 
 /// The answer to `EXEC`. `execute` gets the commands that no store gets, if the store has succeeded.
 pub(crate) fn exec_answer(
     layout: ExecLayout,
     answer: &Bytes,
+    has_databases: bool,
     mut execute: impl FnMut(&'static Command, &Request) -> RequestPlan,
 ) -> Bytes {
     let in_protocol = |answer: &Bytes, shape| {
@@ -115,7 +124,7 @@ pub(crate) fn exec_answer(
         let element = match source {
             AnswerSource::Store => next(),
             AnswerSource::Libraries => without_guards(&next()),
-            AnswerSource::Info => as_primary(&next()),
+            AnswerSource::Info => with_clients_databases(as_primary(&next()), has_databases),
             AnswerSource::InfoWithoutCounts => with_counts(&as_primary(&next()), None),
             AnswerSource::Engine(..) if out.len() > MAX_OUTPUT_BYTES => {
                 write::error_reply(TOO_LARGE)

@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
-use dynomite_protocol::token::Token;
 
 use self::commands::prepare;
 use self::watch::Watches;
@@ -28,12 +27,13 @@ use super::context::Context;
 use super::script::Scripts;
 use super::tracking::{Tracker, read_keys};
 use crate::answer::{AnswerSource, ExecLayout, Merge, resp3};
-use crate::budget::{Budget, Charge};
+use crate::budget::Charge;
 use crate::command::{Access, Class, Command};
 use crate::interface::Range;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
 use crate::limits::BOOKKEEPING_BYTES;
+use crate::ring::Place;
 use crate::session::{Mode, Parked};
 use crate::store::{Block, READS, Verb, WRITES};
 use crate::{command, error_text};
@@ -45,27 +45,30 @@ pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of pre
 const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
 
+const TWO_DATABASES: &str = "CROSSSLOT Dynomite: Keys of this transaction are on several nodes; keep \
+    it and its WATCH wholly inside database 0, or wholly outside";
+
 /// The commands since a client's `MULTI`.
 #[derive(Debug)]
 struct Queued {
     /// The requests for the store, one after the other.
     requests: BytesMut,
     layout: ExecLayout,
-    tokens: Vec<Token>,
+    places: Vec<Place>,
     read_keys: Vec<Bytes>,
     writes: bool,
     charge: Charge,
 }
 
 impl Queued {
-    fn new(budget: &Budget) -> Self {
+    fn new(cx: &Context<'_>) -> Self {
         Self {
             requests: BytesMut::new(),
             layout: ExecLayout::default(),
-            tokens: Vec::new(),
+            places: Vec::from_iter((!cx.database.is_zero()).then_some(Place::FirstGroup)),
             read_keys: Vec::new(),
             writes: false,
-            charge: budget.charge(0),
+            charge: cx.sessions.kept().charge(0),
         }
     }
 }
@@ -88,12 +91,15 @@ impl Transactions {
     ) -> RequestPlan {
         match command.name {
             "multi" => {
-                if let Err(answer) = cx.router().check_decider("multi", cx.ring.own_segment()) {
+                if let Err(answer) = cx
+                    .router()
+                    .check_decider("multi", cx.router().keyless_segment())
+                {
                     cx.sessions.set_mode(id, Mode::RefusedTransaction, true);
                     return RequestPlan::Answer(answer);
                 }
                 cx.sessions.set_mode(id, Mode::Transaction, true);
-                self.queues.insert(id, Queued::new(cx.sessions.kept()));
+                self.queues.insert(id, Queued::new(cx));
                 status("OK")
             }
             "watch" => self
@@ -171,18 +177,21 @@ impl Transactions {
         self.watches.end(cx, id);
     }
 
-    /// The tokens of a client's queued and watched keys.
-    fn tokens(&self, id: SessionId) -> impl Iterator<Item = Token> {
-        let queued = self.queues.get(&id).into_iter().flat_map(|it| &it.tokens);
-        queued.copied().chain(self.watches.token_of(id))
+    /// The places of a client's queued and watched keys.
+    fn places(&self, id: SessionId) -> impl Iterator<Item = Place> {
+        let queued = self.queues.get(&id).into_iter().flat_map(|it| &it.places);
+        queued.copied().chain(self.watches.place_of(id))
     }
 
     pub(super) fn touches(&self, id: SessionId, range: &Range) -> bool {
-        self.watches.has_several_tokens(id) || self.tokens(id).any(|it| range.contains_token(it))
+        self.watches.has_several_places(id)
+            || self
+                .places(id)
+                .any(|it| matches!(it, Place::Token(token) if range.contains_token(token)))
     }
 
-    pub(super) fn has_several_tokens(&self, id: SessionId) -> bool {
-        self.watches.has_several_tokens(id) || self.tokens(id).min() != self.tokens(id).max()
+    pub(super) fn has_several_places(&self, id: SessionId) -> bool {
+        self.watches.has_several_places(id) || self.places(id).min() != self.places(id).max()
     }
 
     pub(super) fn lose_watches(&mut self) {
@@ -225,13 +234,18 @@ impl Transactions {
             }
             (keys, _) => keys.unwrap_or_default(),
         };
-        let tokens = tokens_of(cx, request, &keys)?;
+        let mut places = places_of(cx, request, &keys)?;
+        // The ring may grow before the `EXEC`.
+        if cx.router().crosses_zero(command, request) {
+            let in_zero = |at: &usize| Place::Token(cx.settings.placement.token(request.arg(*at)));
+            places.extend(keys.iter().map(in_zero).chain([Place::FirstGroup]));
+        }
         let raw = changed.as_ref().unwrap_or(request).raw();
         let Some(queued) = self.queues.get_mut(&id) else {
             return Ok(());
         };
-        let known = queued.tokens.first().copied().or(self.watches.token_of(id));
-        segment_of_all(cx, tokens.iter().copied().chain(known))?;
+        let known = queued.places.first().copied().or(self.watches.place_of(id));
+        segment_of_all(cx, places.iter().copied().chain(known))?;
         let limit = cx.settings.max_request_bytes;
         if queued.requests.len() + raw.len() > limit {
             return Err(write::error_reply(&format!(
@@ -250,7 +264,7 @@ impl Transactions {
             .layout
             .answers
             .push((source, resp3::shape_of(request)));
-        queued.tokens.extend(tokens);
+        queued.places.extend(places);
         if cx.sessions.is_in(id, Mode::Tracking) {
             queued.read_keys.extend(read_keys(command, request));
         }
@@ -267,8 +281,8 @@ impl Transactions {
             return Err(write::error_reply(WATCH_REFUSED));
         }
         // The ring may have changed since the commands were queued.
-        let watched = self.watches.token_of(id);
-        let segment = segment_of_all(cx, queued.tokens.iter().copied().chain(watched))?;
+        let watched = self.watches.place_of(id);
+        let segment = segment_of_all(cx, queued.places.iter().copied().chain(watched))?;
         cx.router().check_decider("exec", segment)?;
         let (watch, count) = self.watches.use_up(cx, id);
         tracker.track_keys(cx, id, queued.read_keys);
@@ -298,22 +312,25 @@ fn error(text: &str) -> RequestPlan {
     RequestPlan::Answer(write::error_reply(text))
 }
 
-/// The segment of all these tokens; the own segment if there are no tokens.
+/// The segment of all these places; the own segment if there are no places.
 fn segment_of_all(
     cx: &Context<'_>,
-    mut tokens: impl Iterator<Item = Token>,
+    mut places: impl Iterator<Item = Place>,
 ) -> Result<usize, Bytes> {
-    let Some(first) = tokens.next() else {
+    let Some(first) = places.next() else {
         return Ok(cx.ring.own_segment());
     };
-    let segment = cx.ring.topology().segment_of(first);
-    if tokens.all(|token| cx.ring.topology().segment_of(token) == segment) {
-        return Ok(segment);
+    let segment = cx.ring.segment_at(first)?;
+    match places.find(|place| cx.ring.segment_at(*place) != Ok(segment)) {
+        None => Ok(segment),
+        Some(other) if [first, other].contains(&Place::FirstGroup) => {
+            Err(write::error_reply(TWO_DATABASES))
+        }
+        Some(_) => Err(cx.router().cross_slot("this transaction")),
     }
-    Err(cx.router().cross_slot("this transaction"))
 }
 
-fn tokens_of(cx: &Context<'_>, request: &Request, keys: &[usize]) -> Result<Vec<Token>, Bytes> {
-    let token = |at: &usize| cx.router().token_of_key(request.arg(*at));
-    keys.iter().map(token).collect()
+fn places_of(cx: &Context<'_>, request: &Request, keys: &[usize]) -> Result<Vec<Place>, Bytes> {
+    let place = |at: &usize| cx.router().place_of(request.arg(*at));
+    keys.iter().map(place).collect()
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
-use dynomite_protocol::token::Token;
 
-use super::{segment_of_all, tokens_of};
+use super::{places_of, segment_of_all};
 use crate::answer::Merge;
 use crate::command;
 use crate::command::Keys;
 use crate::feature::context::Context;
 use crate::interface::SessionId;
 use crate::job::JobOrAnswer;
+use crate::ring::Place;
 use crate::session::Mode;
 use crate::store::{Block, READS, Verb};
 
@@ -39,8 +39,8 @@ struct SentWatch {
     number: u64,
     /// The store compares this count with the commands that it has executed.
     count: u64,
-    token: Token,
-    /// Whether some keys have another token.
+    place: Place,
+    /// Whether some keys have another place.
     has_others: bool,
 }
 
@@ -51,14 +51,14 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    pub(super) fn token_of(&self, id: SessionId) -> Option<Token> {
+    pub(super) fn place_of(&self, id: SessionId) -> Option<Place> {
         match self.by_client.get(&id)? {
-            Watch::Sent(it) => Some(it.token),
+            Watch::Sent(it) => Some(it.place),
             Watch::Refused { .. } => None,
         }
     }
 
-    pub(super) fn has_several_tokens(&self, id: SessionId) -> bool {
+    pub(super) fn has_several_places(&self, id: SessionId) -> bool {
         matches!(self.by_client.get(&id), Some(Watch::Sent(it)) if it.has_others)
     }
 
@@ -92,10 +92,10 @@ impl Watches {
         request: &Request,
     ) -> JobOrAnswer {
         let keys = command::keys_of(Keys::All, request).unwrap_or_default();
-        let tokens = tokens_of(cx, request, &keys)?;
+        let places = places_of(cx, request, &keys)?;
         let is_answered = cx.sessions.in_flight(id) == 1;
-        let (number, count, token) = match self.by_client.get(&id).copied() {
-            Some(Watch::Sent(it)) => (it.number, it.count + 1, it.token),
+        let (number, count, place) = match self.by_client.get(&id).copied() {
+            Some(Watch::Sent(it)) => (it.number, it.count + 1, it.place),
             Some(refused) if !(refused.is_replaceable() && is_answered) => {
                 return Err(write::error_reply(
                     "ERR Dynomite: the WATCH before this one was refused: send UNWATCH first",
@@ -103,16 +103,16 @@ impl Watches {
             }
             _ => {
                 self.last_number += 1;
-                (self.last_number, 1, tokens[0])
+                (self.last_number, 1, places[0])
             }
         };
-        let has_others = self.has_several_tokens(id) || tokens.iter().any(|it| *it != token);
-        let segment = segment_of_all(cx, tokens.into_iter().chain([token]))?;
+        let has_others = self.has_several_places(id) || places.iter().any(|it| *it != place);
+        let segment = segment_of_all(cx, places.into_iter().chain([place]))?;
         cx.router().check_decider("watch", segment)?;
         let sent = SentWatch {
             number,
             count,
-            token,
+            place,
             has_others,
         };
         self.set(cx, id, Watch::Sent(sent));
@@ -130,7 +130,7 @@ impl Watches {
     /// Frees a watch at its store. No client waits for that: the name is never used again.
     pub(super) fn end(&mut self, cx: &mut Context<'_>, id: SessionId) {
         let watch = self.take(cx, id);
-        let Some(Watch::Sent(SentWatch { number, token, .. })) = watch else {
+        let Some(Watch::Sent(SentWatch { number, place, .. })) = watch else {
             return;
         };
         let block = Block {
@@ -139,12 +139,14 @@ impl Watches {
             count: 0,
             requests: Bytes::new(),
         };
-        let segment = cx.ring.topology().segment_of(token);
+        let Ok(segment) = cx.ring.segment_at(place) else {
+            return;
+        };
         let plan = cx
             .router()
             .plan_decided(id, &READS, block.write(), segment, Merge::Only);
         // In the client's lane it cannot overtake its `WATCH`. No slot has this sequence number.
-        cx.start(id, u64::MAX, plan);
+        cx.start(id, u64::MAX, plan.in_database(cx.database));
     }
 
     pub(super) fn refuse(&mut self, cx: &mut Context<'_>, id: SessionId) {

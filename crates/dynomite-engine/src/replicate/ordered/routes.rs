@@ -12,7 +12,7 @@ use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::token::Token;
 
 use super::Replica;
-use crate::command::Access;
+use crate::command::{Access, split_database};
 use crate::error_text;
 use crate::interface::LinkId;
 use crate::job::Job;
@@ -133,7 +133,7 @@ impl Routes {
             write: found.question.access == Access::Write,
             local: handling.is_local,
             // A watch has a state at its store.
-            repeatable: handling.is_repeatable && !is_block(&found.payload),
+            repeatable: handling.is_repeatable && !is_block(split_database(&found.payload).1),
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {

@@ -94,7 +94,7 @@ mod tests {
             ("SORT a STORE b", "b"),
             ("XGROUP SETID a g 0", "a"),
             ("XDELEX a IDS 1 1-1", "a"),
-            ("MOVE a 1", "a1"),
+            ("MOVE a 1", "a"),
             ("TS.MADD a 1 2 b 3 4", "a12b34"),
             ("PUBLISH a b", ""),
             ("MULTI", ""),

@@ -124,15 +124,20 @@ impl Transfer {
     pub(super) fn take_effects(&mut self, now: Now, effects: &Bytes) -> Result<(), Failure> {
         let mut in_other_database = false;
         for effect in store::commands(effects) {
-            if is_any(&effect, &["flushall", "flushdb", "swapdb"]) {
+            if effect.arg_is(0, "flushall")
+                || effect.arg_is(0, "flushdb") && !in_other_database
+                || effect.arg_is(0, "swapdb") && effect.args_from(1).any(|it| it == b"0")
+            {
                 return Err(interrupted("a client has flushed the ring"));
             } else if effect.arg_is(0, "select") {
                 in_other_database = effect.arg(1) != b"0";
             } else if effect.arg_is(0, "function") && self.libraries == Libraries::Sent {
                 self.libraries = Libraries::Changed;
             } else if in_other_database {
-                // An edit there must not be replayed, but `MOVE` and `COPY` reach database 0.
-                self.note_change(&effect, Change::Replacement)?;
+                // The other databases stay where they are, but `MOVE` and `COPY` reach database 0.
+                if is_any(&effect, &["move", "copy"]) {
+                    self.note_change(&effect, Change::Replacement)?;
+                }
             } else {
                 self.large.note_cut(&effect);
                 self.note_change(&effect, Change::of(&effect))?;

@@ -10,6 +10,19 @@ use super::{ChangedKeys, StoreLinks, WrittenKeys};
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
 
+/// What a leader knows of users' keys in the engine's databases.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::store) enum Strays {
+    #[default]
+    Unseen,
+    Possible,
+    Asked,
+    /// A long script holds the store. The store is asked again after the next tick.
+    Postponed,
+    Found,
+    Settled,
+}
+
 /// Takes effects out of a leading store, and brings them into a following one.
 ///
 /// Methods without a comment are those of [`dynomite_order::Store`]. An error says why the store is lost.
@@ -87,6 +100,12 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn take_changed_keys(&mut self) -> ChangedKeys {
         ChangedKeys::None
     }
+
+    fn strays(&self) -> Strays {
+        Strays::Settled
+    }
+    /// Makes the store count possible strays, or move the strays that it has found.
+    fn settle_strays(&mut self, _links: &mut StoreLinks) {}
 
     /// The store gets this write of a client next.
     fn note_write(&mut self, _payload: &[u8]) {}

@@ -5,9 +5,11 @@
 //! pieces become one entry of the log. So the client sees one command.
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::dialect::commands;
+use crate::command::{in_database, split_database};
 
 /// Entries of one stream in a piece.
 const PIECE: usize = 4096;
@@ -18,6 +20,7 @@ const HEAD: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct BacklogRead {
+    database: Database,
     request: Request,
     streams_at: usize,
     /// How many more entries of each stream the client wants.
@@ -29,6 +32,7 @@ pub(super) struct BacklogRead {
 impl BacklogRead {
     /// `None` for every request that the store gets as it is.
     pub(super) fn of(payload: &[u8]) -> Option<Self> {
+        let (database, payload) = split_database(payload);
         let name = payload.splitn(3, |byte| *byte == b'\n').nth(2)?.get(..11)?;
         if !name.eq_ignore_ascii_case(b"xreadgroup\r") {
             return None;
@@ -47,6 +51,7 @@ impl BacklogRead {
             && request.arg_is(streams_at, "streams")
             && request.args_from(ids_at).all(|id| id == b">");
         reads_backlog.then_some(Self {
+            database,
             request,
             streams_at,
             wanted,
@@ -58,12 +63,12 @@ impl BacklogRead {
         !self.delivered.is_empty()
     }
 
-    pub(super) fn next_piece(&self) -> Request {
+    pub(super) fn next_piece(&self) -> Bytes {
         let count = self.wanted.min(PIECE).to_string();
         let mut words: Vec<&[u8]> = self.request.args_from(0).take(HEAD).collect();
         words.extend([b"COUNT", count.as_bytes()]);
         words.extend(self.request.args_from(self.streams_at));
-        Request::from_args(&words)
+        in_database(self.database, write::strings_reply(words))
     }
 
     /// Takes the answer to a piece, and returns the client's answer after the last piece. An error

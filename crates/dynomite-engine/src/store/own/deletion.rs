@@ -1,6 +1,6 @@
 //! A client's deletion must win against an earlier local write of another datacenter. But its effect looks like
 //! an expiry, and it has none if the key is missing. So in a ring with a home, its entry also names the keys
-//! in an `EXISTS`, which changes no store.
+//! in an `EXISTS`, which changes no store. Only database 0 has local writes, so only its deletions are traced.
 
 use bytes::Bytes;
 use dynomite_protocol::limits::Limits;

@@ -5,11 +5,14 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use dynomite_order::StoreEvent;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
+use dynomite_protocol::order::OrderWish;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::store::StoreKind;
 
 use super::replies::Expected;
 use crate::buffer::inbox;
+use crate::command::in_database;
 use crate::interface::{Attempt, LinkId, Output, StoreTraffic};
 use crate::store::fence::Fence;
 use crate::store::pipe::{Adapter, StorePipe};
@@ -30,8 +33,7 @@ pub(in crate::store) struct StoreLinks {
     endpoint: Endpoint,
     /// Where the store connects to this engine.
     feed_at: Option<(String, u16)>,
-    /// Whether the order must know if the store syncs.
-    must_sync: bool,
+    wish: OrderWish,
     commands: SideLink,
     /// All requests on `commands` go through it.
     pipe: StorePipe,
@@ -80,12 +82,21 @@ impl StoreLinks {
         self.feed_at.as_ref()
     }
 
-    pub(super) fn set_must_sync(&mut self, must_sync: bool) {
-        self.must_sync = must_sync;
+    pub(super) fn set_wish(&mut self, wish: OrderWish) {
+        self.wish = wish;
     }
 
+    pub(in crate::store) fn has_home(&self) -> bool {
+        self.wish.home.is_some()
+    }
+
+    pub(in crate::store) fn has_databases(&self) -> bool {
+        self.wish.first_group.is_some()
+    }
+
+    /// Whether the order must know if the store syncs.
     pub(in crate::store) fn must_sync(&self) -> bool {
-        self.must_sync
+        self.wish.is_durable
     }
 
     pub(in crate::store) fn set_adapter(&mut self, adapter: Option<Adapter>) {
@@ -134,7 +145,12 @@ impl StoreLinks {
 
     /// Sends a command whose reply goes to the backend.
     pub(in crate::store) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) {
-        self.send_as_it_is(Request::from_args(words).raw(), Expected::Backend);
+        self.ask_in(Database::ZERO, words);
+    }
+
+    pub(in crate::store) fn ask_in<A: AsRef<[u8]>>(&mut self, database: Database, words: &[A]) {
+        let command = in_database(database, Request::from_args(words).raw().clone());
+        self.send_as_it_is(&command, Expected::Backend);
     }
 
     /// Sends a command that may fail.

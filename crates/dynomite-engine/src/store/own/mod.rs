@@ -41,7 +41,7 @@ use crate::store::StoreProfile;
 use crate::store::fence::Fence;
 use crate::store::side_connection::SideEvent;
 
-pub(super) use self::backend::Backend;
+pub(super) use self::backend::{Backend, Strays};
 pub(crate) use self::changed_keys::ChangedKeys;
 pub(crate) use self::dialect::{commands, is_any};
 pub(super) use self::links::StoreLinks;
@@ -71,8 +71,6 @@ pub(crate) struct OwnStore {
     declines: bool,
     moves: Moves,
     databases: Databases,
-    /// See [`deletion`].
-    traces_deletions: bool,
     /// See [`restatement`].
     is_restating: bool,
 }
@@ -94,7 +92,6 @@ impl OwnStore {
             declines: false,
             moves: Moves::default(),
             databases: Databases::default(),
-            traces_deletions: false,
             is_restating: false,
         }
     }
@@ -120,8 +117,7 @@ impl OwnStore {
     }
 
     pub(crate) fn set_wish(&mut self, wish: OrderWish) {
-        self.traces_deletions = wish.home.is_some();
-        self.links.set_must_sync(wish.is_durable);
+        self.links.set_wish(wish);
     }
 
     pub(crate) fn set_feed_address(&mut self, address: (String, u16)) {
@@ -165,6 +161,7 @@ impl OwnStore {
         self.backend.is_left_attached()
     }
 
+    /// Takes a [qualified](dynomite_protocol::database::Database::qualify) key.
     pub(crate) fn has_written(&self, key: &[u8]) -> Option<bool> {
         let leads = self.phase() == StorePhase::Leading;
         self.backend.written_keys().contains(key).filter(|_| leads)
@@ -192,7 +189,7 @@ impl OwnStore {
 
     fn ask_for_piece(&mut self, read: BacklogRead, requester: Requester) {
         self.links
-            .send(read.next_piece().raw(), Expected::Piece(requester));
+            .send(&read.next_piece(), Expected::Piece(requester));
         self.backlog_read = Some(read);
     }
 

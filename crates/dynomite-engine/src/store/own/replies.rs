@@ -73,8 +73,10 @@ impl OwnStore {
                 Expected::Marker if answer.starts_with(b"-BUSY") => {
                     self.links.note_refused_marker();
                 }
-                Expected::Repeated if reply::is_error(&answer) => {
-                    self.links.report(StoreEvent::NotRepeated(refusal(&answer)));
+                Expected::Repeated => {
+                    if let Some(error) = reply::pieces(&answer).find(|it| reply::is_error(it)) {
+                        self.links.report(StoreEvent::NotRepeated(refusal(error)));
+                    }
                 }
                 Expected::Success | Expected::Marker if reply::is_error(&answer) => {
                     return Err(refusal(&answer));
@@ -105,7 +107,7 @@ impl OwnStore {
                         self.reset();
                     }
                 }
-                Expected::Anything | Expected::Repeated | Expected::Success => {}
+                Expected::Anything | Expected::Success => {}
             }
         }
         Ok(())

@@ -7,11 +7,12 @@ use dynomite_order::{
 };
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
-use super::OwnStore;
 use super::backlog_read::BacklogRead;
 use super::deletion::Deletion;
 use super::dialect::Resp;
 use super::replies::Expected;
+use super::{OwnStore, Strays};
+use crate::command::split_database;
 use crate::error_text;
 use crate::store::effect_request::write_in;
 use crate::store::stamp::Stamp;
@@ -150,6 +151,26 @@ impl Store for OwnStore {
             && !self.holds_batches()
     }
 
+    fn prepare_for(&mut self, next: Option<&Operation>) -> bool {
+        let is_due = || {
+            self.links.has_databases()
+                || next.is_some_and(|it| !split_database(&it.payload).0.is_zero())
+        };
+        match self.backend.strays() {
+            Strays::Possible if is_due() => self.backend.settle_strays(&mut self.links),
+            Strays::Found => {
+                // In a batch with writes at `DC_ONE`, the move could be repeated after a partition.
+                self.end_batch();
+                self.batches.add(b"strays", Some(true), true);
+                self.backend.settle_strays(&mut self.links);
+                self.end_batch();
+            }
+            Strays::Asked | Strays::Postponed => {}
+            Strays::Unseen | Strays::Possible | Strays::Settled => return true,
+        }
+        false
+    }
+
     fn execute(&mut self, operation: &Operation, requester: Requester) {
         let payload = &operation.payload;
         // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
@@ -177,7 +198,7 @@ impl Store for OwnStore {
         {
             return self.ask_for_piece(read, requester);
         }
-        if self.traces_deletions
+        if self.links.has_home()
             && operation.write
             && self.local_format().is_some()
             && let Some(deletion) = Deletion::of(payload)
@@ -200,13 +221,21 @@ impl Store for OwnStore {
         }
     }
 
-    fn repeat(&mut self, effect: &Bytes) {
-        self.batches.add(effect, None, true);
-        self.backend.prepare_repeat(&mut self.links, effect);
-        let mut effect = effect.clone();
-        self.backend.recipient().adapt_effects(&mut effect);
-        // The effect may stand between `MULTI` and `EXEC`, where a fence would abort the transaction.
-        self.links.send_as_it_is(&effect, Expected::Repeated);
+    fn repeat(&mut self, unit: &[Bytes]) {
+        let (commands, is_transaction) = match unit {
+            [_multi, commands @ .., _exec] => (commands, true),
+            _ => (unit, false),
+        };
+        let mut effects = Bytes::from(commands.concat());
+        self.batches.add(&effects, None, true);
+        self.backend.prepare_repeat(&mut self.links, &effects);
+        self.backend.recipient().adapt_effects(&mut effects);
+        if is_transaction {
+            self.links
+                .send_transaction(&effects, commands.len() as u64, Expected::Repeated);
+        } else {
+            self.links.send_as_it_is(&effects, Expected::Repeated);
+        }
     }
 
     fn end_batch(&mut self) {

@@ -1,7 +1,8 @@
 //! The keys that a store has written since it began to lead. For those keys its value is the original,
 //! and a comparison of replicas prefers that value to the followers' value.
 
-use xxhash_rust::xxh3::xxh3_64;
+use dynomite_protocol::database::Database;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The table takes 2 MiB, and few buckets are full below 200,000 keys.
 const BUCKETS: usize = 1 << u16::BITS;
@@ -12,15 +13,19 @@ const FREE: u32 = 0;
 pub(in crate::store) struct WrittenKeys {
     /// Fingerprints of keys, the newest first. The first write allocates the table.
     buckets: Vec<[u32; SLOTS]>,
-    is_flushed: bool,
+    is_flushed: [bool; Database::COUNT as usize],
 }
 
 impl WrittenKeys {
     pub(in crate::store) fn add(&mut self, key: &[u8]) {
+        self.add_in(Database::ZERO, key);
+    }
+
+    pub(in crate::store) fn add_in(&mut self, database: Database, key: &[u8]) {
         if self.buckets.is_empty() {
             self.buckets = vec![[FREE; SLOTS]; BUCKETS];
         }
-        let (place, fingerprint) = locate(key);
+        let (place, fingerprint) = locate(database, key);
         let bucket = &mut self.buckets[place];
         if !bucket.contains(&fingerprint) {
             bucket.copy_within(..SLOTS - 1, 1);
@@ -29,20 +34,27 @@ impl WrittenKeys {
     }
 
     pub(in crate::store) fn add_all(&mut self) {
-        self.is_flushed = true;
+        self.is_flushed.fill(true);
+    }
+
+    pub(in crate::store) fn add_all_in(&mut self, database: Database) {
+        self.is_flushed[usize::from(database.number())] = true;
     }
 
     /// `None` if later keys may have displaced this key.
-    pub(in crate::store) fn contains(&self, key: &[u8]) -> Option<bool> {
-        let (place, fingerprint) = locate(key);
+    pub(in crate::store) fn contains(&self, qualified: &[u8]) -> Option<bool> {
+        let (database, key) = Database::split(qualified);
+        let (place, fingerprint) = locate(database, key);
         let bucket = self.buckets.get(place).unwrap_or(&[FREE; SLOTS]);
-        let is_written = self.is_flushed || bucket.contains(&fingerprint);
+        let is_written =
+            self.is_flushed[usize::from(database.number())] || bucket.contains(&fingerprint);
         (is_written || bucket.contains(&FREE)).then_some(is_written)
     }
 }
 
-fn locate(key: &[u8]) -> (usize, u32) {
-    let [low, high, _, _, fingerprint @ ..] = xxh3_64(key).to_le_bytes();
+fn locate(database: Database, key: &[u8]) -> (usize, u32) {
+    let [low, high, _, _, fingerprint @ ..] =
+        xxh3_64_with_seed(key, database.number().into()).to_le_bytes();
     (
         u16::from_le_bytes([low, high]).into(),
         u32::from_le_bytes(fingerprint).max(FREE + 1),

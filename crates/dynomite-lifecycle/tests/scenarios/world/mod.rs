@@ -141,8 +141,10 @@ pub struct World {
     pub settings_time_out: bool,
     /// The store cannot load its files.
     pub files_spoilt: bool,
-    /// The store has keys outside database 0.
-    pub has_other_keys: bool,
+    /// Keys in databases 1 to 15, which the donor's cut does not count.
+    pub other_keys: u64,
+    /// The store has keys in the engine's databases.
+    pub has_engine_keys: bool,
     /// The further settings in the store's file.
     pub file: BTreeMap<String, String>,
     /// The files that are kept for a while.
@@ -362,7 +364,8 @@ impl World {
             moves_fail: false,
             settings_time_out: false,
             files_spoilt: false,
-            has_other_keys: false,
+            other_keys: 0,
+            has_engine_keys: false,
             file: BTreeMap::new(),
             kept: None,
             set_aside: Vec::new(),

@@ -42,7 +42,7 @@ impl EffectFormat for Pairs {
         true
     }
 
-    fn survives_flush(&self, _: &[u8]) -> bool {
+    fn survives_flush(&self, _: &Unit, _: &[u8]) -> bool {
         false
     }
 
@@ -287,8 +287,8 @@ impl Store for ListStore {
             .push((operation.payload.clone(), Some(requester)));
     }
 
-    fn repeat(&mut self, command: &Bytes) {
-        self.batch.push((command.clone(), None));
+    fn repeat(&mut self, unit: &[Bytes]) {
+        self.batch.extend(unit.iter().map(|it| (it.clone(), None)));
     }
 
     fn end_batch(&mut self) {

@@ -125,7 +125,7 @@ pub(crate) fn condition(
     // The record catches up with the spec before a stopped ring has pods again.
     let is_stopped = cluster.spec.hibernated && ring.all().all(|node| node.pod.is_none());
     if !is_stopped && let Some((record, sources)) = record.zip(observed.access.as_ref()) {
-        let (causes, users) = unapplied(cluster, sources, record, now);
+        let (causes, users) = unapplied(cluster, ring, sources, record, now);
         open.extend(causes);
         kept_users.extend(users);
     }
@@ -143,13 +143,14 @@ pub(crate) fn condition(
 /// This does not rely on the step `access`, which does not run while the ring is paused or blocked.
 fn unapplied(
     cluster: &Cluster,
+    ring: &Ring<'_>,
     sources: &AccessSources,
     record: &AccessRecord,
     now: Timestamp,
 ) -> (Vec<String>, BTreeSet<String>) {
     // The certificate that the nodes show gives nobody a right, so it counts as unchanged.
     let unread = cluster.certificate_source().into_iter().collect();
-    let read = goal::read(cluster, sources, &unread, &record.goal, now);
+    let read = goal::read(cluster, ring, sources, &unread, &record.goal, now);
     let (mut causes, mut users) = (Vec::new(), read.kept_users);
     if !read.kept_fields.is_empty() {
         let fields = read.kept_fields.join(", ");

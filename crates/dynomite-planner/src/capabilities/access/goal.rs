@@ -12,6 +12,7 @@ use crate::observed::sources::{entry, fits};
 use crate::observed::{AccessSources, SourceObject};
 use crate::plan::{Pass, Step};
 use crate::reason;
+use crate::ring::Ring;
 use crate::ring::access::{Goal, ServerCertificate};
 use crate::spec::{Cluster, SourceName};
 use crate::wait::Notice;
@@ -40,6 +41,7 @@ pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
 /// Fields with a problem or with `coming` Secrets stay as in `earlier`.
 pub(super) fn read(
     cluster: &Cluster,
+    ring: &Ring<'_>,
     sources: &AccessSources,
     coming: &BTreeSet<SourceName>,
     earlier: &Goal,
@@ -58,7 +60,7 @@ pub(super) fn read(
             });
             read.or_else(|| earlier.password.clone())
         });
-        let joined = users::read(cluster, sources, &earlier.users);
+        let joined = users::read(cluster, ring, sources, &earlier.users);
         reader.found.problems.extend(joined.problems);
         (goal.users, reader.found.kept_users) = (joined.users, joined.kept);
         let mut token = |field: &str, name: Option<&String>, earlier: &Option<Hidden>| {
@@ -239,7 +241,8 @@ pub(super) fn read_goal(
     coming: &BTreeSet<SourceName>,
     step: &mut Step,
 ) -> (Goal, bool) {
-    let Reading { goal, problems, .. } = read(pass.cluster, sources, coming, earlier, pass.now);
+    let Reading { goal, problems, .. } =
+        read(pass.cluster, pass.ring, sources, coming, earlier, pass.now);
     let is_whole = problems.is_empty() && coming.is_empty();
     for problem in problems {
         step.wait(Notice::asks_person(reason::ACCESS_INVALID, problem));

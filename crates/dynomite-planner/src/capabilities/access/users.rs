@@ -12,6 +12,7 @@ use dynomite_protocol::limits::{MAX_USER_WORDS, MAX_USERS};
 use crate::observed::AccessSources;
 use crate::observed::sources::{entry, fits};
 use crate::ring::access::{UserLine, Users};
+use crate::ring::{Ring, databases};
 use crate::spec::{Cluster, SourceName};
 
 /// The user `default` takes one of an engine's places.
@@ -36,12 +37,12 @@ struct File<'a> {
 }
 
 impl<'a> File<'a> {
-    fn read(sources: &'a AccessSources, source: SourceName, key: &str) -> Self {
+    fn read(sources: &'a AccessSources, source: SourceName, key: &str, is_old: bool) -> Self {
         let id = format!("{:?}/{}/{key}", source.kind, source.name);
         let object = sources.existing(&source);
         let text = object.as_ref().ok().and_then(|it| it.entries.get(key));
         let users = object.and_then(|object| {
-            let users = entry(object, key).and_then(|text| parse(text, key, &id));
+            let users = entry(object, key).and_then(|text| parse(text, key, &id, is_old));
             users.map_err(|why| format!("{source}: {why}"))
         });
         let text = text.map(Hidden::reveal);
@@ -84,9 +85,10 @@ impl<'a> File<'a> {
     }
 }
 
-fn parse(text: &str, key: &str, id: &str) -> Result<Users, String> {
+/// `is_old` says that some engines may not know rules for databases.
+fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String> {
     let mut users = Users::new();
-    for user in parse_users(text).map_err(|error| format!("{key}, {error}"))? {
+    for mut user in parse_users(text).map_err(|error| format!("{key}, {error}"))? {
         if user.name == DEFAULT_USER {
             return Err(format!(
                 "{key} has the user default, which is made from spec.access.passwordSecret: give that user another name"
@@ -96,6 +98,9 @@ fn parse(text: &str, key: &str, id: &str) -> Result<Users, String> {
             return Err(format!(
                 "{key} has a user whose name looks like a password: begin each line with `user NAME on`, and put a space before `>`"
             ));
+        }
+        if is_old {
+            user.replace_database_rules();
         }
         let line = user.to_string();
         // The written line has the rules that the file leaves unsaid, and engines have the same limit.
@@ -117,10 +122,15 @@ fn parse(text: &str, key: &str, id: &str) -> Result<Users, String> {
 }
 
 /// The users of the spec's files, with the `earlier` lines of those that a problem holds up.
-pub(super) fn read(cluster: &Cluster, sources: &AccessSources, earlier: &Users) -> Joined {
+pub(super) fn read(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    sources: &AccessSources,
+    earlier: &Users,
+) -> Joined {
     let files = cluster.user_sources();
     let mut files: Vec<File<'_>> = files
-        .map(|(source, key)| File::read(sources, source, key))
+        .map(|(source, key)| File::read(sources, source, key, databases::awaits_upgrade(ring)))
         .collect();
     // Each round leaves out one more file: the file that has grown most.
     loop {

@@ -34,6 +34,13 @@ pub(super) fn begin(
     if view.underway.changes_owners() {
         return Err((reason::RESCALING, moves::AWAITS_MOVE.to_owned()));
     }
+    // A manifest has only snapshots of ranges, so it would lack databases 1 to 15.
+    let first_group = view.ring.databases.chosen_group();
+    if first_group.is_some_and(|id| view.ring.rescale.token_of(id).is_none()) {
+        let message = "waits until the nodes of databases 1 to 15 have a range again: let the \
+                       change of size go on, see status.rescale of the ring";
+        return Err((reason::RESCALING, message.to_owned()));
+    }
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let unnameable =
         |why: dynomite_snapshot::layout::LayoutError| (reason::UNNAMEABLE, why.to_string());

@@ -1,10 +1,11 @@
 //! Estimates whether the data fits into the stores and volumes of another size.
 //!
-//! It assumes that a group's data is spread evenly over its range. If that is wrong and a target
-//! fills up, the move is abandoned.
+//! It assumes that a group's data is spread evenly over its range, and that the keys of all databases
+//! have the same mean size. If that is wrong and a target fills up, the move is abandoned.
 
 use std::collections::BTreeMap;
 
+use dynomite_api::contract::StoreFacts;
 use dynomite_protocol::ring_map::Owners;
 use dynomite_protocol::token::Token;
 
@@ -21,25 +22,42 @@ const FILL_PERCENT: u64 = 90;
 /// A store keeps its old file until it has written the new file.
 const COPIES_ON_VOLUME: u64 = 2;
 
+/// The bytes of a group's store.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    all: u64,
+    /// The part in databases 1 to 15, which no move carries.
+    fixed: u128,
+}
+
+impl Usage {
+    fn of(store: &StoreFacts) -> Self {
+        let (all, keys) = (store.used_memory_bytes, store.other_keys.min(store.keys));
+        let fixed = u128::from(all) * u128::from(keys) / u128::from(store.keys.max(1));
+        Self { all, fixed }
+    }
+}
+
 pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Option<Obstacle> {
     let Pass { cluster, ring, .. } = pass;
-    let used = |group: Token| {
-        ring.replicas(dynomite_api::Token(group.0))
-            .filter_map(|node| Some(node.store()?.used_memory_bytes))
-            .max()
-            .unwrap_or(0)
+    let used = |group| {
+        ring.replicas(group)
+            .filter_map(|node| node.store().map(Usage::of))
+            .max_by_key(|it| it.all)
+            .unwrap_or_default()
     };
-    let used: BTreeMap<_, _> = present
-        .list()
+    let groups = ring
+        .tokens
+        .by_ordinal
         .iter()
-        .map(|it| (it.group, used(it.group)))
-        .collect();
+        .filter(|id| ring.rescale.owns_keys(**id));
+    let used: BTreeMap<_, _> = groups.map(|id| (Token(id.0), used(*id))).collect();
     // On the way, a group may hold more than at the end.
     let data = route(present, goal)
         .map(|it| largest_share(present, &it, &used))
         .max()?;
     // A full ring must be able to grow.
-    if used.values().any(|it| *it >= data) {
+    if used.values().any(|it| it.all >= data) {
         return None;
     }
     let mut staying = ring
@@ -90,16 +108,16 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
 }
 
 /// The bytes of the fullest group of `later`, given the bytes that each present group has.
-fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, u64>) -> u64 {
+fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, Usage>) -> u64 {
     let widths: BTreeMap<_, _> = cut(present, present)
         .iter()
         .map(|it| (it.from, it.width))
         .collect();
-    let mut shares = BTreeMap::<Token, u128>::new();
+    let mut shares: BTreeMap<_, _> = used.iter().map(|(id, it)| (*id, it.fixed)).collect();
     for piece in cut(present, later) {
-        *shares.entry(piece.to).or_default() += u128::from(used[&piece.from])
-            * u128::from(piece.width)
-            / u128::from(widths[&piece.from]);
+        let Usage { all, fixed } = used.get(&piece.from).copied().unwrap_or_default();
+        *shares.entry(piece.to).or_default() +=
+            (u128::from(all) - fixed) * u128::from(piece.width) / u128::from(widths[&piece.from]);
     }
     shares
         .into_values()

@@ -29,6 +29,7 @@ const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the
 /// Whether the ring may set out for `goal`. If not, the step says why.
 pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mut Step) -> bool {
     let notice = unsupported(pass)
+        .or_else(|| loss_of_first_group(pass, goal))
         .map(|it| refusal(pass, reason::RESCALE_UNSUPPORTED, &it))
         .or_else(|| unknown_node(pass))
         .or_else(|| request_for_consent(pass, present, goal))
@@ -88,11 +89,26 @@ fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     })
 }
 
-/// Nodes without a range do not count, so that a ring whose new pods never start can go back.
+/// A ring that has followed a home keeps the home's first group, which may have any ordinal here.
+fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
+    let group = pass.ring.databases.chosen_group()?;
+    let ordinal = pass.ring.replicas(group).next()?.ordinal;
+    (ordinal >= goal.list().len()).then(|| {
+        Obstacle::new(
+            format!("node {ordinal} of each rack holds databases 1 to 15, which cannot move"),
+            format!(
+                "Set nodesPerRack to {} or more. Or {BY_BACKUP}",
+                ordinal + 1
+            ),
+        )
+    })
+}
+
+/// Nodes without keys do not count, so that a ring whose new pods never start can go back.
 fn unknown_node(pass: &Pass<'_>) -> Option<Notice> {
     let node = pass.ring.nodes.iter().find(|node| {
         let is_known = node.proven() && node.engine().is_some() && node.store().is_some();
-        pass.ring.rescale.token_of(node.token).is_some() && !is_known
+        pass.ring.rescale.owns_keys(node.token) && !is_known
     })?;
     let message = format!(
         "the change of size is checked when node {} serves",

@@ -1,9 +1,9 @@
-//! Keeps an engine that may know no ring map away from a rescaled ring.
+//! Keeps an engine that may be outdated away from a rescaled ring, and from keys in databases 1 to 15.
 
 use crate::objects::Images;
 use crate::plan::{Pass, Step};
 use crate::reason;
-use crate::ring::Node;
+use crate::ring::{Node, Ring};
 use crate::spec::DeclaredRack;
 use crate::wait::Notice;
 
@@ -11,9 +11,9 @@ use crate::wait::Notice;
 /// already, or an engine that a person vouches for. If not, the step says why.
 pub(crate) fn accepts_engine(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let cluster = pass.cluster;
-    if pass.ring.tokens.groups.is_none() || cluster.skips_checks() {
+    let Some(risk) = risk_of_outdated_engine(pass.ring).filter(|_| !cluster.skips_checks()) else {
         return true;
-    }
+    };
     let images = Images::of_rack(cluster, pass.observed, &rack.name);
     let image = cluster
         .spec
@@ -29,9 +29,21 @@ pub(crate) fn accepts_engine(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut St
         return true;
     }
     let message = format!(
-        "the ring has changed its size, and an engine that knows no ring map would look for keys on the wrong nodes. Set spec.dynomite.image back. If the engine of {image} is at least as new as the operator: `{}`",
+        "{risk}. Set spec.dynomite.image back. If the engine of {image} is at least as new as the operator: `{}`",
         cluster.skip_checks_command()
     );
     step.wait_once(Notice::waits(reason::IMAGES_NOT_CHECKED, message).into());
     false
+}
+
+fn risk_of_outdated_engine(ring: &Ring<'_>) -> Option<&'static str> {
+    if ring.tokens.groups.is_some() {
+        return Some(
+            "the ring has changed its size, and an engine that knows no ring map would look for keys on the wrong nodes",
+        );
+    }
+    let holders = ring.holders(ring.databases.first_group()?);
+    let has_keys = holders.filter_map(Node::store).any(|it| it.other_keys > 0);
+    has_keys
+        .then_some("the ring has keys in databases 1 to 15, which an outdated engine cannot serve")
 }

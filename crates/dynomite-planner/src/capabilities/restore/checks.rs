@@ -2,7 +2,7 @@
 //!
 //! A `DynomiteBackup` is restored only if it is complete and its manifest is unchanged.
 
-use dynomite_api::contract::{BackupPlace, BucketAnswer};
+use dynomite_api::contract::{BackupPlace, BucketAnswer, RestoredDatabases};
 use dynomite_api::crd::{
     BackupPhase, DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus,
 };
@@ -15,7 +15,7 @@ use kube::ResourceExt;
 
 use super::source::{self, NoSource, Source, run, source};
 use super::token_state::TokenState;
-use super::{Phases, RestoreView, count, has_finalizer, limits};
+use super::{Phases, RestoreView, count, databases, has_finalizer, limits};
 use crate::plan::bucket_tasks::read_manifest;
 use crate::plan::{Action, Step};
 use crate::reason;
@@ -83,7 +83,10 @@ pub(super) fn check(
         return status.set_phase(RestorePhase::Checking, reason::RESCALING, message, view.now);
     }
     let token = |load: &source::TokenLoad| RestoreTokenStatus {
-        token: view.ring.rescale.group_at(load.token),
+        token: match load.databases {
+            Some(RestoredDatabases::Others) => load.token,
+            _ => view.ring.rescale.group_at(load.token),
+        },
         state: TokenState::Waiting.name().to_owned(),
         node: String::new(),
         pod_uid: String::new(),
@@ -108,10 +111,8 @@ pub(super) fn check(
     status.older_backup = source.older;
     status.skipped_backups = source.skipped;
     status.as_of = source.as_of.map(Time);
-    let message = match source.unreachable {
-        0 => String::new(),
-        keys => format!("{keys} keys lie outside of database 0, where no client finds them"),
-    };
+    let note = |token| databases::unreachable_note(token, source.unreachable);
+    let message = status.tokens.first().map(note).unwrap_or_default();
     count(status);
     status.set_phase(RestorePhase::Staging, "", &message, view.now);
 }

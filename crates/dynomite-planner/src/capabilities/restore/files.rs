@@ -182,7 +182,5 @@ fn file(status: &RestoreFileStatus) -> Result<File, NoSource> {
         bytes: status.bytes,
         rdb,
         memory_bytes: status.memory_bytes,
-        // The nodes report this number when they stage the file.
-        unreachable: 0,
     })
 }

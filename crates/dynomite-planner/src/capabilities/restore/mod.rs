@@ -19,6 +19,7 @@ pub(crate) mod annotation;
 mod bootstrap;
 mod checks;
 mod copies;
+mod databases;
 mod files;
 mod final_message;
 mod hold;

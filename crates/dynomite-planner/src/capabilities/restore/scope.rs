@@ -10,8 +10,8 @@ use dynomite_snapshot::fit::{Room, TargetRing};
 use dynomite_snapshot::manifest::RingShape;
 use dynomite_snapshot::rdb::Version;
 
-use super::RestoreView;
 use super::source::NoSource;
+use super::{RestoreView, databases};
 use crate::helpers::quantity;
 use crate::observed::pod_status;
 use crate::reason;
@@ -67,6 +67,7 @@ pub(super) fn wish(
     Ok(TargetRing {
         store_kind: cluster.store.kind,
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
+        first_group: databases::first_group(view.ring),
         placement,
         // Sidecars of rings with a declared tag may be too old to place keys again.
         takes_untagged: hash_tag::declared(cluster).is_none(),

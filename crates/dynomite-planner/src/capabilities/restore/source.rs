@@ -2,9 +2,10 @@
 //! or `latest`, and its `fit` judges it.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{BackupPlace, RestorePart, TokenRange};
+use dynomite_api::contract::{BackupPlace, RestorePart, RestoredDatabases, TokenRange};
 use dynomite_api::crd::{DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
+use dynomite_snapshot::databases::DatabaseShare;
 use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, check_kind, fits};
 use dynomite_snapshot::task::{
     BackupChoice, BackupSearch, BucketTask, Choice, FailureOrigin, TaskOutput,
@@ -38,7 +39,7 @@ pub(crate) struct Source {
     /// The time of the data, if known. It has no later writes.
     pub(crate) as_of: Option<Timestamp>,
     pub(crate) loads: Vec<TokenLoad>,
-    /// Keys outside of database 0.
+    /// Keys whose database no client can select.
     pub(crate) unreachable: u64,
     /// Newer backups that are damaged or incomplete.
     pub(crate) skipped: Vec<String>,
@@ -48,9 +49,11 @@ pub(crate) struct Source {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TokenLoad {
+    /// The [`PlannedLoad::token`].
     pub(crate) token: Token,
     pub(crate) parts: Vec<RestorePart>,
     pub(crate) keep: Option<TokenRange>,
+    pub(crate) databases: Option<RestoredDatabases>,
 }
 
 impl Source {
@@ -60,6 +63,7 @@ impl Source {
             place: self.place.public(),
             parts: load.parts.clone(),
             keep: load.keep.clone(),
+            databases: load.databases,
         };
         // Structs and strings always serialise.
         serde_json::to_string(&pinned).unwrap_or_default()
@@ -183,6 +187,12 @@ pub(super) fn token_load(
         token: Token(load.token.0),
         parts: load.parts.iter().map(part).collect(),
         keep: load.keep.is_some().then(|| range(load.token, &wish.tokens)),
+        databases: match load.databases {
+            DatabaseShare::ByToken => None,
+            DatabaseShare::Zero => Some(RestoredDatabases::Zero),
+            DatabaseShare::All => Some(RestoredDatabases::All),
+            DatabaseShare::Others => Some(RestoredDatabases::Others),
+        },
     }
 }
 

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::limits::{self, progress};
 use super::rollback::most_keys;
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{Phases, RestoreView};
+use super::{Phases, RestoreView, databases};
 use crate::plan::bucket_tasks;
 use crate::reason;
 use crate::ring::{Node, backup_store};
@@ -44,6 +44,12 @@ pub(super) fn stage(
             continue;
         }
         match keep_or_choose(view, token) {
+            Loader::Answers if databases::are_ignored(view, token) => {
+                token.failures += STAGE_FAILURES;
+                let message = "its sidecar is too old for databases 1 to 15: renew the ring's pods, \
+                               then restore again";
+                again(token, reason::SIDECAR_TOO_OLD, message, view.now);
+            }
             Loader::Answers => {
                 let report = report_of(view, &id, token);
                 staged(token, report, restore.spec.remove_expiry, view.now);
@@ -255,12 +261,7 @@ fn staged(
             token.expired_keys = report.expired;
             token.reason.clear();
             token.keys = Some(*keys);
-            token.message.clear();
-            if *elsewhere > 0 {
-                token.message = format!(
-                    "{elsewhere} keys lie outside of database 0, where no client finds them"
-                );
-            }
+            token.message = databases::unreachable_note(token, *elsewhere);
         }
         RestoreState::Failed {
             reason,

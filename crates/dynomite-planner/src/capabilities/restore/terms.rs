@@ -162,6 +162,7 @@ fn order(
         place: place.unwrap_or_else(|_| completed(view.cluster, &pinned.place)),
         parts: pinned.parts,
         keep: pinned.keep,
+        databases: pinned.databases,
         bytes_per_second: snapshot::order_limit(view.cluster),
         save_previous: saves(view, status, token, node, goal),
         direct: skips_staging(view, token),

@@ -2,6 +2,7 @@
 
 mod annotation;
 mod commit_point;
+mod databases;
 mod every_step;
 mod files;
 mod hash_tag;

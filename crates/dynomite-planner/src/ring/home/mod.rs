@@ -64,8 +64,8 @@ impl Home {
             return;
         }
         ring.home.attachment = Attachment::of(cluster, ring);
-        let home = ring.home.following.values().next();
-        ring.home.owners = home.and_then(|id| placement::of_link(cluster, observed, *id));
+        let home = ring.home.followed();
+        ring.home.owners = home.and_then(|id| placement::of_link(cluster, observed, id));
         ring.home.journal_bytes = local_writes::desired(cluster, ring);
     }
 
@@ -153,6 +153,11 @@ impl Home {
     /// The home that a token follows.
     pub(crate) fn followed_by(&self, token: Token) -> Option<DatacenterId> {
         self.following.get(&token).copied()
+    }
+
+    /// The home that this ring follows, with any of its tokens.
+    pub(crate) fn followed(&self) -> Option<DatacenterId> {
+        self.following.values().next().copied()
     }
 
     pub(crate) fn is_followed(&self) -> bool {

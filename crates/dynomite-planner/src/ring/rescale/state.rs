@@ -14,6 +14,8 @@ use crate::ring::tokens::Tokens;
 pub struct RescaleState {
     record: Option<Record>,
     is_outdated: bool,
+    /// The group that holds databases 1 to 15.
+    pub(in crate::ring) first_group: Option<Token>,
 }
 
 /// How far a change has come. A width counts hashes, of which the ring has 2^32.
@@ -39,6 +41,7 @@ impl RescaleState {
         Self {
             record,
             is_outdated,
+            first_group: None,
         }
     }
 
@@ -94,10 +97,15 @@ impl RescaleState {
         self.record().is_none_or(|it| it.swept_at.is_some())
     }
 
-    /// Whether a group may begin empty: it has no range, and no move may have given it one.
+    /// Whether clients need a group. Between two moves, the first group may have only databases 1 to 15.
+    pub(crate) fn owns_keys(&self, id: Token) -> bool {
+        self.token_of(id).is_some() || self.first_group == Some(id)
+    }
+
+    /// Whether a group may begin empty: it owns no keys, and no move may have given it a range.
     pub(crate) fn is_vacant(&self, id: Token) -> bool {
         let is_target = self.moving().is_some_and(|(_, target)| target == id);
-        !self.is_outdated && self.token_of(id).is_none() && !is_target
+        !self.is_outdated && !self.owns_keys(id) && !is_target
     }
 
     /// The source and the target of the current move.

@@ -320,15 +320,35 @@ mod tests {
     fn a_number_is_the_same_setting_as_its_text() {
         let mut world = FakeCluster::new(resource(3, 1));
         let store = json!({"hz": 50, "a": -2, "b": 99.9, "c": 1e6, "d": null, "databases": 4});
-        set(&mut world, store, json!({"mbuf_size": 16384}));
+        set(
+            &mut world,
+            store,
+            json!({"mbuf_size": 16384, "allow_flushdb": 1}),
+        );
         let numbers = world.cluster();
         let store = json!({"hz": "50", "a": "-2", "b": "99.9", "c": "1000000", "databases": "4"});
-        set(&mut world, store, json!({"mbuf_size": "16384"}));
+        set(
+            &mut world,
+            store,
+            json!({"mbuf_size": "16384", "allow_flushdb": "1"}),
+        );
         let texts = world.cluster();
         assert_eq!(numbers.faults, []);
         assert_eq!(numbers.store.settings["hz"], "50");
         assert_eq!(restart_digest(&numbers), restart_digest(&texts));
         assert_eq!((numbers.store, numbers.engine), (texts.store, texts.engine));
+    }
+
+    #[test]
+    fn only_databases_that_exist_can_be_opened_for_flushes() {
+        let fault = |list| engine_fault(StoreKind::Redis, "allow_flushdb", list, false);
+        assert_eq!(fault("0, 15"), None);
+        for list in ["16", "true", ""] {
+            assert!(
+                fault(list).is_some_and(|it| it.contains("0 to 15")),
+                "{list}"
+            );
+        }
     }
 
     #[test]

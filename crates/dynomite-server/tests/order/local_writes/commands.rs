@@ -6,6 +6,7 @@ use super::{
     assert_everywhere, clients, settle, start, start_with, stores, wait_until_drafts_are_gone,
 };
 use crate::is_long;
+use crate::order::databases;
 use crate::order::following::{all_get, ask, blocked, next, subscribers};
 
 /// The values that a key `@` has before a case.
@@ -157,12 +158,24 @@ fn the_other_commands_stay_correct_and_name_the_home_in_a_partition() {
         "EVAL return(1) 1 jobs",
         "MULTI; INCR n; EXEC",
         "WATCH jobs",
+        "SELECT 2; SET jobs 1",
     ] {
         let error = ask(here, requests);
         assert!(error.contains("home datacenter dc1"), "{requests}: {error}");
     }
-    assert_eq!(ask(here, "UNWATCH; RPUSH jobs b"), "2");
+    assert_eq!(ask(here, "SELECT 0; UNWATCH; RPUSH jobs b"), "2");
+    // Writes to the same names in other databases are no conflicts.
+    let elsewhere = "SELECT 2; SET jobs 1; FLUSHDB; SELECT 1; SET seen 1; DEL seen jobs";
+    databases::write(both.home.client(0), elsewhere);
     settle(&both);
+    assert_eq!(ask(here, "SELECT 2; INCR jobs"), "1");
+    assert_eq!(
+        ask(
+            &mut both.home.store(both.home.leader()),
+            "SELECT 17; GET jobs"
+        ),
+        "1"
+    );
     assert_everywhere(&both, "LRANGE jobs 0 -1", "a b");
     assert_everywhere(&both, "PFCOUNT seen", "1");
     wait_until_drafts_are_gone(&both);

@@ -4,6 +4,7 @@ use dynomite_protocol::rescale::FailureCause;
 use dynomite_rig::{Groups, NEW, OLD, Reply, eventually, stores};
 
 use super::content::{assert_same, keys};
+use super::values::LIBRARY;
 use super::{ask, repeat, some_programs, start_groups};
 
 #[track_caller]
@@ -49,9 +50,32 @@ fn a_full_target_fails_the_move_until_it_has_room() {
         groups.begin(&[NEW]);
         assert_fails(&mut groups, FailureCause::TargetFull, "more memory");
         ask(&mut target, "CONFIG SET maxmemory 0");
+        let mut client = groups.client(NEW);
+        ask(
+            &mut client,
+            "SELECT 1; MSET stays 1 leaves 2; SELECT 2; SET flushed 3",
+        );
         groups.begin(&[NEW]);
+        groups.wait_until_copied();
+        ask(&mut client, "FLUSHDB; SELECT 1; INCR stays");
+        ask(
+            &mut groups.store(OLD),
+            "MOVE key1 3; SELECT 16; MOVE leaves 0",
+        );
         groups.hand_over();
         assert_same(&mut groups.store(OLD), &mut target);
+
+        // The other databases stay with the first group, which has no range now.
+        groups.sweep();
+        client.expect(
+            "INCR stays; DBSIZE; SELECT 0; MGET leaves key1",
+            r#":3; :1; +OK; *["2" $-1]"#,
+        );
+        assert_eq!(target.info("db16"), "");
+        ask(&mut client, &format!("{LIBRARY}; SELECT 1; FCALL f 1 key"));
+        groups.begin(&[OLD, NEW]);
+        groups.hand_over();
+        client.expect("INCR stays", ":4");
     }
 }
 

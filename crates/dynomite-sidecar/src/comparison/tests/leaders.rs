@@ -50,6 +50,10 @@ impl LedRing {
         let mut store = self.ring.store(at);
         store.ask_text("CONFIG SET replica-read-only no");
         for request in requests.split("; ") {
+            if request.starts_with("SELECT") {
+                store.ask_text(request);
+                continue;
+            }
             let words: Vec<_> = ["EVAL", script, "0"]
                 .into_iter()
                 .chain(request.split(' '))
@@ -109,16 +113,23 @@ async fn a_leader_beats_both_followers_only_in_the_keys_that_it_has_written() {
     let reads = ["old", "new"]
         .map(|it| "HGET #hash f; GET #lost; GET #gone; TTL #hash".replace('#', it))
         .join("; ");
+    // Database 1 has the same names, but there the new leader writes the other half of them.
+    let reads = format!("{reads}; SELECT 16; {reads}");
+    let in_both = |text: &str, database: u8, [here, there]: [&str; 2]| {
+        let [here, there] = [here, there].map(|it| text.replace('#', it));
+        format!("{here}; SELECT {database}; {there}")
+    };
     let prepare = |led: &LedRing| {
-        led.write(&WRITES.replace('#', "old"));
+        led.replicas.0.iter().for_each(Replica::hold_databases);
+        led.write(&in_both(WRITES, 1, ["old", "new"]));
         led.change_leader();
         let (term, leader) = (led.term(), led.ring.leader());
-        led.write(&WRITES.replace('#', "new"));
+        led.write(&in_both(WRITES, 1, ["new", "old"]));
         led.write("COPY oldhash copy");
         let right = led.read(&reads);
-        led.spoil(leader, &FAULTS.replace('#', "old"));
+        led.spoil(leader, &in_both(FAULTS, 16, ["old", "new"]));
         for follower in led.ring.racks_without(leader) {
-            led.spoil(follower, &FAULTS.replace('#', "new"));
+            led.spoil(follower, &in_both(FAULTS, 16, ["new", "old"]));
         }
         (term, right)
     };
@@ -126,7 +137,7 @@ async fn a_leader_beats_both_followers_only_in_the_keys_that_it_has_written() {
         let Some((led, found, right)) = compared(&server, prepare).await else {
             return;
         };
-        assert_eq!((found.different, found.left), (8, 0), "{server:?}");
+        assert_eq!((found.different, found.left), (16, 0), "{server:?}");
         assert_eq!(led.read(&reads), right, "{server:?}");
         for key in ["oldlock", "newlock"] {
             for left in led.ring.ask_stores(&["TTL", key]) {

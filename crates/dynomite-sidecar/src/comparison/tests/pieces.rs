@@ -176,7 +176,7 @@ async fn an_earlier_sidecar_gets_the_digests_that_it_computes_itself() {
     let (asked, view) = (&replicas.0[1].comparer, replicas.0[1].view.subscribe());
     let work = asked.work(&view.borrow()).unwrap();
     assert!(
-        round::meet(&mut Replicas::new(asked, &work, false))
+        round::meet(&mut Replicas::new(asked, &work, false), &work)
             .await
             .unwrap()
     );
@@ -187,7 +187,7 @@ async fn an_earlier_sidecar_gets_the_digests_that_it_computes_itself() {
     assert_eq!(replicas.get(1, "key").as_deref(), Some("abc"));
     let earlier = json!({"cursor": "0", "keys": []});
     let earlier: dynomite_api::contract::CompareKeys = serde_json::from_value(earlier).unwrap();
-    assert!(!earlier.reads_pieces);
+    assert!(!earlier.reads_pieces && !earlier.knows_databases);
 }
 
 /// Unlike the clock, this time stands still while the store waits for a processor.

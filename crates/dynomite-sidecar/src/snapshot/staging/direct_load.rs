@@ -15,6 +15,7 @@ use std::task::{Context, Poll, ready};
 
 use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, RestoreOrder};
 use dynomite_protocol::hash::Placement;
+use dynomite_snapshot::filter::Duplicates;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Counts;
 use tokio::io::{AsyncRead, ReadBuf};
@@ -54,7 +55,7 @@ impl Staging {
             bytes: entry.raw.bytes,
             keys: counts.total(),
             expiring: counts.expiring,
-            elsewhere: Counts::outside_default(&entry.keys),
+            elsewhere: Counts::from_database(&entry.keys, self.share().first_unreachable()),
             expired: None,
         }
     }
@@ -92,7 +93,7 @@ impl Direct {
             full: full.clone(),
             empty,
         };
-        staging.write(&ready, &mut pipe).await?;
+        staging.write(&ready, Duplicates::new(), &mut pipe).await?;
         pipe.close().await
     }
 }

@@ -1,4 +1,4 @@
-//! Detects, with bounded memory, whether the files of a restore share a key.
+//! Finds, with bounded memory, the keys that the files of a restore share.
 //!
 //! ```text
 //! keys that are kept ──marks──▶ ID.marks on the volume ──▶ 0 .. a quarter ..  of all marks at a time:
@@ -8,6 +8,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use dynomite_snapshot::filter::Duplicates;
+use dynomite_snapshot::limits::MAX_MARKS;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 
@@ -42,7 +44,7 @@ impl KeyMarks {
     }
 
     pub(super) async fn refuse_duplicates(self) -> Result<(), JobFailure> {
-        if self.any_twice().await.map_err(unwritable)? {
+        if self.find(0).await.map_err(unwritable)?.is_none() {
             let message = "two of the files have the same key, and nobody says which of them is \
                            right: name in from.files only files of stores that share no key";
             return Err(JobFailure::permanent("SameKeyTwice", message));
@@ -50,19 +52,36 @@ impl KeyMarks {
         Ok(())
     }
 
-    async fn any_twice(mut self) -> io::Result<bool> {
-        self.file.flush().await?;
-        let passes = self.count.div_ceil(AT_ONCE).max(1);
-        for pass in 0..passes {
-            if self.twice_in(pass, passes).await? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    /// The keys that several snapshots of one ring have.
+    pub(super) async fn duplicates(self) -> Result<Duplicates, JobFailure> {
+        self.find(MAX_MARKS).await.map_err(unwritable)?.ok_or_else(|| {
+            let message = format!(
+                "more than {MAX_MARKS} keys outside database 0 lie in several of the files: write \
+                 the keys of each token into the ring with `dynomite-sidecar export --token`"
+            );
+  JobFailure::permanent("SameKeyTwice", message)
+ })
     }
 
-    /// Checks one slice of the range of marks.
-    async fn twice_in(&self, pass: u64, passes: u64) -> io::Result<bool> {
+    /// `None` if there are more than `most` duplicates.
+    async fn find(mut self, most: usize) -> io::Result<Option<Duplicates>> {
+        self.file.flush().await?;
+        let passes = self.count.div_ceil(AT_ONCE).max(1);
+        let mut found = Duplicates::new();
+        for pass in 0..passes {
+            let marks = self.sorted_slice(pass, passes).await?;
+            for equal in marks.chunk_by(u64::eq).filter(|it| it.len() > 1) {
+                if found.len() == most {
+                    return Ok(None);
+                }
+                found.insert(equal[0], equal.len());
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// Reads one slice of the range of marks.
+    async fn sorted_slice(&self, pass: u64, passes: u64) -> io::Result<Vec<u64>> {
         let mut file = BufReader::new(File::open(&self.path).await?);
         let mut marks = Vec::new();
         for _ in 0..self.count {
@@ -72,7 +91,7 @@ impl KeyMarks {
             }
         }
         marks.sort_unstable();
-        Ok(marks.windows(2).any(|two| two[0] == two[1]))
+        Ok(marks)
     }
 }
 
@@ -93,11 +112,12 @@ mod tests {
         let path = directory.path().join("r.marks");
         let spread = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let many: Vec<u64> = (0..AT_ONCE * 2 + 10).map(spread).collect();
-        for (extra, expected) in [(None, false), (Some(many[7]), true), (Some(0), true)] {
+        for extra in [None, Some(many[7]), Some(0)] {
             let mut marks = KeyMarks::create(path.clone()).await.expect("can be made");
             marks.add(&many).await.expect("can be written");
             marks.add(extra.as_slice()).await.expect("can be written");
-            assert_eq!(marks.any_twice().await.expect("can be read"), expected);
+            let expected = extra.iter().map(|mark| (*mark, 2)).collect();
+            assert_eq!(marks.find(1).await.expect("can be read"), Some(expected));
             assert!(!path.exists(), "nothing is left");
         }
     }

@@ -26,6 +26,7 @@ use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::envelope::EncryptionKey;
+use dynomite_snapshot::filter::Duplicates;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Counts;
 use dynomite_snapshot::sha256::Sha256;
@@ -75,6 +76,16 @@ struct Part<'a> {
     ordered: &'a RestorePart,
     entry: Option<Snapshot>,
     key: Option<EncryptionKey>,
+}
+
+/// The keys that one pass over the objects has written.
+#[derive(Default)]
+struct Written {
+    counts: Counts,
+    /// Keys whose database no client can select.
+    elsewhere: u64,
+    /// No store loads an output that has any of these.
+    duplicates: Duplicates,
 }
 
 pub(super) struct StagingInputs<'a> {
@@ -155,14 +166,14 @@ impl Staging {
             volume_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
             return Ok(self.leave(entry));
         }
-        let ((counts, elsewhere), bytes) = self.download(&ready, needed).await?;
+        let (written, bytes) = self.download(&ready, needed).await?;
         let note = StagedFile {
             digest: digest(&self.order),
             bytes,
-            keys: counts.total(),
-            expiring: counts.expiring,
-            elsewhere,
-            expired: Some(counts.expired),
+            keys: written.counts.total(),
+            expiring: written.counts.expiring,
+            elsewhere: written.elsewhere,
+            expired: Some(written.counts.expired),
         };
         let text = serde_json::to_vec(&note).unwrap_or_default();
         fs::write(self.note_file(), text)
@@ -182,7 +193,7 @@ impl Staging {
         &self,
         ready: &StagingInputs<'_>,
         needed: u64,
-    ) -> Result<((Counts, u64), u64), JobFailure> {
+    ) -> Result<(Written, u64), JobFailure> {
         let (site, part) = (&self.snapshots.site, self.part_file());
         if let Some(archive) = ready
             .parts
@@ -194,13 +205,20 @@ impl Staging {
             let mut out = DirectoryWriter::create(&part).await.map_err(unwritable)?;
             volume_room::for_archive(site, backups_of(archive.store_kind)?, needed)?;
             self.say(RestoreState::Downloading);
-            return Ok((self.write(ready, &mut out).await?, out.close().await?));
+            let written = self.write(ready, Duplicates::new(), &mut out).await?;
+            return Ok((written, out.close().await?));
         }
         volume_room::for_restore(site, &self.order, needed, needed)?;
         self.say(RestoreState::Downloading);
         let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
-        let keys = self.write(ready, &mut out).await?;
-        Ok((keys, out.close().await.map_err(unwritable)?))
+        let mut written = self.write(ready, Duplicates::new(), &mut out).await?;
+        if !written.duplicates.is_empty() {
+            // Duplicates are rare, so a second download is better than all names in memory.
+            out.close().await.map_err(unwritable)?;
+            out = FileWriter::create(&part).await.map_err(unwritable)?;
+            written = self.write(ready, written.duplicates, &mut out).await?;
+        }
+        Ok((written, out.close().await.map_err(unwritable)?))
     }
 
     /// Waits until all inputs are available. Fails on a permanent error.
@@ -260,27 +278,40 @@ impl Staging {
         opened.unwrap_or_else(|| ready.bucket.clone())
     }
 
-    /// Writes the kept keys of all parts. Returns their counts, and the number of keys outside
-    /// database 0.
-    pub(super) async fn write(
+    /// Writes the kept keys of all parts. `duplicates` come from an earlier pass, if it has found any.
+    async fn write(
         &self,
         ready: &StagingInputs<'_>,
+        duplicates: Duplicates,
         out: &mut impl Out,
-    ) -> Result<(Counts, u64), JobFailure> {
+    ) -> Result<Written, JobFailure> {
         let now = Timestamp::now();
         let mut throttle = Throttle::new(self.order.bytes_per_second);
         let mut done = 0;
-        let mut keep = self.keep();
-        // Files of a ring never share keys. Other files may.
+        let is_second_pass = !duplicates.is_empty();
+        if is_second_pass {
+            // The operator takes fewer bytes than before for a restart of the sidecar.
+            self.tell(|report| {
+                done = report.bytes;
+                report.bytes_total = Some(done.saturating_mul(2));
+            });
+        }
+        let mut keep = self.keep().map(|keep| Keep { duplicates, ..keep });
+        // Files of a ring share no keys of database 0. Other files may.
+        let with_others = ready
+            .parts
+            .iter()
+            .filter(|it| it.may_have_other_databases());
+        let gathers = self.share().is_first_group() && with_others.count() > 1;
         let foreign = ready.parts.iter().filter(|part| part.is_foreign()).count();
         let mut marks = match keep {
-            Some(_) if foreign > 1 => {
+            Some(_) if foreign > 1 || gathers && !is_second_pass => {
                 let path = self.file().with_extension("marks");
                 Some(KeyMarks::create(path).await.map_err(unwritable)?)
             }
             _ => None,
         };
-        let (mut counts, mut outside) = (Counts::default(), 0);
+        let mut written = Written::default();
         let mut raw = Vec::new();
         for part in &ready.parts {
             if let Some(keep) = &mut keep {
@@ -316,8 +347,9 @@ impl Staging {
                 }
             };
             if let Some(summary) = contents.rdb {
-                counts.extend(&summary.counts());
-                outside += Counts::outside_default(&summary.databases);
+                written.counts.extend(&summary.counts());
+                written.elsewhere +=
+                    Counts::from_database(&summary.databases, self.share().first_unreachable());
             }
             if !part.ordered.untagged {
                 check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
@@ -327,16 +359,18 @@ impl Staging {
         if let Some(part) = ready.parts.last().filter(|part| part.ordered.untagged) {
             check_placement(part, Some((0, 0)), keep.as_ref().and_then(Keep::so_far))?;
         }
-        if let Some(marks) = marks {
-            marks.refuse_duplicates().await?;
+        match marks {
+            Some(marks) if foreign > 1 => marks.refuse_duplicates().await?,
+            Some(marks) => written.duplicates = marks.duplicates().await?,
+            None => {}
         }
         if let Some(filter) = keep.and_then(|keep| keep.filter) {
             let filtered = filter.finish(out.buffer()).map_err(unfiltered)?;
             out.pass().await?;
-            (counts, outside) = (filtered.kept, filtered.elsewhere);
+            (written.counts, written.elsewhere) = (filtered.kept, filtered.elsewhere);
         }
-        self.tell(|report| report.expired = Some(counts.expired));
-        Ok((counts, outside))
+        self.tell(|report| report.expired = Some(written.counts.expired));
+        Ok(written)
     }
 
     async fn staged_before(&self) -> Option<StagedFile> {
@@ -393,6 +427,12 @@ async fn note(keep: &mut Option<Keep>, marks: &mut Option<KeyMarks>) -> Result<(
 }
 
 impl Part<'_> {
+    fn may_have_other_databases(&self) -> bool {
+        self.entry
+            .as_ref()
+            .is_none_or(|it| Counts::from_database(&it.keys, 1) > 0)
+    }
+
     /// Whether the part comes from a store outside any ring.
     fn is_foreign(&self) -> bool {
         self.entry.is_none() && self.ordered.owned.is_none()
@@ -416,6 +456,9 @@ pub(crate) fn digest(order: &RestoreOrder) -> String {
     // Appended, so that files staged by an older sidecar keep their digest.
     if order.remove_expiry {
         bytes.extend_from_slice(b"removeExpiry");
+    }
+    if let Some(databases) = order.databases {
+        bytes.extend(serde_json::to_vec(&databases).unwrap_or_default());
     }
     Sha256::of(&bytes).to_string()
 }

@@ -1,14 +1,18 @@
 //! Runs the filter of keys over a backup's parts, and checks that the old ring placed the keys as
 //! this ring does.
 
-use dynomite_api::contract::{FAILURE_NOT_WHOLE, SettingsByName, TokenRange};
+use dynomite_api::contract::{
+    FAILURE_NOT_WHOLE, RestorePart, RestoredDatabases, SettingsByName, TokenRange,
+};
+use dynomite_protocol::database::number_in_store;
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::filter::Filter;
+use dynomite_snapshot::databases::DatabaseShare;
+use dynomite_snapshot::filter::{Duplicates, Filter};
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
-use super::{Part, Staging};
+use super::{Part, Staging, read_entry};
 use crate::snapshot::failure::JobFailure;
 
 /// If more than one key in this many lies outside its file's token range, those keys are not just
@@ -19,15 +23,17 @@ pub(super) struct Keep {
     pub(super) placement: Placement,
     /// `None` keeps every key.
     pub(super) target: Option<Ownership>,
+    pub(super) share: DatabaseShare,
+    pub(super) duplicates: Duplicates,
     pub(super) remove_expiry: bool,
     pub(super) filter: Option<Filter>,
 }
 
 impl Keep {
-    /// Keys that were kept so far, and keys that their source did not own.
+    /// Keys that were kept for their token so far, and keys that their source did not own.
     pub(super) fn so_far(&self) -> Option<(u64, u64)> {
         let filtered = self.filter.as_ref()?.so_far();
-        Some((filtered.kept.total(), filtered.strays))
+        Some((filtered.placed, filtered.strays))
     }
 
     pub(super) fn begin(
@@ -44,6 +50,8 @@ impl Keep {
         }
         let target = self.target.clone().unwrap_or_else(Ownership::everything);
         let mut filter = Filter::new(self.placement, target, source, now);
+        filter.take_databases(self.share);
+        filter.resolve(std::mem::take(&mut self.duplicates));
         if part.ordered.untagged {
             filter.sources_are_untagged();
         }
@@ -100,10 +108,35 @@ pub(super) fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFa
 }
 
 impl Staging {
+    pub(super) fn share(&self) -> DatabaseShare {
+        match self.order.databases {
+            None => DatabaseShare::ByToken,
+            Some(RestoredDatabases::Zero) => DatabaseShare::Zero,
+            Some(RestoredDatabases::All) => DatabaseShare::All,
+            Some(RestoredDatabases::Others) => DatabaseShare::Others,
+        }
+    }
+
+    /// Whether an object may have a database that this node leaves out or renumbers.
+    fn changes_databases(&self, part: &RestorePart) -> bool {
+        let changes = |number| {
+            self.share()
+                .holds(number)
+                .is_some_and(|holds| !holds || number_in_store(number) != number)
+        };
+        match part.entry.as_ref().and_then(|it| read_entry(it).ok()) {
+            Some(entry) => entry.keys.into_keys().any(changes),
+            None => self.order.databases.is_some(),
+        }
+    }
+
     /// The filter for the keys, unless the object is loaded as it is.
     pub(super) fn keep(&self) -> Option<Keep> {
         let order = &self.order;
-        (order.keep.is_some() || order.remove_expiry).then(|| Keep {
+        let changes_databases = || order.parts.iter().any(|it| self.changes_databases(it));
+        (order.keep.is_some() || order.remove_expiry || changes_databases()).then(|| Keep {
+            share: self.share(),
+            duplicates: Duplicates::new(),
             placement: self.placement,
             target: order.keep.as_ref().map(ownership),
             remove_expiry: order.remove_expiry,

@@ -85,7 +85,11 @@ impl Staging {
                 return Err(JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message));
             }
             read = read.saturating_add(stored);
-            written = written.saturating_add(volume_room::kept_of(&self.order, part.ordered, raw));
+            let in_range = |bytes| volume_room::in_range(&self.order, part.ordered, bytes);
+            written = written.saturating_add(match &part.entry {
+                Some(entry) => self.share().estimate(raw, &entry.keys, in_range),
+                None => in_range(raw),
+            });
         }
         self.tell(|report| report.bytes_total = Some(read));
         Ok(written)

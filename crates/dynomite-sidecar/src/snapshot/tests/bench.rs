@@ -263,6 +263,18 @@ impl Bench {
         self.desire(|desired| desired.snapshot = Some(order));
     }
 
+    /// Orders a snapshot in a ring that has databases 1 to 15.
+    pub(super) fn order_with_databases(&self, attempt: u32, is_first_group: bool) {
+        self.desire(|desired| {
+            let first = desired.node.token.0 ^ u32::from(!is_first_group);
+            desired.log.first_group = Some(dynomite_protocol::token::Token(first));
+            desired.snapshot = Some(SnapshotOrder {
+                attempt,
+                ..order(&self.server)
+            });
+        });
+    }
+
     pub(super) fn orders_nothing(&self) {
         self.desire(|_| {});
     }
@@ -483,6 +495,7 @@ pub(super) fn staging(restore: &str, place: BackupPlace, entry: &Snapshot) -> Re
         save_previous: false,
         direct: false,
         remove_expiry: false,
+        databases: None,
     }
 }
 

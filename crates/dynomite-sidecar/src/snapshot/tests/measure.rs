@@ -353,6 +353,7 @@ impl Measure {
             save_previous: false,
             direct,
             remove_expiry: false,
+            databases: None,
         });
         let state = self.bench.staged_within(PATIENCE).await;
         let cost = meter.stop();

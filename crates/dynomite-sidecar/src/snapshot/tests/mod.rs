@@ -2,6 +2,7 @@
 //! `valkey-server` on the machine they say so and check nothing.
 
 mod bench;
+mod databases;
 mod kvrocks;
 mod lagging_node;
 mod large;

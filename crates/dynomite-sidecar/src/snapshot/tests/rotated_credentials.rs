@@ -84,6 +84,7 @@ impl Downloader {
             save_previous: false,
             direct: false,
             remove_expiry: false,
+            databases: None,
         };
         self.view.send_modify(|view| {
             let mut desired = fixture::desired();

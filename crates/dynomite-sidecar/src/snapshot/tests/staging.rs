@@ -39,6 +39,7 @@ async fn backup(bench: &mut Bench) -> (Snapshot, RestoreOrder) {
         save_previous: false,
         direct: false,
         remove_expiry: false,
+        databases: None,
     };
     (entry, order)
 }
@@ -397,6 +398,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
         save_previous: false,
         direct: false,
         remove_expiry: false,
+        databases: None,
     };
     let all = RestoreState::Staged {
         keys: KEYS,
@@ -434,7 +436,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
     assert_eq!(failure(&bench.staged().await), ("PlacedOtherwise", false));
 }
 
-fn range(tokens: &[u32], own: u32) -> TokenRange {
+pub(super) fn range(tokens: &[u32], own: u32) -> TokenRange {
     TokenRange {
         tokens: tokens.iter().copied().map(Token).collect(),
         own: Token(own),

@@ -56,6 +56,7 @@ pub(super) fn store(
             role: link.map_or(StoreRole::Primary, |_| StoreRole::Replica),
             loading,
             keys,
+            other_keys: 0,
             used_memory_bytes: info.number("used_memory_rss"),
             max_memory_bytes: 0,
             replication_offset: offset,

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use dynomite_api::contract::{NodeDesired, Persistence};
 use dynomite_api::settings::{SettingError, backlog_bytes, store_lines};
 use dynomite_lifecycle::buffer_limit;
+use dynomite_protocol::database::{Database, ENGINE_DATABASES};
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 
 use crate::site::Site;
@@ -61,6 +62,7 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
     let mut directives = place(site);
     let (memory, kept) = (desired.store.max_memory_bytes, desired.store.persistence);
     directives.push(Directive::new("maxmemory", &[&memory.to_string()]));
+    directives.push(Directive::new("databases", &[&Database::COUNT.to_string()]));
     directives.extend(replication(memory, kept));
     directives.extend(persistence(kept));
     for (name, value) in &desired.store.settings {
@@ -81,12 +83,14 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
             &[&feed.ip().to_string(), &feed.port().to_string()],
         ));
     }
-    // The bookmark and the drafts each need a database, also if they only come with a copy or with old files.
+    // A copy or old files may bring any of these databases, also to a ring that offers only database 0.
     for directive in &mut directives {
         if directive.name == "databases"
-            && (directive.arguments == ["1"] || directive.arguments == ["2"])
+            && let [count] = &mut directive.arguments[..]
+            && let Ok(declared) = count.parse::<u32>()
         {
-            *directive = Directive::new("databases", &["3"]);
+            let for_clients = declared.max(Database::COUNT.into());
+            *count = for_clients.saturating_add(ENGINE_DATABASES).to_string();
         }
     }
     Ok(directives)
@@ -203,16 +207,23 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_keeps_its_position_starts_as_a_replica_with_three_databases() {
+    fn a_store_has_the_databases_of_the_clients_and_of_the_engine() {
+        for (declared, given) in [("1", "18"), ("16", "18"), ("17", "19"), ("two", "two")] {
+            let text = with(Persistence::Aof, &[("Databases", declared)]).unwrap();
+            let counts = text.lines().filter_map(|it| it.strip_prefix("databases "));
+            assert_eq!(counts.collect::<Vec<_>>(), [given]);
+        }
+    }
+
+    #[test]
+    fn a_store_that_keeps_its_position_starts_as_a_replica() {
         let mut desired = desired();
-        desired.store.settings = [("databases".to_owned(), "1".to_owned())].into();
         desired.order = DesiredWriteOrder::One { wait_seconds: None };
         desired.log.backlog_bytes = Some(0);
         for (persistence, follows) in [(Persistence::Rdb, true), (Persistence::None, false)] {
             desired.store.persistence = persistence;
             let text = store_conf(&desired, &site()).unwrap();
             assert_eq!(text.contains("\nreplicaof "), follows, "{text}");
-            assert!(text.contains("\ndatabases 3\n"), "{text}");
         }
     }
 
@@ -289,6 +300,7 @@ dir /data/store
 dbfilename dump.rdb
 appendfilename appendonly.aof
 maxmemory 1048576
+databases 18
 repl-backlog-size 4194304
 repl-backlog-ttl 600
 repl-diskless-sync yes
@@ -349,6 +361,7 @@ save \"\"
     fn the_sidecars_own_settings_are_refused() {
         let defaults = [
             "appendfsync",
+            "databases",
             BUFFER_LIMIT,
             "replica-lazy-flush",
             "repl-backlog-size",

@@ -35,13 +35,15 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         return None;
     }
     let role = role(info)?;
+    let keys = info.total("keys");
     let facts = StoreFacts {
         run_id: run_id.to_owned(),
         version: info.version().to_owned(),
         make: Some(StoreMake::from(info.vendor())),
         role,
         loading: info.flag("loading") || info.flag("async_loading"),
-        keys: info.count("keys"),
+        keys,
+        other_keys: keys.saturating_sub(info.count("keys")),
         used_memory_bytes: info.number("used_memory"),
         max_memory_bytes: info.number("maxmemory"),
         replication_offset: info.number("master_repl_offset"),
@@ -125,7 +127,7 @@ pub(crate) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObs
         run_id: run_id.to_owned(),
         replication_id: replication_id.to_owned(),
         offset,
-        keys: info.count("keys"),
+        keys: info.total("keys"),
         primary: role(info) == Some(StoreRole::Primary),
         data_bytes: info.number("used_memory_dataset"),
         refuses,
@@ -216,10 +218,15 @@ mod tests {
 
     #[test]
     fn keys_outside_database_0_are_seen_too() {
-        let text = PRIMARY.replace("db0", "db3");
-        let sight = store(&Info::parse(&text), None).expect("is an INFO");
-        assert_eq!(sight.facts.keys, 0);
-        assert!(!sight.empty);
+        for (first, other_keys) in [("db0", 4), ("db3", 7)] {
+            let text =
+                PRIMARY.replace("db0", first) + "db1:keys=1\r\ndb2:keys=9\r\ndb16:keys=4\r\n";
+            let info = Info::parse(&text);
+            let sight = store(&info, None).expect("is an INFO");
+            assert_eq!((sight.facts.keys, sight.facts.other_keys), (7, other_keys));
+            assert_eq!(donor(&info, None).expect("is an INFO").keys, 7);
+            assert!(!sight.empty);
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The metrics from a Redis store's `INFO`.
 
+use dynomite_protocol::database::Database;
 use dynomite_protocol::store::Info;
 
 use crate::store::figures::{self, Figure};
@@ -104,36 +105,54 @@ const FIGURES: [Figure; 23] = [
         "",
     ),
     (
-        "db0.expires",
+        "db.expires",
         "keys_expiring",
-        "Keys of database 0 that have a time to live",
+        "Keys that have a time to live",
     ),
     (
-        "db0.avg_ttl",
+        "db.avg_ttl",
         "keys_time_to_live_seconds",
         "Mean time to live of the expiring keys",
     ),
 ];
 
 pub(crate) fn text(info: &Info<'_>) -> String {
-    figures::text(&FIGURES, |field| value(info, field))
+    figures::text(&FIGURES, |field| value(info, field)) + &keys_by_database(info)
+}
+
+fn keys_by_database(info: &Info<'_>) -> String {
+    const NAME: &str = "dynomite_store_database_keys";
+    let samples: Vec<_> = Database::all()
+        .map(|database| (database, info.count_in(database, "keys")))
+        .filter(|(_, keys)| *keys > 0)
+        .map(|(database, keys)| format!("{NAME}{{database=\"{database}\"}} {keys}\n"))
+        .collect();
+    if samples.is_empty() {
+        return String::new();
+    }
+    let help = "Keys of each database that is not empty";
+    format!("# HELP {NAME} {help}.\n# TYPE {NAME} gauge\n") + &samples.concat()
 }
 
 fn value(info: &Info<'_>, field: &str) -> Option<f64> {
-    let Some((line, part)) = field.split_once('.') else {
-        return info.text(field).parse().ok();
+    let all = Database::all().filter_map(|database| expiring(info, database));
+    let sums = || all.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
+    match field {
+        "db.expires" => sums().map(|(keys, _)| keys),
+        "db.avg_ttl" => sums().map(|(keys, seconds)| seconds / keys.max(1.0)),
+        _ => info.text(field).parse().ok(),
+    }
+}
+
+/// How many keys of a database expire, and the sum of their times to live in seconds.
+fn expiring(info: &Info<'_>, database: Database) -> Option<(f64, f64)> {
+    let line = info.text(&format!("db{}", database.in_store()));
+    let part = |name: &str| {
+        line.split(',')
+            .find_map(|pair| pair.strip_prefix(name)?.parse::<f64>().ok())
     };
-    let parts = info.text(line).split(',');
-    let value: f64 = parts
-        .filter_map(|pair| pair.split_once('='))
-        .find(|(name, _)| *name == part)
-        .and_then(|(_, value)| value.parse().ok())?;
-    // The only duration that stores report in milliseconds.
-    Some(if part == "avg_ttl" {
-        value / 1000.0
-    } else {
-        value
-    })
+    let keys = part("expires=")?;
+    Some((keys, keys * part("avg_ttl=")? / 1000.0))
 }
 
 #[cfg(test)]
@@ -149,14 +168,16 @@ mod tests {
         let lines: Vec<String> = plain.map(|field| format!("{field}:7\r\n")).collect();
         let mut info = lines.concat();
         info.push_str("db0:keys=3,expires=2,avg_ttl=1500\r\nused_cpu_children:x\r\n");
+        info.push_str("db1:keys=1,expires=1,avg_ttl=9\r\ndb16:keys=8,expires=6,avg_ttl=3500\r\n");
         let page = text(&Info::parse(&info));
         for want in [
             "# TYPE dynomite_store_commands_total counter",
             "dynomite_store_commands_total 7",
             "dynomite_store_lookups_total{found=\"false\"} 7",
             "# TYPE dynomite_store_keys_expiring gauge",
-            "dynomite_store_keys_expiring 2",
-            "dynomite_store_keys_time_to_live_seconds 1.5",
+            "dynomite_store_keys_expiring 8",
+            "dynomite_store_keys_time_to_live_seconds 3",
+            "dynomite_store_database_keys{database=\"1\"} 8",
         ] {
             assert!(page.lines().any(|line| line == want), "{want}: {page}");
         }

@@ -52,6 +52,7 @@ async fn the_table_has_every_setting_of_every_store() {
     for server in stores::all() {
         let all = started_with(&server, SettingsByName::new()).await;
         assert!(all.len() > 100);
+        assert_eq!(all["databases"], "18");
         let missing: Vec<_> = all.keys().filter(|it| treatment(it).is_none()).collect();
         assert!(
             missing.is_empty(),

@@ -22,13 +22,14 @@ const WRITE_EVERY: u64 = 6;
 type Configs = [WorldConfig; 3];
 
 /// The first seed has the usual rings, and the next three have each variation once.
-fn configs(seed: u64, without: Without) -> Configs {
+fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
     let usual = WorldConfig {
         nodes: if seed % 5 == 3 { 2 } else { 1 },
         persistent: seed % 3 != 2,
         quorum: seed % 7 != 4,
         starts_normal: Random::new(seed).one_in(2),
         write_every: WRITE_EVERY,
+        databases,
         misses_writes: true,
         without,
         ..WorldConfig::default()
@@ -42,6 +43,7 @@ fn configs(seed: u64, without: Without) -> Configs {
 
 /// `None` for a scenario of a single datacenter.
 pub(super) fn run(
+    databases: &'static [u8],
     scenario: Scenario,
     seed: u64,
     without: Without,
@@ -62,6 +64,7 @@ pub(super) fn run(
         _ => return None,
     };
     let mut configs = configs(
+        databases,
         if scenario == Scenario::LocalTrouble {
             1
         } else {

@@ -7,6 +7,7 @@ mod rules;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_sim::history::{Checker, check, judge_writes};
 use dynomite_sim::random::Random;
+use dynomite_sim::ring::SEVERAL_DATABASES;
 use dynomite_sim::time::ms;
 
 use self::faults::{FAULTS, ROLES, Role};
@@ -203,6 +204,17 @@ fn a_fault_at_any_moment_of_the_handover_loses_nothing() {
 #[test]
 fn a_fault_in_a_handover_at_dc_one_ends_in_equal_stores() {
     expect_safe(seeds(4, 400).map(at_dc_one), fault_in_the_handover);
+}
+
+/// With every third seed, the group that holds them gives its whole range away.
+#[test]
+fn a_move_leaves_the_other_databases_on_its_source() {
+    let plan = |seed| Plan {
+        databases: SEVERAL_DATABASES,
+        ..plan(seed)
+    };
+    expect_safe(seeds(1, 60).map(plan), no_fault);
+    expect_safe(seeds(3, 400).map(plan), fault_in_the_handover);
 }
 
 #[test]

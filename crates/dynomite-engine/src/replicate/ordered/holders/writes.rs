@@ -100,8 +100,7 @@ impl Writes {
             }
         }
         self.by_token.retain(|(token, of)| {
-            ring.segment_of_group(*token).is_some()
-                || !of.entries.iter().all(|it| is_committed(*token, *it))
+            ring.has_keys(*token) || !of.entries.iter().all(|it| is_committed(*token, *it))
         });
     }
 
@@ -121,8 +120,7 @@ impl Writes {
             self.add(token, end, group.ancestry());
         }
         let of = self.of(token);
-        let is_beyond_proof =
-            ring.segment_of_group(token).is_none() || of.needs_end && group.follows_home();
+        let is_beyond_proof = !ring.has_keys(token) || of.needs_end && group.follows_home();
         let lacking = group.first_lacking(&of.entries);
         if lacking.is_none() && !is_beyond_proof {
             return if of.needs_end {

@@ -18,7 +18,7 @@ impl EffectFormat for WriteBatches {
         Box::new(commands(effects).map(|effect| unit_of(&effect)))
     }
 
-    fn survives_flush(&self, _: &[u8]) -> bool {
+    fn survives_flush(&self, _: &Unit, _: &[u8]) -> bool {
         false
     }
 

@@ -5,19 +5,19 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_order::Marking;
 use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
-use dynomite_protocol::resp::Request;
+use dynomite_protocol::resp::write;
 use memchr::memmem;
 
 use super::Redis;
-use super::effect_stream::SELECT_ZERO;
+use super::databases::within;
 use super::feed::ask_to_follow;
 use super::replies::Expected;
 use crate::store::commands;
 use crate::store::own::StoreLinks;
 use crate::store::own::limits::MESSAGE_BYTES;
 
-const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
-const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+pub(super) const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+pub(super) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// How `MULTI` begins, in capitals or not.
 const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
 /// A store holds a whole transaction in memory. It gets more effects than this without an exact bookmark.
@@ -47,14 +47,13 @@ fn length(effects: &[Bytes]) -> usize {
 }
 
 /// A command in the bookmark's database, between two `SELECT`s.
-pub(super) fn in_own_database(words: &[&[u8]]) -> Vec<u8> {
-    let select = Request::from_args(&["SELECT", &BOOKMARK_DATABASE.to_string()]);
-    [select.raw(), Request::from_args(words).raw(), SELECT_ZERO].concat()
+pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
+    within(BOOKMARK_DATABASE, write::strings_reply(words))
 }
 
 /// The effects, and then `change` in the bookmark's database.
 fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Bytes {
-    let end = [&in_own_database(change), EXEC].concat();
+    let end = [&in_own_database(change)[..], EXEC].concat();
     let mut out = BytesMut::with_capacity(MULTI.len() + length(effects) + end.len());
     out.extend_from_slice(MULTI);
     for effects in effects {

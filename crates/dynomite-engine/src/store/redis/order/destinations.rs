@@ -1,19 +1,34 @@
 //! The keys that an effect changes, without the keys that it only reads.
 
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 
+use super::databases::target_of;
 use super::effects::key_places;
 use crate::command;
 use crate::store::is_any;
 use crate::store::own::WrittenKeys;
 
-pub(super) fn note(effect: &Request, written: &mut WrittenKeys) {
+/// `database` is `None` for a database that no client can select.
+pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut WrittenKeys) {
+    if effect.arg_is(0, "flushall") {
+        return written.add_all();
+    }
+    let Some(database) = database else { return };
     // The most frequent effect needs no search for its keys.
     if effect.arg_is(0, "set") {
-        return written.add(effect.arg(1));
+        return written.add_in(database, effect.arg(1));
     }
-    if is_any(effect, &["flushall", "flushdb"]) {
-        return written.add_all();
+    if effect.arg_is(0, "flushdb") {
+        return written.add_all_in(database);
+    }
+    if let Some((target, key)) = target_of(effect) {
+        if let Some(target) = Database::of_store(target) {
+            written.add_in(target, key);
+        }
+        if effect.arg_is(0, "copy") {
+            return;
+        }
     }
     let places = key_places(effect);
     let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
@@ -27,13 +42,23 @@ pub(super) fn note(effect: &Request, written: &mut WrittenKeys) {
         all => command::without_sources(name(), all),
     };
     for at in changed {
-        written.add(effect.arg(*at));
+        written.add_in(database, effect.arg(*at));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The keys of a database that an effect in database 0 writes.
+    fn written_by(effect: &str, database: u8) -> String {
+        let effect = Request::from_args(&effect.split(' ').collect::<Vec<_>>());
+        let (database, mut written) = (Database::new(database).unwrap(), WrittenKeys::default());
+        note(Some(Database::ZERO), &effect, &mut written);
+        let is_written =
+            |key: &&str| written.contains(&database.qualify(key.as_bytes())) == Some(true);
+        ["a", "b", "c"].into_iter().filter(is_written).collect()
+    }
 
     #[test]
     fn a_key_that_an_effect_only_reads_is_not_written() {
@@ -49,15 +74,20 @@ mod tests {
             ("PFCOUNT a", ""),
             ("PUBLISH a b", ""),
             ("FLUSHALL", "abc"),
+            ("FLUSHDB", "abc"),
+            ("MOVE a 16", "a"),
+            ("COPY a b DB 16", ""),
         ] {
-            let (words, mut written) = (
-                effect.split(' ').collect::<Vec<_>>(),
-                WrittenKeys::default(),
-            );
-            note(&Request::from_args(&words), &mut written);
-            let is_written = |key: &&str| written.contains(key.as_bytes()) == Some(true);
-            let found: String = ["a", "b", "c"].into_iter().filter(is_written).collect();
-            assert_eq!(found, expected, "{effect}");
+            assert_eq!(written_by(effect, 0), expected, "{effect}");
+        }
+        for (effect, expected) in [
+            ("SET a b", ""),
+            ("FLUSHDB", ""),
+            ("FLUSHALL", "abc"),
+            ("MOVE a 16", "a"),
+            ("COPY a b DB 16", "b"),
+        ] {
+            assert_eq!(written_by(effect, 1), expected, "{effect}");
         }
     }
 }

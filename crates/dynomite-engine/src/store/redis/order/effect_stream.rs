@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
+use super::databases::{SELECT_ZERO, selected_by};
 use super::destinations;
 use super::faults::Corrector;
 use super::stream_claims::StreamClaims;
@@ -15,9 +17,6 @@ use crate::command;
 use crate::interface::Now;
 use crate::store::own::WrittenKeys;
 use crate::store::own::limits::MESSAGE_BYTES;
-
-/// Every entry begins and ends in database 0.
-pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -37,8 +36,10 @@ pub(super) struct EffectStream {
     in_transaction: bool,
     /// A flush has deleted the bookmark too.
     has_flushed: bool,
-    /// The `SELECT` of a script that has left database 0.
-    database: Option<Request>,
+    /// The store's number for the database of the next effect.
+    database: u32,
+    /// The database in which `open` ends. Only an effect changes it, so that a batch of reads stays empty.
+    open_database: u32,
     /// The effects before each marker that has arrived.
     marked: VecDeque<Bytes>,
     written: WrittenKeys,
@@ -124,16 +125,17 @@ impl EffectStream {
             let effects = self.seal();
             self.marked.push_back(effects);
             self.corrector.note_marker();
-        } else if command.arg_is(0, "select") {
-            let is_zero = command.arg(1) == b"0";
-            if !is_zero || self.database.is_some() {
-                self.claims.write(command.clone(), false, &mut self.open);
-            }
-            self.database = (!is_zero).then_some(command);
+        } else if let Some(database) = selected_by(&command) {
+            self.database = database;
+        } else if !self.in_transaction && command.arg_is(0, "exec") {
+            // Redis 6.2 sends no `MULTI` for a transaction that only reads a consumer's pending entries.
         } else if !command.arg_is(0, "ping") && !command.arg_is(0, "replconf") {
-            if self.database.is_none() {
-                destinations::note(&command, &mut self.written);
+            if std::mem::replace(&mut self.open_database, self.database) != self.database {
+                let select = Request::from_args(&["SELECT", &self.database.to_string()]);
+                self.claims.write(select, false, &mut self.open);
             }
+            let database = Database::of_store(self.database);
+            destinations::note(database, &command, &mut self.written);
             self.has_flushed |= command.arg_is(0, "flushall");
             self.in_transaction =
                 command.arg_is(0, "multi") || self.in_transaction && !command.arg_is(0, "exec");
@@ -142,8 +144,8 @@ impl EffectStream {
                 .then(|| command::absolute_times(&command, now));
             let effect = absolute.flatten().unwrap_or(command);
             let mut write = |it| self.claims.write(it, self.in_transaction, &mut self.open);
-            if self.database.is_none() {
-                self.corrector.correct(effect, write);
+            if let Some(database) = database {
+                self.corrector.correct(database, effect, write);
             } else {
                 write(effect);
             }
@@ -153,8 +155,7 @@ impl EffectStream {
     /// Effects that no request of ours caused: expiry and eviction.
     pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
         self.corrector.note_unrequested();
-        let prefix = self.database.as_ref().map_or(0, |it| it.raw().len());
-        (self.open.len() != prefix && !self.in_transaction).then(|| self.seal())
+        (!self.open.is_empty() && !self.in_transaction).then(|| self.seal())
     }
 
     /// Bytes of the effects that have no marker yet.
@@ -164,14 +165,38 @@ impl EffectStream {
 
     fn seal(&mut self) -> Bytes {
         // The next entry is mostly as long.
-        let mut next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
-        if let Some(select) = &self.database {
+        let next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
+        if std::mem::take(&mut self.open_database) != 0 {
             self.open.extend_from_slice(SELECT_ZERO);
-            next.extend_from_slice(select.raw());
         }
         // The log counts only the bytes, so the spare capacity must go.
         Vec::from(std::mem::replace(&mut self.open, next))
             .into_boxed_slice()
             .into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::effects::tests::effects;
+    use super::*;
+
+    #[test]
+    fn an_entry_selects_a_database_only_for_an_effect_and_ends_in_database_0() {
+        let mut stream = EffectStream {
+            flows: true,
+            ..EffectStream::default()
+        };
+        let all = effects("SELECT 3; PUBLISH m x; DEL a; PUBLISH m x; EXEC; PUBLISH m x; SELECT 4");
+        stream.read(Now::default(), all.into(), b"m").unwrap();
+        assert_eq!(stream.take_unmarked(), None);
+        assert_eq!(
+            stream.marked,
+            [
+                Bytes::new(),
+                effects("SELECT 3; DEL a; SELECT 0"),
+                Bytes::new()
+            ]
+        );
     }
 }

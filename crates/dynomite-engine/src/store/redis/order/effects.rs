@@ -2,8 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{EffectFormat, Unit};
+use dynomite_protocol::database::Database;
+use dynomite_protocol::order::{BOOKMARK_DATABASE, DELIVERY_KEYS};
 use dynomite_protocol::resp::Request;
 
+use super::bookmark::{EXEC, MULTI};
+use super::databases::{located, select, target_of, within};
 use super::rejection;
 use crate::command;
 use crate::store::{commands, is_any};
@@ -19,31 +23,35 @@ pub(super) struct Commands;
 
 impl EffectFormat for Commands {
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a> {
-        let mut commands = commands(effects);
+        let mut effects = located(effects);
         Box::new(std::iter::from_fn(move || {
-            let mut unit = Unit::default();
-            for command in commands.by_ref() {
-                let is_last = command.arg_is(0, "exec")
-                    || unit.commands.is_empty() && !command.arg_is(0, "multi");
-                unit.unbounded |= is_any(&command, FLUSHES) || command.arg_is(0, "swapdb");
-                let keys = key_places(&command).into_iter();
-                unit.keys
-                    .extend(keys.map(|at| Bytes::copy_from_slice(command.arg(at))));
-                if command.arg_is(0, "function") {
-                    unit.keys.push(Bytes::from_static(LIBRARIES));
+            let (mut unit, mut selected, mut is_transaction) = (Unit::default(), 0, false);
+            loop {
+                let (database, effect) = effects.next()?;
+                if effect.arg_is(0, "multi") {
+                    is_transaction = true;
+                    continue;
                 }
-                if is_any(&command, FLUSHES) {
-                    unit.flushes.push(command.raw().clone());
+                if effect.arg_is(0, "exec") {
+                    // An entry of an earlier release may lack the `MULTI`, and no unit may be empty.
+                    is_transaction = true;
+                    break;
                 }
-                if is_any(&command, &["publish", "spublish"]) {
-                    unit.messages.push(command.raw().clone());
+                if std::mem::replace(&mut selected, database) != database {
+                    unit.commands.push(select(database));
                 }
-                unit.commands.push(command.raw().clone());
-                if is_last {
-                    return Some(unit);
+                add_effect(&mut unit, database, &effect);
+                if !is_transaction {
+                    break;
                 }
             }
-            None
+            unit.commands.extend((selected != 0).then(|| select(0)));
+            // A busy store could refuse only the `SELECT`, and then write to the wrong database.
+            if is_transaction || selected != 0 {
+                unit.commands.insert(0, Bytes::from_static(MULTI));
+                unit.commands.push(Bytes::from_static(EXEC));
+            }
+            Some(unit)
         }))
     }
 
@@ -80,9 +88,55 @@ impl EffectFormat for Commands {
         rejection::name_of(command)
     }
 
-    fn survives_flush(&self, key: &[u8]) -> bool {
+    fn survives_flush(&self, unit: &Unit, key: &[u8]) -> bool {
+        let own = Database::split(key).0.in_store();
+        let mut flushes = unit.flushes.iter().flat_map(|it| located(it));
         key == LIBRARIES
+            || flushes.all(|(database, flush)| database != own && flush.arg_is(0, "flushdb"))
     }
+}
+
+fn add_effect(unit: &mut Unit, database: u32, effect: &Request) {
+    match keys_of(database, effect) {
+        Some(keys) => unit.keys.extend(keys),
+        // The expiry of a key that no client sees is not worth a copy of the store. A move of strays is.
+        None => unit.unbounded |= is_any(effect, &["swapdb", "move", "copy"]),
+    }
+    if is_any(effect, FLUSHES) {
+        unit.unbounded = true;
+        unit.flushes.push(within(database, effect.raw().clone()));
+    }
+    if is_any(effect, &["publish", "spublish"]) {
+        unit.messages.push(effect.raw().clone());
+    }
+    unit.commands.push(effect.raw().clone());
+}
+
+/// The qualified keys of an effect in a store's database; `None` if a repair cannot carry one of them.
+pub(super) fn keys_of(database: u32, effect: &Request) -> Option<Vec<Bytes>> {
+    let of_clients = |database, key| Some(Database::of_store(database)?.qualify(key));
+    if effect.arg_is(0, "function") {
+        return Some(vec![Bytes::from_static(LIBRARIES)]);
+    }
+    if effect.arg_is(0, "swapdb")
+        || effect.arg_is(0, "flushdb") && Database::of_store(database).is_none()
+    {
+        return None;
+    }
+    if let Some((target, key)) = target_of(effect) {
+        return Some(vec![
+            of_clients(database, effect.arg(1))?,
+            of_clients(target, key)?,
+        ]);
+    }
+    // Earlier releases know the engine's records by their bare names.
+    let name = |at| {
+        let key = effect.arg(at);
+        let is_record =
+            database == BOOKMARK_DATABASE && DELIVERY_KEYS.iter().any(|it| key == it.as_bytes());
+        of_clients(if is_record { 0 } else { database }, key)
+    };
+    key_places(effect).into_iter().map(name).collect()
 }
 
 pub(super) fn key_places(effect: &Request) -> Vec<usize> {
@@ -129,10 +183,10 @@ pub(super) fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn effects(text: &str) -> Bytes {
+    pub(in crate::store) fn effects(text: &str) -> Bytes {
         let command = |words: &str| Request::from_args(&words.split(' ').collect::<Vec<_>>());
         let commands = text.split("; ").map(command);
         commands.flat_map(|command| command.raw().clone()).collect()
@@ -154,11 +208,49 @@ mod tests {
     }
 
     #[test]
-    fn only_libraries_survive_a_flush() {
-        let all = effects("FUNCTION LOAD code; SET a 1; FUNCTION FLUSH");
-        let keys = Commands.units(&all).flat_map(|unit| unit.keys);
-        let survive: Vec<_> = keys.map(|key| Commands.survives_flush(&key)).collect();
-        assert_eq!(survive, [true, false, true]);
+    fn a_flush_spares_libraries_and_other_databases() {
+        let all = effects("SET a 1; SELECT 16; FUNCTION LOAD code; SET a 1");
+        for (flush, expected) in [
+            ("SELECT 3; FLUSHALL", [false, true, false]),
+            ("FLUSHDB", [false, true, true]),
+            ("SELECT 16; FLUSHDB", [true, true, false]),
+            ("SWAPDB 1 16", [true; 3]),
+            ("SELECT 1; MOVE a 16", [true; 3]),
+        ] {
+            let unit = Commands.units(&effects(flush)).next().unwrap();
+            let keys = Commands.units(&all).flat_map(|it| it.keys);
+            let survive: Vec<_> = keys
+                .map(|key| Commands.survives_flush(&unit, &key))
+                .collect();
+            assert!(unit.unbounded && unit.keys.is_empty(), "{flush}");
+            assert_eq!(survive, expected, "{flush}");
+        }
+    }
+
+    #[test]
+    fn each_unit_knows_its_databases_and_stands_alone() {
+        let all = effects(
+            "SELECT 16; MOVE a 0; MULTI; COPY b c DB 4 DB 17; SELECT 3; DEL d; EXEC; SELECT 0; DEL e",
+        );
+        let shown = |key: &Bytes| {
+            let (database, key) = Database::split(key);
+            format!("{database}{}", key.escape_ascii())
+        };
+        let found = Commands
+            .units(&all)
+            .map(|it| (it.keys.iter().map(shown).collect(), it.commands.concat()));
+        let expected = [
+            ("1a0a", "MULTI; SELECT 16; MOVE a 0; SELECT 0; EXEC"),
+            (
+                "1b2c3d",
+                "MULTI; SELECT 16; COPY b c DB 4 DB 17; SELECT 3; DEL d; SELECT 0; EXEC",
+            ),
+            ("0e", "DEL e"),
+        ];
+        assert_eq!(
+            found.collect::<Vec<(String, _)>>(),
+            expected.map(|(keys, all)| (keys.to_owned(), effects(all).to_vec()))
+        );
     }
 
     #[test]

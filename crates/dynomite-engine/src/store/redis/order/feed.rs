@@ -18,7 +18,7 @@ use dynomite_protocol::resp::{Request, RequestParser, reply};
 use dynomite_protocol::store::Info;
 
 use super::Redis;
-use super::effect_stream::SELECT_ZERO;
+use super::databases::SELECT_ZERO;
 use super::info::rejected_effects;
 use super::replies::Expected;
 use crate::interface::{Conn, Output, SessionId};

@@ -22,5 +22,5 @@ pub(super) fn rejected_effects(info: &Info<'_>) -> u64 {
 /// same writes differ.
 pub(super) fn deletes_keys(info: &Info<'_>) -> bool {
     let evicts = info.number("maxmemory") > 0 && info.text("maxmemory_policy") != "noeviction";
-    info.count("expires") > 0 || evicts && info.count("keys") > 0
+    info.total("expires") > 0 || evicts && info.total("keys") > 0
 }

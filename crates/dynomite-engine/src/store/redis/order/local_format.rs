@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
-use dynomite_protocol::order::LEDGER_KEY;
+use dynomite_protocol::order::{BOOKMARK_DATABASE, LEDGER_KEY};
 use dynomite_protocol::resp::{Request, write};
 
+use super::databases::{located, target_of};
 use super::effects::{Commands, expiry_place, key_places};
 use crate::command::{self, Class};
 use crate::store::{commands, is_any};
@@ -14,10 +15,15 @@ const SAFE_TIME: i64 = i64::MAX / 4000;
 
 impl LocalFormat for Commands {
     fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>> {
+        let (database, request) = command::split_database(request);
         let request = commands(request).next()?;
         // Scripts and the patterns of `SORT` may use keys that the request does not name.
         let command = command::lookup(request.arg(0))
             .filter(|it| it.class != Class::Script && !it.name.starts_with("sort"))?;
+        // Only database 0 has pending writes for which a request must wait.
+        if !database.is_zero() && command.name != "flushall" && target_of(&request).is_none() {
+            return Some(Vec::new());
+        }
         Some(
             command::all_keys_of(command, &request)?
                 .into_iter()
@@ -60,15 +66,28 @@ impl LocalFormat for Commands {
     }
 
     fn effects(&self, effects: &[u8]) -> Vec<Effect> {
-        let (mut found, mut is_data) = (Vec::new(), true);
-        for effect in commands(effects) {
-            if effect.arg_is(0, "select") {
-                is_data = effect.arg(1) == b"0";
+        let mut found = Vec::new();
+        for (database, effect) in located(effects) {
+            let is_data = database == 0;
+            if let Some((target, key)) = target_of(&effect) {
+                let replace = |expiry| {
+                    let write = KeyWrite {
+                        key: effect.raw().slice_ref(key),
+                        kind: WriteKind::Replace,
+                        command: Bytes::new(),
+                    };
+                    Effect::Write(write, Some(expiry))
+                };
+                found
+                    .extend((is_data && effect.arg_is(0, "move")).then(|| replace(Expiry::ABSENT)));
+                found.extend((target == 0).then(|| replace(Expiry::NEVER)));
             } else if effect.arg_is(0, "flushall") || is_data && effect.arg_is(0, "flushdb") {
                 found.push(Effect::Flush);
             } else if is_data {
                 add_writes(&effect, &mut found);
-            } else if is_any(&effect, &["del", "unlink"]) && effect.arg(1) == LEDGER_KEY.as_bytes()
+            } else if database == BOOKMARK_DATABASE
+                && is_any(&effect, &["del", "unlink"])
+                && effect.arg(1) == LEDGER_KEY.as_bytes()
             {
                 found.push(Effect::VersionsLost);
             }
@@ -215,7 +234,8 @@ mod tests {
     #[test]
     fn effects_name_only_the_keys_that_they_change() {
         let effects = raw(
-            "SUNIONSTORE a x y; COPY x b; RESTORE c 7 v ABSTTL; SELECT 2; DEL x; FLUSHDB; SELECT 0; HPEXPIREAT d 9 FIELDS 1 f",
+            "SUNIONSTORE a x y; COPY x b; RESTORE c 7 v ABSTTL; SELECT 2; DEL x; FLUSHDB; SELECT 0; HPEXPIREAT d 9 FIELDS 1 f; \
+             COPY x y DB 3; MOVE e 3; SELECT 16; DEL dynomite.io/delivered; FLUSHDB; MOVE x 3; COPY x f DB 0",
         );
         let found = Commands
             .effects(&effects)
@@ -229,6 +249,8 @@ mod tests {
             ("b".into(), WriteKind::Replace, Some(Expiry::NEVER)),
             ("c".into(), WriteKind::Replace, Some(Expiry(7))),
             ("d".into(), WriteKind::Change, None),
+            ("e".into(), WriteKind::Replace, Some(Expiry::ABSENT)),
+            ("f".into(), WriteKind::Replace, Some(Expiry::NEVER)),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
     }

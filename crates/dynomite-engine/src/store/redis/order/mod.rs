@@ -2,6 +2,7 @@
 //! effects to this engine. So the log has every change of the store.
 
 mod bookmark;
+mod databases;
 mod destinations;
 mod effect_stream;
 mod effects;
@@ -14,6 +15,7 @@ mod repair_values;
 mod replica_buffer;
 mod replies;
 mod role;
+mod strays;
 mod stream_claims;
 mod syncs;
 
@@ -36,7 +38,7 @@ use crate::error_text;
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
 use crate::store::own::limits::{SECOND, STORE_BYTES};
-use crate::store::own::{Backend, StoreLinks, WrittenKeys};
+use crate::store::own::{Backend, StoreLinks, Strays, WrittenKeys};
 
 pub(in crate::store) fn backend() -> Box<dyn Backend> {
     Box::<Redis>::default()
@@ -59,6 +61,7 @@ struct Redis {
     was_busy: bool,
     dumped: RepairValues,
     syncs: Syncs,
+    strays: Strays,
     recipient: Recipient,
     /// The limit to put back when the store no longer leads.
     usual_limit: Option<UnreadLimit>,
@@ -147,6 +150,9 @@ impl Backend for Redis {
         }
         self.ask_for_rejections(links);
         self.watch_copies(links);
+        if self.strays == Strays::Postponed {
+            self.strays = Strays::Possible;
+        }
         if ticks.is_multiple_of(SECOND) && !self.awaits(|it| matches!(it, Expected::Check { .. })) {
             self.check(links);
         }
@@ -313,6 +319,14 @@ impl Backend for Redis {
 
     fn open_bytes(&self) -> usize {
         self.stream.open_bytes()
+    }
+
+    fn strays(&self) -> Strays {
+        self.strays
+    }
+
+    fn settle_strays(&mut self, links: &mut StoreLinks) {
+        self.ask_about_strays(links);
     }
 
     fn note_write(&mut self, payload: &[u8]) {

@@ -1,10 +1,8 @@
 //! What the repair of rejected effects must know about the commands of Redis and Valkey.
 
-use dynomite_protocol::order::DELIVERY_KEYS;
-
-use super::effects::key_places;
+use super::databases::located;
+use super::effects::keys_of;
 use crate::command::{self, is_named, name_in};
-use crate::store::{commands, is_any};
 
 /// Common writes whose effect has the request's key in its place, in every release. Their entries need not
 /// name that key a second time.
@@ -14,30 +12,15 @@ const KEEP_THEIR_KEYS: &[&str] = &[
 ];
 
 pub(super) fn may_lose_keys(payload: &[u8]) -> bool {
-    !is_named(payload, KEEP_THEIR_KEYS)
+    !is_named(command::split_database(payload).1, KEEP_THEIR_KEYS)
 }
 
-/// A repair carries the keys of database 0, and the engine's own records. A script may write elsewhere, and
-/// a module's command may have its keys anywhere.
+/// A repair carries the clients' keys, and the engine's own records. A module's command may have its keys anywhere.
 pub(super) fn is_repairable(effects: &[u8]) -> bool {
-    let mut is_elsewhere = false;
-    commands(effects).all(|effect| {
-        if effect.arg_is(0, "select") {
-            is_elsewhere = effect.arg(1) != b"0";
-        }
-        let is_record = |at| {
-            DELIVERY_KEYS
-                .iter()
-                .any(|it| effect.arg(at) == it.as_bytes())
-        };
-        let names_database = |at| effect.arg_is(at, "db") && effect.arg(at + 1) != b"0";
-        let leaves = is_any(&effect, &["move", "swapdb"])
-            || effect.arg_is(0, "copy") && (3..effect.len()).any(names_database)
-            || is_elsewhere
-                && (effect.arg_is(0, "flushdb") || !key_places(&effect).into_iter().all(is_record));
+    located(effects).all(|(database, effect)| {
         let is_of_module =
             effect.arg(0).contains(&b'.') && command::lookup(effect.arg(0)).is_none();
-        !leaves && !is_of_module
+        keys_of(database, &effect).is_some() && !is_of_module
     })
 }
 
@@ -53,6 +36,7 @@ pub(super) fn name_of(effect: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::order::DELIVERY_KEYS;
     use dynomite_protocol::resp::Request;
 
     use super::*;
@@ -63,6 +47,11 @@ mod tests {
         for (text, expected) in [
             ("MULTI; COPY db a DB 0; PUBLISH c m; EXEC; FLUSHALL", true),
             (&record, true),
+            (
+                "SELECT 16; MOVE a 0; COPY a b DB 3; FLUSHDB; SELECT 0",
+                true,
+            ),
+            ("SWAPDB 1 16", false),
             ("SELECT 2; SET a 1; SELECT 0", false),
             ("SELECT 2; FLUSHDB; SELECT 0", false),
             ("COPY a b DB 2", false),

@@ -1,12 +1,14 @@
 //! Reads the keys of a repair at the leader, as the commands that give another store the same values.
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::DELIVERY_KEYS;
 use dynomite_protocol::resp::{reply, write};
 
 use super::Redis;
 use super::bookmark::in_own_database;
+use super::databases::within;
 use super::effects::LIBRARIES;
 use super::replies::Expected;
 use crate::interface::Now;
@@ -45,10 +47,14 @@ impl RepairValues {
         match question {
             Question::ExpiryTime => self.expiry = time.unwrap_or(0),
             Question::TimeToLive => self.expiry = time.map_or(0, |it| it + now.unix_millis),
-            Question::Value(key) => self.push(&match reply::string(answer) {
-                Some(dump) => carrier::restore(&key, &dump, self.expiry),
-                None => write::strings_reply([b"DEL", &key[..]]),
-            }),
+            Question::Value(qualified) => {
+                let (database, key) = Database::split(&qualified);
+                let command = match reply::string(answer) {
+                    Some(dump) => carrier::restore(key, &dump, self.expiry),
+                    None => write::strings_reply([b"DEL", key]),
+                };
+                self.push(&within(database.in_store(), command));
+            }
             Question::Libraries => self.push(&carrier::restore_libraries(
                 &reply::string(answer).unwrap_or_default(),
             )),
@@ -81,22 +87,25 @@ impl Redis {
             // These records must go back with the writes of an uncommitted delivery.
             if let Some(record) = DELIVERY_KEYS.into_iter().find(|it| key == *it) {
                 let commands = in_own_database(&[b"GET", &key]);
-                links.ask_in_transaction(&commands.into(), 3);
+                links.ask_in_transaction(&commands, 3);
                 self.expected
                     .push_back(Expected::Repair(Question::Record(record)));
             }
             let is_before_redis_7 = self.is_before_redis_7;
-            let mut ask =
-                |words: [&[u8]; 2], question| self.ask(links, &words, Expected::Repair(question));
+            let (database, name) = Database::split(&key);
+            let mut ask = |words: [&[u8]; 2], question| {
+                links.ask_in(database, &words);
+                self.expected.push_back(Expected::Repair(question));
+            };
             if key == LIBRARIES && !is_before_redis_7 {
                 ask([b"FUNCTION", b"DUMP"], Question::Libraries);
             }
             if is_before_redis_7 {
-                ask([b"PTTL", &key], Question::TimeToLive);
+                ask([b"PTTL", name], Question::TimeToLive);
             } else {
-                ask([b"PEXPIRETIME", &key], Question::ExpiryTime);
+                ask([b"PEXPIRETIME", name], Question::ExpiryTime);
             }
-            ask([b"DUMP", &key], Question::Value(key.clone()));
+            ask([b"DUMP", name], Question::Value(key.clone()));
         }
         self.ask(links, &["PING"], Expected::Dumped(ticket));
     }

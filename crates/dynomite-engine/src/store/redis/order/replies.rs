@@ -32,6 +32,7 @@ pub(super) enum Expected {
     Limit,
     Syncs,
     Restated,
+    Strays,
     /// The list of the store's replicas.
     Copies,
     /// `ROLE` after the effects up to this offset were sent.
@@ -95,6 +96,7 @@ impl Redis {
             Expected::Check { leads } => self.checked(links, &Info::parse(&text()), leads)?,
             Expected::Offset(end) => self.note_offset(links, end, answer),
             Expected::Restated => self.note_restatement(answer),
+            Expected::Strays => self.note_strays(answer),
             Expected::Syncs => self.syncs.note_settings(answer),
             Expected::Limit => self.note_limit(links, answer),
             Expected::Copies => self.end_slow_copies(links, answer),
@@ -107,7 +109,12 @@ impl Redis {
                     position: *position,
                     replication_id: self.replication_id.clone(),
                     offset: info.number("master_repl_offset"),
-                    keys: info.count("keys"),
+                    // The sidecar of an earlier release compares this count with its database 0.
+                    keys: if links.has_databases() {
+                        info.total("keys")
+                    } else {
+                        info.count("keys")
+                    },
                 };
                 links.report(StoreEvent::Cut(id, Some(cut)));
             }
@@ -148,7 +155,7 @@ impl Redis {
         self.is_before_redis_7 = info.text("redis_version").starts_with("6.");
         let id = Bytes::from(self.replication_id.clone());
         self.feed.expect(id, self.attached_at, links.outputs());
-        let keys = (!deletes_keys(info)).then(|| info.count("keys"));
+        let keys = (!deletes_keys(info)).then(|| info.total("keys"));
         links.report(StoreEvent::Attached { keys });
         Ok(())
     }
@@ -162,6 +169,7 @@ impl Redis {
         self.verify(links, info, leads)?;
         self.syncs.note_info(info);
         self.rewrite_damaged_file(links, info);
+        self.suspect_strays(info);
         self.is_copied = info.number("connected_slaves") > u64::from(leads);
         self.largest_write = largest_write(info);
         Ok(())

@@ -11,7 +11,7 @@ use super::effect_stream::EffectStream;
 use super::replica_buffer::OWN_STREAM;
 use super::replies::Expected;
 use crate::interface::Now;
-use crate::store::own::StoreLinks;
+use crate::store::own::{StoreLinks, Strays};
 
 /// How long a change of role may take. The pause ends by then even if this engine has died.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -60,6 +60,8 @@ impl Redis {
         let has_relative_times = info.text("redis_version").starts_with("6.");
         let corrector = self.begin_corrections(links, info);
         self.stream = EffectStream::new(next.saturating_sub(1), has_relative_times, corrector);
+        self.strays = Strays::Unseen;
+        self.suspect_strays(info);
         links.open_stream();
         // A store refuses `PSYNC` while it owes the connection a reply.
         for words in [

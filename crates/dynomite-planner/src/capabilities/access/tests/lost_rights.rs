@@ -476,3 +476,21 @@ fn without_a_usable_record_nobody_is_locked_out_and_the_status_says_so() {
     world.follow();
     assert_eq!(world.logins(), ["audit", "shop"]);
 }
+
+#[test]
+fn earlier_engines_get_other_rules_in_place_of_those_for_databases() {
+    let mut world = FakeCluster::with_two_files();
+    world.put_file(
+        "two",
+        "user audit on >canary-audit ~* db=0 +@all (~a db=1 +get)",
+    );
+    for rules in [
+        "+@all -move (resetchannels -@all +get -@keyspace -@read -@write)",
+        "db=0 +@all (~a resetchannels db=1 -@all +get)",
+    ] {
+        world.follow();
+        let record = world.record().to_string();
+        assert!(record.contains(rules), "{record}");
+        world.knows_databases = true;
+    }
+}

@@ -169,6 +169,31 @@ fn the_data_must_fit_into_fewer_nodes() {
 }
 
 #[test]
+fn the_first_group_needs_room_for_its_databases_beside_its_new_range() {
+    let mut world = scaled(3, 2);
+    // The first group gets a range of another group, and 700 of its 800 MiB cannot move.
+    world.edit(|spec| {
+        for rack in &mut spec.racks {
+            rack.tokens = from_value(json!([667_601_848, 2_815_085_496_u32])).expect("tokens");
+        }
+    });
+    let mut fill = |other_keys| {
+        edit_reports(&mut world, |report| {
+            let store = report.store.as_mut().expect("a store");
+            (store.keys, store.other_keys) = if report.node.ends_with("-0") {
+                (800, other_keys)
+            } else {
+                (300, 0)
+            };
+            (store.used_memory_bytes, store.max_memory_bytes) = (store.keys << 20, 1000 << 20);
+        });
+        begins(&world)
+    };
+    assert!(fill(0) && !fill(700));
+    assert_refused(&mut world, "SizeDoesNotFit", &["1100Mi"]);
+}
+
+#[test]
 fn refused_pods_are_tried_again() {
     let mut world = scaled(2, 4);
     world.observed.replies.trials.get_or_insert_default();

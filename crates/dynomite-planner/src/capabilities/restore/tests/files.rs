@@ -24,7 +24,7 @@ fn tokens(world: &FakeCluster) -> Vec<u32> {
 }
 
 /// The orders of the staging nodes.
-fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
+pub(super) fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
     let desired = world
         .lives
         .values()

@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 
+use super::super::databases::target_of;
 use super::super::effects::key_places;
 use crate::store::is_any;
 
@@ -53,7 +56,9 @@ type Parts = BTreeMap<Part, BTreeSet<Vec<u8>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    keys: BTreeMap<Vec<u8>, Parts>,
+    /// By their qualified names.
+    keys: BTreeMap<Bytes, Parts>,
+    database: Database,
     /// The leader's append-only file has a command that no restatement makes good.
     file: bool,
     /// Whether the previous and the present effect are an `HDEL`.
@@ -65,15 +70,34 @@ impl Doubts {
         self.keys.is_empty() && !self.file
     }
 
+    /// The keys and effects of the next calls are in this database.
+    pub(super) fn select(&mut self, database: Database) {
+        self.database = database;
+    }
+
     pub(super) fn add<'a>(
         &mut self,
         key: &[u8],
         part: Part,
         fields: impl IntoIterator<Item = &'a [u8]>,
     ) {
-        let parts = self.keys.entry(key.to_vec()).or_default();
+        let parts = self.keys.entry(self.database.qualify(key)).or_default();
         let fields = fields.into_iter().map(<[u8]>::to_vec);
         parts.entry(part).or_default().extend(fields);
+    }
+
+    /// The qualified key that a `COPY` or a `MOVE` writes.
+    fn target(&self, effect: &Request) -> Option<Bytes> {
+        match target_of(effect) {
+            Some((database, key)) => Some(Database::of_store(database)?.qualify(key)),
+            None => Some(self.database.qualify(effect.arg(2))),
+        }
+    }
+
+    pub(super) fn add_target(&mut self, effect: &Request, part: Part) {
+        if let Some(key) = self.target(effect) {
+            self.keys.entry(key).or_default().entry(part).or_default();
+        }
     }
 
     pub(super) fn add_file(&mut self) {
@@ -88,8 +112,12 @@ impl Doubts {
         self.field_deletions[0]
     }
 
+    fn parts(&self, key: &[u8]) -> Option<&Parts> {
+        self.keys.get(&self.database.qualify(key))
+    }
+
     fn has(&self, key: &[u8], part: Part) -> bool {
-        self.keys.get(key).is_some_and(|it| it.contains_key(&part))
+        !self.keys.is_empty() && self.parts(key).is_some_and(|it| it.contains_key(&part))
     }
 
     /// Whether a hash command can be left out, because its key is restated as a whole. A replica may have
@@ -107,11 +135,21 @@ impl Doubts {
         if self.is_empty() {
             return None;
         }
+        if target_of(effect).is_some() {
+            // A replica does nothing if it lacks the source or has the target.
+            if self.parts(effect.arg(1)).is_some() || self.keys.contains_key(&self.target(effect)?)
+            {
+                self.add(effect.arg(1), Part::Value, []);
+                self.add_target(effect, Part::Value);
+                self.add_target(effect, Part::Existence);
+            }
+            return None;
+        }
         let keys: Vec<_> = (key_places(effect).iter().map(|&at| effect.arg(at))).collect();
         if is_any(effect, &["del", "unlink", "mset"]) {
             for key in keys {
                 if !self.has(key, Part::Length) {
-                    self.keys.remove(key);
+                    self.keys.remove(&self.database.qualify(key));
                 }
             }
             return None;
@@ -137,7 +175,7 @@ impl Doubts {
             return None;
         }
         let target = effect.arg(2);
-        for (part, fields) in self.keys.get(source)?.clone() {
+        for (part, fields) in self.parts(source)?.clone() {
             self.add(target, part, fields.iter().map(Vec::as_slice));
         }
         if may_be_missing {
@@ -157,11 +195,16 @@ impl Doubts {
         };
         let mut words: Vec<Vec<u8>> =
             vec!["EVAL".into(), [flags, SCRIPT].concat().into(), "0".into()];
+        let mut selected = Database::ZERO;
         for (key, parts) in &self.keys {
+            let (database, key) = Database::split(key);
+            if std::mem::replace(&mut selected, database) != database {
+                words.extend(["database", &database.in_store().to_string(), "0"].map(Vec::from));
+            }
             let whole = parts.contains_key(&Part::Value);
             for (part, fields) in parts.iter().filter(|it| !whole || *it.0 == Part::Value) {
                 if let Some(function) = part.function() {
-                    words.extend([function.into(), key.clone()]);
+                    words.extend([function.into(), key.to_vec()]);
                     words.push(fields.len().to_string().into());
                     words.extend(fields.iter().cloned());
                 }

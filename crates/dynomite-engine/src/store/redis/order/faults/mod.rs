@@ -12,6 +12,7 @@ mod call_guard;
 mod doubts;
 mod table;
 
+use dynomite_protocol::database::Database;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::Info;
@@ -20,6 +21,7 @@ use self::doubts::Doubts;
 use self::table::{FAULTS, Fault, Verdict};
 use super::Redis;
 use super::replies::Expected;
+use crate::command::split_database;
 use crate::store::is_any;
 use crate::store::own::StoreLinks;
 use crate::store::pipe::Adapter;
@@ -50,7 +52,7 @@ impl Corrector {
         let applies = |fault: &&Fault| release.is_some_and(|it| fault.affects(it));
         Self {
             faults: FAULTS.iter().filter(applies).collect(),
-            has_field_lifetimes: info.count("subexpiry") + info.count("keys_with_volatile_items")
+            has_field_lifetimes: info.total("subexpiry") + info.total("keys_with_volatile_items")
                 > 0,
             grows_silently: release.is_some_and(table::grows_silently),
             ..Self::default()
@@ -58,11 +60,17 @@ impl Corrector {
     }
 
     /// Passes on what the followers get in place of `effect`.
-    pub(super) fn correct(&mut self, effect: Request, mut pass: impl FnMut(Request)) {
+    pub(super) fn correct(
+        &mut self,
+        database: Database,
+        effect: Request,
+        mut pass: impl FnMut(Request),
+    ) {
         // No command of the table has a name as short as `SET`.
         if effect.arg(0).len() <= 3 && self.doubts.is_empty() || self.is_restating {
             return pass(effect);
         }
+        self.doubts.select(database);
         self.has_field_lifetimes |= is_any(&effect, &["hpexpireat", "hsetex", "restore"]);
         if let Some(preparation) = self.doubts.follow(&effect) {
             pass(preparation);
@@ -82,8 +90,15 @@ impl Corrector {
 
     pub(super) fn note_write(&mut self, payload: &[u8]) {
         if self.grows_silently {
+            let (database, payload) = split_database(payload);
+            self.doubts.select(database);
             table::doubt_lengths(payload, &mut self.doubts);
         }
+    }
+
+    /// The clients' databases get keys that no effect describes.
+    pub(super) fn note_unknown_keys(&mut self) {
+        self.has_field_lifetimes = true;
     }
 
     pub(super) fn note_marker(&mut self) {
@@ -161,7 +176,7 @@ mod tests {
     #[test]
     fn only_the_effects_with_a_fault_in_this_release_cost_a_restatement() {
         const REDIS: &str = "redis_version:8.8.0\r\ndb0:keys=1,subexpiry=1";
-        const VALKEY: &str = "valkey_version:9.1.0\r\ndb0:keys=1,keys_with_volatile_items=1";
+        const VALKEY: &str = "valkey_version:9.1.0\r\ndb16:keys=1,keys_with_volatile_items=1";
         for (info, effect, is_doubtful) in [
             (REDIS, "SET k v", false),
             (REDIS, "HINCRBY h f 1", false),
@@ -179,10 +194,38 @@ mod tests {
         ] {
             let mut corrector = Corrector::new(&Info::parse(info));
             corrector.correct(
+                Database::ZERO,
                 Request::from_args(&effect.split(' ').collect::<Vec<_>>()),
                 drop,
             );
             assert_eq!(corrector.has_doubts(), is_doubtful, "{effect}");
+        }
+    }
+
+    #[test]
+    fn a_doubt_stays_in_its_database_unless_its_key_leaves() {
+        for (database, effect, restated) in [
+            (0, "DEL l", "database 16 0 value l 0"),
+            (1, "DEL l", ""),
+            (
+                1,
+                "MOVE l 0",
+                "database 16 0 value l 0 database 0 0 value l 0",
+            ),
+            (
+                1,
+                "COPY l m DB 3",
+                "database 16 0 value l 0 database 3 0 value m 0",
+            ),
+        ] {
+            let mut corrector = Corrector::new(&Info::parse("redis_version:8.8.0"));
+            for (database, effect) in [(1, "SORT s BY w* STORE l"), (database, effect)] {
+                let effect = Request::from_args(&effect.split(' ').collect::<Vec<_>>());
+                corrector.correct(Database::new(database).unwrap(), effect, drop);
+            }
+            let request = corrector.doubts.restatement(true);
+            let words: Vec<_> = request.args_from(3).map(String::from_utf8_lossy).collect();
+            assert_eq!(words.join(" "), restated);
         }
     }
 

@@ -4,6 +4,9 @@ local function is_hash(key) return call('TYPE', key).ok == 'hash' end
 -- Lua's numbers would round the most distant times up to an invalid time.
 local function digits(time) return string.format('%.0f', math.min(time, 2 ^ 63 - 1024)) end
 
+-- The later groups are in this database.
+function restate.database(number) call('SELECT', number) end
+
 function restate.fields(key, field)
   local value = call('HGET', key, field)
   if not value then return end

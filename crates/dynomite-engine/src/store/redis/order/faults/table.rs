@@ -132,7 +132,7 @@ pub(super) const FAULTS: &[Fault] = &[
         effects: &["copy"],
         needs_field_lifetimes: true,
         correction: |effect, doubts| {
-            doubts.add(effect.arg(2), Part::Hash, []);
+            doubts.add_target(effect, Part::Hash);
             Verdict::Keep
         },
     },

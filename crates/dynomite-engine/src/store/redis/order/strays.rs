@@ -1,0 +1,69 @@
+//! Earlier releases could leave users' keys in the engine's databases, by imports and by scripts. Before
+//! clients use databases 1 and 2, the leader moves these *strays* there, in one entry of the log.
+//!
+//! Each leader looks again, because that entry may be dropped, and an earlier release may have led since.
+
+use dynomite_protocol::hidden::Gist;
+use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DELIVERY_KEYS, DRAFT_DATABASE};
+use dynomite_protocol::resp::reply;
+use dynomite_protocol::store::Info;
+
+use super::Redis;
+use super::replies::Expected;
+use crate::store::own::{StoreLinks, Strays};
+
+const SCRIPT: &str = include_str!("strays.lua");
+
+impl Redis {
+    /// `INFO` cannot tell strays from the engine's keys.
+    pub(super) fn suspect_strays(&mut self, info: &Info<'_>) {
+        let has_keys = |database| !info.text(&format!("db{database}")).is_empty();
+        if self.strays == Strays::Unseen
+            && (has_keys(BOOKMARK_DATABASE) || has_keys(DRAFT_DATABASE))
+        {
+            self.strays = Strays::Possible;
+        }
+    }
+
+    pub(super) fn ask_about_strays(&mut self, links: &mut StoreLinks) {
+        let moves = std::mem::replace(&mut self.strays, Strays::Asked) == Strays::Found;
+        if moves {
+            self.stream.corrector().note_unknown_keys();
+        }
+        let verb = if moves { "move" } else { "count" };
+        // In a ring with a home, nothing tells a stray from a draft.
+        let last = if links.has_home() {
+            BOOKMARK_DATABASE
+        } else {
+            DRAFT_DATABASE
+        };
+        let head = ["EVAL", SCRIPT, "0", verb, &last.to_string(), BOOKMARK_KEY];
+        self.ask(
+            links,
+            &[&head[..], &DELIVERY_KEYS].concat(),
+            Expected::Strays,
+        );
+    }
+
+    pub(super) fn note_strays(&mut self, answer: &[u8]) {
+        self.strays = match reply::integer(answer) {
+            Some(0) => Strays::Settled,
+            Some(keys) => {
+                tracing::info!(
+                    keys,
+                    "moving keys of an earlier release to databases 1 and 2"
+                );
+                Strays::Found
+            }
+            None if answer.starts_with(b"-BUSY") => Strays::Postponed,
+            None => {
+                tracing::warn!(
+                    answer = %Gist::of_answer(answer),
+                    "databases 1 and 2 may lack keys of an earlier release: remove the cause of the \
+                     store's error, and restart this node"
+                );
+                Strays::Settled
+            }
+        };
+    }
+}

@@ -1,0 +1,44 @@
+//! The databases that a request uses, and whether a rule with `db=` allows them.
+
+use dynomite_protocol::acl::{AclCommand, Selector, find_category};
+use dynomite_protocol::database::Database;
+use dynomite_protocol::resp::Request;
+
+use crate::command::{Class, Command, target_database};
+
+/// Whether a command reads or writes the selected database. Valkey decides that by these categories.
+fn concerns_data(named: &AclCommand) -> bool {
+    let mut categories = ["keyspace", "read", "write"]
+        .into_iter()
+        .filter_map(find_category);
+    categories.any(|it| named.is_in(it))
+}
+
+/// The argument that names a forbidden database, or the command's name if it implies such a database.
+///
+/// Unlike Valkey 9.1, `MOVE` and `COPY` need the right to their source too.
+pub(super) fn forbidden_database<'a>(
+    selector: &Selector,
+    selected: Database,
+    (command, named): (&Command, Option<&AclCommand>),
+    request: &'a Request,
+) -> Option<&'a [u8]> {
+    if selector.has_all_databases() {
+        return None;
+    }
+    let target = match command.name {
+        "flushall" | "swapdb" => return Some(request.arg(0)),
+        "select" => Some(1),
+        _ => target_database(command, request),
+    };
+    // A number that is no database gets its own error later.
+    let target = target.filter(|at| {
+        let database = request.number(*at).and_then(Database::new);
+        database.is_some_and(|it| !selector.allows_database(it))
+    });
+    let is_forbidden_here = !selector.allows_database(selected)
+        && (matches!(command.class, Class::Script | Class::Keyed(_))
+            || command.name == "watch"
+            || named.map_or(command.class != Class::Own, concerns_data));
+    Some(request.arg(target.or(is_forbidden_here.then_some(0))?))
+}

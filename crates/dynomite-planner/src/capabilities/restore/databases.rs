@@ -1,0 +1,52 @@
+//! Whether a restore gives databases 1 to 15 to the first group.
+//!
+//! The check decides this once for all tokens. One node of each token loads and its replicas copy it, so
+//! replicas never differ. An earlier sidecar would ignore the decision, so it must not load.
+
+use dynomite_api::contract::DesiredLog;
+use dynomite_api::crd::RestoreTokenStatus;
+use dynomite_protocol::token::Token;
+use dynomite_snapshot::fit::FirstGroup;
+
+use super::RestoreView;
+use crate::ring::backup_store::Pinned;
+use crate::ring::{Node, Ring};
+
+/// `None` if the ring restores as earlier releases did.
+pub(super) fn first_group(ring: &Ring<'_>) -> Option<FirstGroup> {
+    let id = ring.databases.chosen_group()?;
+    if ring.all().any(has_earlier_sidecar) {
+        return None;
+    }
+    Some(match ring.rescale.token_of(id) {
+        Some(end) => FirstGroup::At(Token(end.0)),
+        None => FirstGroup::WithoutRange(Token(id.0)),
+    })
+}
+
+fn has_earlier_sidecar(node: &Node<'_>) -> bool {
+    node.heard()
+        .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_DATABASES))
+}
+
+fn are_ordered(token: &RestoreTokenStatus) -> bool {
+    serde_json::from_str::<Pinned>(&token.load).is_ok_and(|it| it.databases.is_some())
+}
+
+/// Whether the chosen node would place the keys of all databases by token, against its order.
+pub(super) fn are_ignored(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
+    view.chosen_node(token).is_some_and(has_earlier_sidecar) && are_ordered(token)
+}
+
+/// The note about keys that no client finds; empty if there are none.
+pub(super) fn unreachable_note(token: &RestoreTokenStatus, keys: u64) -> String {
+    if keys == 0 {
+        return String::new();
+    }
+    let reachable = if are_ordered(token) {
+        "databases 0 to 15"
+    } else {
+        "database 0"
+    };
+    format!("{keys} keys lie outside of {reachable}, where no client finds them")
+}

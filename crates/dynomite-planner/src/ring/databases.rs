@@ -1,0 +1,213 @@
+//! Decides when clients get the databases 1 to 15, and which group holds them.
+//!
+//! ```text
+//! all nodes here and in linked rings are able -> the home names its ordinal 0 -> following rings name that group
+//! ```
+//!
+//! The token record and the nodes' documents then remember the group, whatever the nodes report.
+
+use dynomite_api::Token;
+use dynomite_api::annotations::ANNOTATION_FIRST_GROUP;
+use dynomite_api::contract::{DatacenterId, DesiredLog, RemoteFacts};
+use dynomite_api::crd::WriteOrder;
+use dynomite_protocol::store::Ability;
+use kube::ResourceExt;
+
+use super::write_order::{self, facts};
+use super::{Node, Ring};
+use crate::observed::Observed;
+use crate::reason;
+use crate::spec::Cluster;
+
+/// The reason and the message of the condition `Databases`.
+type Obstacle = (&'static str, String);
+
+#[derive(Debug, Default)]
+pub(crate) struct Databases {
+    group: Option<Token>,
+    /// Why clients have only database 0 now.
+    obstacle: Option<Obstacle>,
+}
+
+impl Databases {
+    /// The group that the ring has named before. A new ring decides afresh until it serves.
+    pub(super) fn remembered(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> Self {
+        let record = observed.token_record(cluster);
+        let recorded = record.and_then(|it| it.annotations().get(ANNOTATION_FIRST_GROUP));
+        let group = recorded
+            .and_then(|text| own_group(ring, text.parse().ok()))
+            .or_else(|| logs(ring).find_map(|it| own_group(ring, it.first_group)));
+        Self {
+            group: group.filter(|_| !is_new(ring)),
+            obstacle: None,
+        }
+    }
+
+    /// Needs the ring's home, and the [remembered](Self::remembered) group.
+    pub(super) fn resolve(cluster: &Cluster, ring: &Ring<'_>) -> Self {
+        let home = ring.home.followed();
+        let of_home = home.and_then(|it| named_in(ring, it));
+        let mut earlier = ring.databases.group;
+        if ring.home.awaits_first_copy() {
+            // The home's data replaces this ring's data, so a group from before the link does not count.
+            let is_heard = home.is_some_and(|it| news_of(ring.all(), it).next().is_some());
+            let home_has_none = is_heard && of_home.is_none();
+            let mut linked = logs(ring).filter(|it| it.home.is_some());
+            earlier =
+                earlier.filter(|_| !home_has_none && linked.any(|it| it.first_group.is_some()));
+        }
+        let obstacle = unsupported(cluster, ring).or_else(|| match earlier {
+            Some(_) => None,
+            None => unable_node(ring).or_else(|| awaited(cluster, ring)),
+        });
+        let chosen = || {
+            // An earlier home may have chosen just before a switchover.
+            let mut others = cluster.remote_names().map(DatacenterId::of);
+            let of_other = others.find_map(|it| named_in(ring, it));
+            of_other.or(ring.tokens.by_ordinal.first().copied())
+        };
+        let group = of_home.or(earlier).or_else(chosen);
+        Self {
+            group: group.filter(|_| earlier.is_some() || obstacle.is_none()),
+            obstacle,
+        }
+    }
+
+    /// The group for the nodes' documents; `None` while clients have only database 0.
+    pub(crate) fn first_group(&self) -> Option<Token> {
+        self.group.filter(|_| self.obstacle.is_none())
+    }
+
+    /// The group that may have keys of these databases, even while clients cannot reach them.
+    pub(crate) fn chosen_group(&self) -> Option<Token> {
+        self.group
+    }
+}
+
+fn is_new(ring: &Ring<'_>) -> bool {
+    ring.served_since.is_none() && !ring.serves()
+}
+
+fn logs(ring: &Ring<'_>) -> impl Iterator<Item = DesiredLog> {
+    ring.all().filter_map(|node| node.document()?.log)
+}
+
+fn own_group(ring: &Ring<'_>, id: Option<dynomite_protocol::token::Token>) -> Option<Token> {
+    Some(Token(id?.0)).filter(|it| ring.tokens.by_ordinal.contains(it))
+}
+
+/// What these nodes have last heard from another datacenter.
+fn news_of<'n, 'a: 'n>(
+    nodes: impl Iterator<Item = &'n Node<'a>>,
+    datacenter: DatacenterId,
+) -> impl Iterator<Item = &'n RemoteFacts> {
+    nodes
+        .filter_map(|node| facts(node)?.home.as_ref())
+        .flat_map(|it| &it.remotes)
+        .filter(move |it| DatacenterId::of(&it.datacenter) == datacenter)
+}
+
+fn named_in(ring: &Ring<'_>, datacenter: DatacenterId) -> Option<Token> {
+    news_of(ring.all(), datacenter).find_map(|it| own_group(ring, it.first_group))
+}
+
+/// Why a ring of this form has one database, even if it has had more.
+fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
+    let spec = &cluster.spec;
+    if let Err(missing) = spec.store.kind.require(Ability::Databases) {
+        return Some((reason::ONE_DATABASE, missing.to_string()));
+    }
+    let mut remotes = spec.remote_datacenters.iter();
+    let need =
+        if spec.home.is_none() && remotes.any(|it| it.describe.is_some() || !it.seeds.is_empty()) {
+            "a home if the ring has remote datacenters: see docs/guides/datacenters.md"
+        } else if write_order::is_wanted(cluster, ring) {
+            return None;
+        } else if spec.consistency.order == Some(WriteOrder::Classical)
+            || write_order::needs_no_leader(cluster, ring)
+        {
+            "one order: set spec.consistency.order to One"
+        } else {
+            "one order: see the condition OneOrder"
+        };
+    let message = format!("databases 1 to 15 need {need}");
+    Some((reason::ONE_DATABASE, message))
+}
+
+/// Whether a node may be unable to read the users' rules for databases, and no node needs those rules.
+pub(crate) fn awaits_upgrade(ring: &Ring<'_>) -> bool {
+    ring.databases.group.is_none() && unaware_node(ring).is_some()
+}
+
+fn unaware_node(ring: &Ring<'_>) -> Option<Obstacle> {
+    let node = ring.all().find(|node| {
+        node.heard()
+            .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_DATABASES))
+            || node.engine().is_some() && facts(node).is_none_or(|it| !it.knows_databases)
+    })?;
+    let message = format!(
+        "the engine or the sidecar of node {} does not know databases 1 to 15: run the sidecar and engine of the operator's image on every node",
+        node.name
+    );
+    Some((reason::ENGINE_UNAWARE, message))
+}
+
+/// The silent nodes of a new ring do not count. It has the group in its first documents, and has no
+/// clients before its engines have answered.
+fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
+    unaware_node(ring).or_else(|| {
+        let silent = ring.all().find(|node| node.engine().is_none());
+        let name = &silent.filter(|_| !is_new(ring))?.name;
+        Some(until(&format!("the engine of node {name} answers")))
+    })
+}
+
+/// What a ring of able nodes still waits for.
+fn awaited(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
+    if let Some(home) = ring.home.followed() {
+        let event = "this ring hears that its home has them: see the home's condition Databases";
+        return named_in(ring, home).is_none().then(|| until(event));
+    }
+    // A ring of one rack has a log only for the time of the change.
+    if ring.rescale.is_changing() {
+        return Some(until("the change of size has ended"));
+    }
+    let is_able = |name: &str, id: Token| {
+        let mut news = news_of(ring.holders(id), DatacenterId::of(name)).peekable();
+        // A new home does not serve before it has heard the other datacenters.
+        let will_hear = news.peek().is_none() && is_new(ring);
+        will_hear || news.any(|it| it.knows_databases && it.silent_seconds.is_none())
+    };
+    let ids = &ring.tokens.by_ordinal;
+    let mut names = cluster.remote_names();
+    let name = names.find(|name| !ids.iter().all(|id| is_able(name, *id)))?;
+    Some(until(&format!(
+        "datacenter {name} is linked, and all its nodes run and are upgraded"
+    )))
+}
+
+fn until(event: &str) -> Obstacle {
+    let message = format!("databases 1 to 15 begin when {event}");
+    (reason::DATABASES_PENDING, message)
+}
+
+/// Status, reason and message of the condition `Databases`, once the ring has served.
+pub(crate) fn condition(ring: &Ring<'_>) -> Option<(Option<bool>, &'static str, String)> {
+    if is_new(ring) {
+        return None;
+    }
+    let Databases { group, obstacle } = &ring.databases;
+    if let Some((why, mut message)) = obstacle.clone().or_else(|| unaware_node(ring)) {
+        if group.is_some() && obstacle.is_some() {
+            message.push_str(". Their keys stay in the stores, where no client reaches them");
+        }
+        return Some((Some(false), why, message));
+    }
+    let ordinal = ring.holders((*group)?).next()?.ordinal;
+    let message =
+        format!("clients have databases 0 to 15; node {ordinal} of each rack holds 1 to 15");
+    Some((Some(true), reason::ALL_DATABASES, message))
+}
+
+#[cfg(test)]
+mod tests;

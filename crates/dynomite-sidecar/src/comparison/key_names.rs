@@ -1,0 +1,26 @@
+//! Inside a sidecar, each key is qualified with its database. A comparison of database 0 alone sends
+//! plain names, as earlier sidecars do. So no client's key can pass for a key of another database.
+
+use dynomite_api::contract::{CompareAsk, Key};
+use dynomite_protocol::database::Database;
+
+pub(super) fn database_of(key: &Key) -> Database {
+    Database::split(&key.0).0
+}
+
+pub(super) fn from_plain(key: &mut Key) {
+    key.0 = Database::ZERO.qualify(&key.0).into();
+}
+
+pub(super) fn to_plain(key: &mut Key) {
+    key.0 = Database::split(&key.0).1.to_vec();
+}
+
+pub(super) fn convert(ask: &mut CompareAsk, change: fn(&mut Key)) {
+    match ask {
+        CompareAsk::Keys { .. } => {}
+        CompareAsk::Votes { keys, .. } => keys.iter_mut().for_each(change),
+        CompareAsk::Leadership { key } | CompareAsk::Value { key, .. } => change(key),
+        CompareAsk::Level { keys } => keys.iter_mut().map(|it| &mut it.0).for_each(change),
+    }
+}

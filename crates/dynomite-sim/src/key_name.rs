@@ -1,0 +1,22 @@
+//! One name for a key and its database: `list@3` is the key `list` of the clients' database 3.
+//!
+//! Requests and oracles use these names, so they need not know of databases. Engines see only `SELECT 3`
+//! and `list`.
+
+use std::borrow::Cow;
+
+use dynomite_protocol::database::Database;
+
+pub(crate) fn join(database: Database, key: &str) -> Cow<'_, str> {
+    if database.is_zero() {
+        key.into()
+    } else {
+        format!("{key}@{database}").into()
+    }
+}
+
+pub(crate) fn split(name: &str) -> (Database, &str) {
+    name.rsplit_once('@')
+        .and_then(|(key, number)| Some((Database::new(number.parse::<u8>().ok()?)?, key)))
+        .unwrap_or((Database::ZERO, name))
+}

@@ -1,0 +1,94 @@
+//! Scenarios in which clients use other databases than 0.
+
+use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
+
+use super::{FailedRun, FinishedRun, SETTLES_MS, Scenario, run_in, total_outage};
+use crate::history::check;
+use crate::mutation::Without;
+use crate::ring::{Node, Reply, SEVERAL_DATABASES};
+use crate::world::{World, WorldConfig, defaults};
+
+/// The seeds take these scenarios in turn. Only a long run gets to all of them.
+const REPLAYED: [Scenario; 12] = [
+    Scenario::LeaderFaults,
+    Scenario::Partition,
+    Scenario::TroubledSwitchover,
+    Scenario::KillThings,
+    Scenario::RescaleTroubles,
+    Scenario::PowerCut,
+    Scenario::LossyLinks,
+    Scenario::RacksChange,
+    Scenario::RescalePowerCut,
+    Scenario::DatacenterFaults,
+    Scenario::ForcedPromotion,
+    Scenario::LinkedGrowth,
+];
+
+pub(super) fn replay(seed: u64, without: Without) -> Result<FinishedRun, Box<FailedRun>> {
+    let (turn, count) = (seed.saturating_sub(1), REPLAYED.len() as u64);
+    let scenario = REPLAYED[usize::try_from(turn % count).expect("a small number")];
+    // Odd seeds run in one order.
+    run_in(SEVERAL_DATABASES, scenario, turn / count * 2 + 1, without).map_err(|mut failed| {
+        failed.what = format!("in {} {}", failed.scenario, failed.what);
+        (failed.scenario, failed.seed) = (Scenario::Databases.name(), seed);
+        failed
+    })
+}
+
+pub(super) fn configure(scenario: Scenario, config: &mut WorldConfig) {
+    (config.classical, config.nodes, config.write_every) = (false, 1, 6);
+    if scenario == Scenario::DatabasesAfterUpgrade {
+        (config.has_earlier_images, config.calm) = (true, true);
+    } else {
+        config.grows_to = Some(2);
+        (config.persistent, config.quorum, config.in_order) = (true, true, true);
+    }
+}
+
+/// Database 0 stays empty, so any part that counts only its keys takes the nodes for empty.
+pub(super) fn only_database_3(world: &mut World) -> Result<(), String> {
+    let write_every = world.config.write_every;
+    total_outage::all_deleted(world)?;
+    world.config.write_every = write_every;
+    for size in [2, 1] {
+        world.resize_calmly(size)?;
+    }
+    world.config.in_order = false;
+    total_outage::power_cut(world)?;
+    let has_only_those =
+        |node: &Node| !node.keys().is_empty() && node.keys().keys().all(|it| it.ends_with("@3"));
+    check(world.nodes().all(has_only_those), || {
+        "a node has no keys, or keys outside database 3".to_owned()
+    })
+}
+
+pub(super) fn after_upgrade(world: &mut World) -> Result<(), String> {
+    world.settle()?;
+    let (_, client) = world.connection().ok_or("the Service has no endpoint")?;
+    let write = world.call(client, "SET early@3 1");
+    world.until("a reply", 3000, |it| it.ring.is_idle(client))?;
+    let reply = &world.ring.operations[write].reply;
+    let is_refused = matches!(reply, Some(Reply::Error(it)) if it.contains("SELECT"));
+    check(is_refused, || {
+        format!("a write to database 3 gets {reply:?} before the upgrade")
+    })?;
+
+    world.config.has_earlier_images = false;
+    let approval = (
+        ANNOTATION_UPDATE_IMAGES.to_owned(),
+        defaults(&world.config).sidecar_image,
+    );
+    world.server.resource.metadata.annotations = Some([approval].into());
+    world.server.resource.metadata.resource_version = Some(world.server.bump());
+    world.say("the operator is upgraded, and a person approves its image");
+    world.until("a node gets the databases", SETTLES_MS, |world| {
+        let mut documents = world.nodes().filter_map(|it| it.disk.desired.as_ref());
+        documents.any(|it| it.log.first_group.is_some())
+    })?;
+    check(world.nodes().all(|it| !it.is_earlier_release), || {
+        "the databases begin beside a node of an earlier release".to_owned()
+    })?;
+    // Every scenario ends with a load in which no request may fail.
+    world.ring.databases = SEVERAL_DATABASES;
+    world.settle()
+}

@@ -1,0 +1,121 @@
+//! Databases 1 to 15 in backups: their numbers, and the group that gets them back.
+//!
+//! A backup has the clients' numbers, so that any server loads it. Earlier releases placed imported keys
+//! of all databases by token. So any snapshot may have such keys, and clients saw only the first group's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use dynomite_protocol::database::{Database, number_for_clients};
+
+use crate::limits::MAX_MARKS;
+use crate::rdb::{Counts, RdbKey};
+
+/// The auxiliary field that marks the first group's snapshot. Stores ignore it, while earlier releases
+/// would refuse a new field in the manifest.
+pub(crate) const FIRST_GROUP_FIELD: &[u8] = b"dynomite-first-group";
+
+/// The databases that one group holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DatabaseShare {
+    /// Clients have only database 0. Other keys are placed like its keys, and keep their numbers.
+    #[default]
+    ByToken,
+    /// A range of database 0.
+    Zero,
+    /// A range of database 0, and all other databases.
+    All,
+    /// All databases but 0: the first group can be without a range while the ring changes its size.
+    Others,
+}
+
+impl DatabaseShare {
+    pub fn is_first_group(self) -> bool {
+        matches!(self, Self::All | Self::Others)
+    }
+
+    /// Whether the group holds all keys or no keys of a database; `None` if their tokens decide.
+    pub fn holds(self, database: u32) -> Option<bool> {
+        match (self, database) {
+            (Self::Others, 0) => Some(false),
+            (Self::ByToken, _) | (_, 0) => None,
+            _ => Some(self.is_first_group()),
+        }
+    }
+
+    /// The lowest database that no client can select.
+    pub fn first_unreachable(self) -> u32 {
+        match self {
+            Self::ByToken => 1,
+            _ => Database::COUNT.into(),
+        }
+    }
+
+    /// Estimates how many `bytes` of a snapshot the group holds, as if all keys had one size.
+    /// `of_range` gives the group's part of the bytes that are placed by token.
+    pub fn estimate(
+        self,
+        bytes: u64,
+        keys: &BTreeMap<u32, Counts>,
+        of_range: impl Fn(u64) -> u64,
+    ) -> u64 {
+        let count = |first| u128::from(Counts::from_database(keys, first));
+        let others = u128::from(bytes) * count(1) / count(0).max(1);
+        let others = u64::try_from(others).unwrap_or(bytes);
+        match self {
+            Self::ByToken => of_range(bytes),
+            Self::Zero => of_range(bytes - others),
+            Self::All => of_range(bytes - others).saturating_add(others),
+            Self::Others => others,
+        }
+    }
+}
+
+/// A 64-bit hash of a key's database and name.
+pub(crate) fn mark(database: u32, name: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (database, name).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Gives a store's databases the clients' numbers.
+///
+/// An earlier release may have left users' keys, the *strays*, in the store's databases 1 and 2. In a
+/// backup they share their number with the store's databases 16 and 17, which follow later.
+pub(crate) struct BackupNumbers {
+    has_databases: bool,
+    /// The marks of the strays, by database.
+    strays: BTreeMap<u32, BTreeSet<u64>>,
+}
+
+impl BackupNumbers {
+    pub(crate) fn new(share: DatabaseShare) -> Self {
+        Self {
+            has_databases: share != DatabaseShare::ByToken,
+            strays: BTreeMap::new(),
+        }
+    }
+
+    /// A ring without databases never moves its strays and restores all numbers unchanged. So it merges
+    /// no databases, and renumbers only those that its clients may once have had.
+    pub(crate) fn of(&self, in_store: u32) -> u32 {
+        let is_free = |it: u32| Database::new(it).is_some() && !self.strays.contains_key(&it);
+        number_for_clients(in_store)
+            .filter(|it| self.has_databases || is_free(*it))
+            .unwrap_or(in_store)
+    }
+
+    /// Notes a key of the backup. Returns false if the backup may have that key already.
+    pub(crate) fn add(&mut self, key: &RdbKey) -> bool {
+        let number = self.of(key.database);
+        if number_for_clients(key.database).is_none() {
+            let marks = self.strays.entry(number).or_default();
+            if self.has_databases && marks.len() < MAX_MARKS {
+                marks.insert(mark(number, &key.name));
+            }
+            return true;
+        }
+        let strays = self.strays.get(&number);
+        strays.is_none_or(|it| it.len() < MAX_MARKS && !it.contains(&mark(number, &key.name)))
+    }
+}
