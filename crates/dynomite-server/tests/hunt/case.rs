@@ -15,17 +15,19 @@ pub(super) const KEYS: [&str; 3] = ["<a>", "<b>", "<c>"];
 const SCRIPT: &str = "local at = 1 while at < #ARGV do local last = at + ARGV[at] \
     redis.pcall(unpack(ARGV, at + 1, last)) at = last + 1 end";
 
-/// Neighbours with the same wrapping share one transaction or script.
+/// Neighbours with the same wrapping share one transaction or script. Only a script spans databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wrapping {
     Plain,
     Transaction,
+    WatchedTransaction,
     Script,
 }
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) beat: usize,
+    pub(super) database: u8,
     pub(super) wrapping: Wrapping,
     /// Each character stands for one byte.
     pub(super) words: Vec<String>,
@@ -43,6 +45,17 @@ impl Step {
             self.wrapping
         }
     }
+
+    fn shares_wrapping(&self, next: &Self) -> bool {
+        self.wrapping() == next.wrapping()
+            && (self.database == next.database || self.wrapping() == Wrapping::Script)
+    }
+}
+
+/// The request that changes the `selected` database, if it differs.
+fn select(selected: &mut u8, database: u8) -> Option<Vec<Vec<u8>>> {
+    (std::mem::replace(selected, database) != database)
+        .then(|| vec!["SELECT".into(), database.to_string().into()])
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -59,6 +72,7 @@ impl Case {
         let steps = text.split(" | ").enumerate().flat_map(|(beat, requests)| {
             requests.split("; ").map(move |request| Step {
                 beat,
+                database: 0,
                 wrapping: Wrapping::Transaction,
                 words: request.split(' ').map(str::to_owned).collect(),
             })
@@ -73,6 +87,13 @@ impl Case {
         self.steps.iter().any(|it| it.words[0] == command)
     }
 
+    pub(super) fn select(&mut self, database: u8) {
+        for step in &mut self.steps {
+            step.database = database;
+        }
+    }
+
+    /// They begin and end in database 0.
     pub(super) fn requests(&self, beat: usize, keys: &[String; 3]) -> Vec<Vec<Vec<u8>>> {
         let soon = SystemTime::UNIX_EPOCH.elapsed().unwrap() + SHORT_LIFETIME;
         let bind = |word: &String| match KEYS.iter().position(|it| word.starts_with(it)) {
@@ -81,14 +102,18 @@ impl Case {
             None => word.chars().map(|it| u8::try_from(it).unwrap()).collect(),
         };
         let steps: Vec<_> = self.steps.iter().filter(|it| it.beat == beat).collect();
-        let mut all = Vec::new();
-        for group in steps.chunk_by(|a, b| a.wrapping() == b.wrapping()) {
+        let (mut all, mut selected) = (Vec::new(), 0);
+        for group in steps.chunk_by(|a, b| a.shares_wrapping(b)) {
+            all.extend(select(&mut selected, group[0].database));
+            if group[0].wrapping() == Wrapping::WatchedTransaction {
+                all.push(["WATCH", &keys[1], &keys[2]].map(Vec::from).to_vec());
+            }
             let requests = group
                 .iter()
                 .map(|it| it.words.iter().map(bind).collect::<Vec<_>>());
             match group[0].wrapping() {
                 Wrapping::Plain => all.extend(requests),
-                Wrapping::Transaction => {
+                Wrapping::Transaction | Wrapping::WatchedTransaction => {
                     all.push(vec!["MULTI".into()]);
                     all.extend(requests);
                     all.push(vec!["EXEC".into()]);
@@ -96,6 +121,12 @@ impl Case {
                 Wrapping::Script => {
                     let head = ["EVAL", SCRIPT, "3", &keys[0], &keys[1], &keys[2]];
                     let mut words = head.map(Vec::from).to_vec();
+                    let mut in_script = selected;
+                    let requests = group.iter().zip(requests).flat_map(|(step, request)| {
+                        select(&mut in_script, step.database)
+                            .into_iter()
+                            .chain([request])
+                    });
                     for request in requests {
                         words.push(request.len().to_string().into());
                         words.extend(request);
@@ -104,6 +135,7 @@ impl Case {
                 }
             }
         }
+        all.extend(select(&mut selected, 0));
         all
     }
 
@@ -141,7 +173,7 @@ impl fmt::Display for Case {
             if at > 0 && self.steps[at - 1].beat != step.beat {
                 writeln!(out, "    (short lifetimes end)")?;
             }
-            write!(out, "   ")?;
+            write!(out, "    [{}]", step.database)?;
             for word in &step.words {
                 let word = self
                     .name

@@ -93,6 +93,7 @@ impl<'a> Generator<'a> {
         requests.extend(self.requests(syntax));
         let step = |words| Step {
             beat: 0,
+            database: 0,
             wrapping: Wrapping::Plain,
             words,
         };
@@ -164,6 +165,7 @@ impl<'a> Generator<'a> {
                 }
                 steps.push(Step {
                     beat,
+                    database: 0,
                     wrapping,
                     words,
                 });

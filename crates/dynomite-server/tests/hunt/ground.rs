@@ -262,8 +262,13 @@ impl Round<'_> {
                 .flat_map(|(case, keys)| case.requests(beat, keys));
             let requests: Vec<_> = requests.collect();
             client.send_words(&requests).unwrap();
-            for _ in &requests {
+            for request in &requests {
                 let answer = client.next_answer().unwrap().unwrap();
+                // Replicas would be equal, because the ring refuses all that follows.
+                assert!(
+                    request[0] != b"SELECT" || answer.error().is_none(),
+                    "{answer}"
+                );
                 let is_suspect = answer.error().is_some_and(|it| it.contains("Dynomite"));
                 if is_suspect && !self.answers(rack) {
                     self.symptoms.push(Symptom {
@@ -352,7 +357,9 @@ impl Round<'_> {
             let case = self.keys.iter().position(|it| it.contains(&key));
             if self.symptoms.iter().all(|it| it.case != case) {
                 let read = difference.read.replace('@', &key);
-                let details = format!("{read}\n    the leader: {ours}\n    {who}: {theirs}");
+                let database = difference.database;
+                let details =
+                    format!("[{database}] {read}\n    the leader: {ours}\n    {who}: {theirs}");
                 self.symptoms.push(Symptom {
                     case,
                     kind: difference.read,

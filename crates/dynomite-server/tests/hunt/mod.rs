@@ -3,6 +3,7 @@
 //!
 //! - `repertoire`: a store's write commands and options
 //! - `generator`, `case`: random sequences of them
+//! - `databases`: spreads the cases over databases
 //! - `ground`: runs many cases while followers lag, restart and take over
 //! - `view`: what is compared
 //! - `finding`: shrinks a failure
@@ -10,6 +11,7 @@
 
 mod budget;
 mod case;
+mod databases;
 mod finding;
 mod generator;
 mod ground;
@@ -53,8 +55,14 @@ pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
 }
 
 /// The seed alone decides a round, so a failed round can be run again by itself.
-fn cases_of(seed: u64, repertoire: &Repertoire) -> Vec<Case> {
-    Generator::new(seed, repertoire).cases(CASES, seed.is_multiple_of(2))
+fn cases_of(seed: u64, repertoire: &Repertoire, only_database: Option<u8>) -> Vec<Case> {
+    let mut generator = Generator::new(seed, repertoire);
+    let mut cases = generator.cases(CASES, seed.is_multiple_of(2));
+    match only_database {
+        Some(database) => cases.iter_mut().for_each(|it| it.select(database)),
+        None => databases::spread(&mut cases, &mut generator),
+    }
+    cases
 }
 
 fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
@@ -62,7 +70,7 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
     let repertoire = Repertoire::of(&mut ground.ring().store(leader));
     let (mut compared, mut skipped) = (0, 0);
     for seed in seeds(rounds) {
-        let cases = cases_of(seed, &repertoire);
+        let cases = cases_of(seed, &repertoire, repertoire.is_kvrocks.then_some(0));
         let disturbance = disturbances[usize::try_from(seed).unwrap() % disturbances.len()];
         let Some(mut symptoms) = ground.try_run(&cases, disturbance) else {
             println!("seed {seed}, {disturbance:?}: skipped, because a node needs a copy");
@@ -118,11 +126,11 @@ fn followers_of_a_newer_release_stay_equal_to_their_leader() {
 }
 
 /// Hunts with an empty table of faults, until a case with this symptom shrinks to a short input with `command`.
-fn rediscover(program: &Path, kind: &str, command: &str) {
+fn rediscover(program: &Path, database: u8, kind: &str, command: &str) {
     let mut ground = Ground::new(engine().without_corrections(), program);
     let repertoire = Repertoire::of(&mut ground.ring().store(0));
     for seed in 0..100 {
-        let mut cases = cases_of(seed, &repertoire);
+        let mut cases = cases_of(seed, &repertoire, Some(database));
         // Cases are independent, so the others would only cost time.
         cases.retain(|it| it.has(command));
         for symptom in ground.run(&cases, Lag) {
@@ -146,21 +154,21 @@ fn rediscover(program: &Path, kind: &str, command: &str) {
 #[test]
 fn without_corrections_the_hunt_finds_a_lost_field() {
     for program in stores_since(Vendor::Redis, (7, 4)) {
-        rediscover(&program, "hgetall @", "hpersist");
+        rediscover(&program, 1, "hgetall @", "hpersist");
     }
 }
 
 #[test]
 fn without_corrections_the_hunt_finds_a_lost_lifetime() {
     for program in stores_since(Vendor::Valkey, (9, 0)) {
-        rediscover(&program, view::LIFETIME, "hdel");
+        rediscover(&program, 0, view::LIFETIME, "hdel");
     }
 }
 
 #[test]
 fn without_corrections_the_hunt_finds_a_rejected_effect() {
     for program in stores_since(Vendor::Valkey, (9, 0)) {
-        rediscover(&program, ground::REJECTION, "hsetex");
+        rediscover(&program, 3, ground::REJECTION, "hsetex");
     }
 }
 

@@ -7,15 +7,16 @@ use dynomite_rig::{Connection, Reply};
 use crate::clients::differential::commands::{self, name_of};
 use crate::clients::differential::kvrocks;
 
-/// Writes that the hunt does not send, and the reason.
+/// Writes that get no syntax, and the reason.
 const NOT_HUNTED: &[(&str, &str)] = &[
-    ("flushall flushdb", "each round begins with a flush"),
+    ("flushall", "each round begins with a flush"),
+    ("flushdb move", "`databases.rs` adds them to finished cases"),
     (
         "function evalsha fcall",
         "libraries have no key, and all scripts have the effects of `EVAL`",
     ),
     (
-        "migrate move swapdb restore-asking pfdebug trimslots sflush cluster applybatch rdb sst movex \
+        "migrate swapdb restore-asking pfdebug trimslots sflush cluster applybatch rdb sst movex \
          flushblockcache flushmemtable ft.create ft.dropindex json.strappend",
         "a ring refuses them",
     ),

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dynomite_protocol::database::Database;
+use dynomite_protocol::order::{BOOKMARK_KEY, DELIVERY_KEYS};
 use dynomite_rig::{Connection, Reply};
 
 /// Fields of `XINFO` that may differ between replicas.
@@ -45,10 +47,13 @@ const READS: &[(&str, &[&str])] = &[
 pub(super) const LIFETIME: &str = "pexpiretime @";
 
 /// For each key, its reads with their answers.
-pub(super) struct View(BTreeMap<String, Vec<(&'static str, String)>>);
+pub(super) struct View(BTreeMap<(Database, String), Reads>);
+
+type Reads = Vec<(&'static str, String)>;
 
 /// The first read of a key that two stores answer differently.
 pub(super) struct Difference {
+    pub(super) database: Database,
     pub(super) key: String,
     pub(super) read: &'static str,
     pub(super) answers: [String; 2],
@@ -56,8 +61,36 @@ pub(super) struct Difference {
 
 impl View {
     pub(super) fn of(store: &mut Connection) -> Self {
-        let is_exact = matches!(store.ask(&["PEXPIRETIME", "-"]), Reply::Number(_));
         let is_kvrocks = !store.info("kvrocks_version").is_empty();
+        let mut view = Self(BTreeMap::new());
+        view.add(store, Database::ZERO, is_kvrocks);
+        let counts = store.ask(&["INFO", "keyspace"]).text();
+        let numbers = counts.lines().filter_map(|it| {
+            it.strip_prefix("db")?
+                .split(':')
+                .next()?
+                .parse::<u32>()
+                .ok()
+        });
+        for number in numbers.filter(|it| *it > 0) {
+            store.expect(&format!("SELECT {number}"), "+OK");
+            if let Some(database) = Database::of_store(number) {
+                view.add(store, database, is_kvrocks);
+            } else {
+                let mut keys = store.ask(&["KEYS", "*"]).texts();
+                keys.retain(|it| it != BOOKMARK_KEY && !DELIVERY_KEYS.contains(&it.as_str()));
+                assert!(
+                    keys.is_empty(),
+                    "the engine's database {number} has {keys:?}"
+                );
+            }
+        }
+        view
+    }
+
+    /// Reads the database that the connection has selected.
+    fn add(&mut self, store: &mut Connection, database: Database, is_kvrocks: bool) {
+        let is_exact = matches!(store.ask(&["PEXPIRETIME", "-"]), Reply::Number(_));
         let keys = store.ask(&["KEYS", "*"]).texts();
         let mut reads: Vec<_> = keys.iter().map(|key| (key, "type @")).collect();
         for (key, kind) in keys.iter().zip(ask(store, &reads)) {
@@ -71,23 +104,23 @@ impl View {
                 .filter(|it| is_exact && !is_kvrocks || !it.starts_with("eval"));
             reads.extend(own.map(|read| (key, *read)));
         }
-        let mut all = BTreeMap::<_, Vec<_>>::new();
         for (&(key, read), reply) in reads.iter().zip(ask(store, &reads)) {
-            all.entry(key.clone())
+            self.0
+                .entry((database, key.clone()))
                 .or_default()
                 .push((read, comparable(read, &reply)));
         }
-        Self(all)
     }
 
     pub(super) fn differences(&self, other: &Self) -> Vec<Difference> {
         let missing = vec![("type @", "none".to_owned())];
         let keys: BTreeSet<_> = self.0.keys().chain(other.0.keys()).collect();
-        let difference = |key: &String| {
+        let difference = |key: &(Database, String)| {
             let [ours, theirs] = [self, other].map(|it| it.0.get(key).unwrap_or(&missing));
             let (ours, theirs) = ours.iter().zip(theirs).find(|(a, b)| a != b)?;
             Some(Difference {
-                key: key.clone(),
+                database: key.0,
+                key: key.1.clone(),
                 read: ours.0,
                 answers: [ours.1.clone(), theirs.1.clone()],
             })

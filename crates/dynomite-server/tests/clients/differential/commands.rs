@@ -29,12 +29,15 @@ pub(super) enum Likeness {
 }
 
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Group {
     pub(super) likeness: Likeness,
     /// Whether both servers have the same data afterwards.
     pub(super) same_data: bool,
     /// Whether the commands change their connection, or cannot be queued in a transaction.
     pub(crate) own_connection: bool,
+    /// Whether the commands use other databases than the selected database.
+    pub(super) crosses_databases: bool,
     pub(super) may_be_damaged: bool,
     pub(super) protocols: &'static [u8],
     pub(super) syntaxes: &'static [&'static str],
@@ -45,6 +48,7 @@ pub(super) const fn data(likeness: Likeness, syntaxes: &'static [&'static str]) 
         likeness,
         same_data: true,
         own_connection: false,
+        crosses_databases: false,
         may_be_damaged: true,
         protocols: &[2, 3],
         syntaxes,

@@ -4,11 +4,13 @@
 //!
 //! - `commands`: the syntax of each command, and how alike its answers must be
 //! - `kvrocks`: the same for Kvrocks
+//! - `databases`: the database of each case, and the commands that cross databases
 //! - `syntax`, `words`: random requests from a syntax
 //! - `pair`: sends one case to both servers, and compares answers and data
 //! - `rules`: whether users may send the same requests
 
 pub(crate) mod commands;
+mod databases;
 pub(crate) mod kvrocks;
 mod pair;
 mod rules;
@@ -21,6 +23,7 @@ use std::path::PathBuf;
 use dynomite_rig::{stores, strings};
 
 use self::commands::{GROUPS, Group, NOT_COMPARED, name_of};
+use self::databases::Stage;
 use self::pair::Pair;
 use self::syntax::Generator;
 use crate::clients::grid::{BOTH_KINDS, Grid};
@@ -40,6 +43,7 @@ fn every_command_of_the_table_has_a_syntax_or_a_reason() {
         let syntaxes = GROUPS
             .iter()
             .chain(kvrocks::GROUPS)
+            .chain(databases::GROUPS)
             .flat_map(|group| group.syntaxes);
         let mut known: BTreeSet<&str> = syntaxes.map(|syntax| name_of(syntax)).collect();
         known.extend(NOT_COMPARED.iter().flat_map(|(names, _)| names.split(' ')));
@@ -68,7 +72,9 @@ fn random_requests_get_the_answers_of_a_bare_store() {
     compare_with(
         &stores::all(),
         rounds,
-        &commands::all(GROUPS).collect::<Vec<_>>(),
+        &commands::all(GROUPS)
+            .chain(commands::all(databases::GROUPS))
+            .collect::<Vec<_>>(),
     );
 }
 
@@ -98,22 +104,35 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
             let (bare, _) = grid.bare_store(program, "bare");
             let table = table(&grid);
             let tags = grid.tags();
-            for protocol in [2, 3] {
-                seed += 1;
+            let stages: &[Stage] = match shape {
+                _ if stores::is_kvrocks(program) => &[Stage::OneDatabase],
+                (1, _) => &[Stage::Classical, Stage::SeveralNodes],
+                _ => &[Stage::OneNode],
+            };
+            for (stage, protocol) in stages.iter().flat_map(|it| [(*it, 2), (*it, 3)]) {
+                if stage == Stage::SeveralNodes && protocol == 2 {
+                    grid.set_order(true);
+                }
+                let seed = seed + u64::from(protocol) - 1;
                 let mut pair = Pair::new(&grid, shape, &bare, protocol);
                 for (group, syntax) in syntaxes
                     .iter()
                     .filter(|(it, _)| it.protocols.contains(&protocol))
                 {
                     let name = name_of(syntax);
-                    let mut generator = Generator::new(seed, syntax, &tags);
+                    let mut generator = Generator::new(seed, syntax, &tags, stage.neighbours());
                     for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {
                         let is_damaged = round % 3 == 2 && group.may_be_damaged;
-                        let case = generator.case(is_damaged);
-                        let Err(why) = pair.compare(group, &case) else {
+                        let database = stage.database_of(group, syntax, generator.lot(Stage::LOTS));
+                        // Each stage makes all cases, so that the stages draw the same lots.
+                        let case = generator.case(database.unwrap_or(0), is_damaged);
+                        let Some(Err(why)) = database.map(|_| pair.compare(group, &case)) else {
                             continue;
                         };
-                        let place = format!("RESP{protocol}, {shape:?}, {}", program.display());
+                        let place = format!(
+                            "RESP{protocol}, {shape:?}, {stage:?}, {}",
+                            program.display()
+                        );
                         let example = format!("{case}\n{why}\n  with {place}");
                         if differences
                             .get(name)
@@ -124,6 +143,7 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
                     }
                 }
             }
+            seed += 2;
             grid.wait_until_equal();
         }
     }

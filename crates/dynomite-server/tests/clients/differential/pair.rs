@@ -3,29 +3,35 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
+use dynomite_protocol::database::number_in_store;
 use dynomite_rig::{Answer, Connection, Store, digest};
 
 use super::commands::{Group, Likeness};
+use super::databases::DATABASES;
 use super::syntax::Case;
 use super::words::GARBAGE;
 use crate::clients::grid::Grid;
 
-/// The refusals that a ring gives by design. A damaged request may get one.
+/// The refusals that a ring gives by design in database 0. A damaged request may get one.
 const REFUSALS: &[&str] = &[
     "Empty keys are not supported",
     "CROSSSLOT",
     "Keys in the script cannot span multiple nodes",
     "undeclared key",
-    // Redis before 7.2 takes an empty or negative cursor.
-    "invalid cursor",
 ];
+/// Redis before 7.2 takes an empty or negative cursor.
+const INVALID_CURSOR: &str = "invalid cursor";
 
 /// One of the two servers.
 struct Side {
     address: SocketAddr,
     wire: Connection,
-    /// The stores that execute the writes.
+    /// The stores that execute the writes, beginning with that of the first group.
     stores: Vec<Connection>,
+    /// The stores' number for a database.
+    number_in_store: fn(u32) -> u32,
+    /// The database of the connections to the stores.
+    inspected: u8,
 }
 
 pub(super) struct Pair<'a> {
@@ -43,18 +49,24 @@ impl<'a> Pair<'a> {
         bare: &Store,
         protocol: u8,
     ) -> Self {
-        let side = |address, stores| Side {
+        let side = |address, stores, number_in_store: fn(u32) -> u32| Side {
             address,
             wire: open(address, protocol),
             stores,
+            number_in_store,
+            inspected: 0,
         };
         let first = if racks > 1 { grid.leader() } else { 0 };
         let executing = grid.all().filter(|node| racks == 1 || *node == first);
         let stores = executing.map(|node| grid.store(node)).collect();
         Self {
             grid,
-            ring: side(grid.node(first + usize::from(protocol) - 2).clients, stores),
-            bare: side(bare.address(), vec![bare.client()]),
+            ring: side(
+                grid.node(first + usize::from(protocol) - 2).clients,
+                stores,
+                number_in_store,
+            ),
+            bare: side(bare.address(), vec![bare.client()], std::convert::identity),
             protocol,
         }
     }
@@ -63,14 +75,17 @@ impl<'a> Pair<'a> {
     pub(super) fn compare(&mut self, group: &Group, case: &Case) -> Result<(), String> {
         let result = self.compare_answers(group, case);
         for side in [&mut self.ring, &mut self.bare] {
-            side.delete(&case.keys);
+            side.clean_up(group, case);
         }
         result
     }
 
     fn compare_answers(&mut self, group: &Group, case: &Case) -> Result<(), String> {
         let ring = self.ring.run(group, case, self.protocol);
-        let is_refused = |answer: &Answer| REFUSALS.iter().any(|it| says(answer, it));
+        let is_refused = |answer: &Answer| {
+            says(answer, INVALID_CURSOR)
+                || case.database == 0 && REFUSALS.iter().any(|it| says(answer, it))
+        };
         if case.is_damaged && ring.iter().any(is_refused) {
             return Ok(());
         }
@@ -103,22 +118,28 @@ impl<'a> Pair<'a> {
         if alike(&ring) != alike(&bare) {
             return Err(format!("  ring {ring:?}\n  bare {bare:?}"));
         }
-        if group.same_data && !self.has_same_data(&case.keys) {
-            return Err(format!("  both answer {ring:?}, but their data differs"));
+        for database in DATABASES {
+            let is_used = database == case.database || group.crosses_databases;
+            if group.same_data && is_used && !self.has_same_data(database, &case.keys) {
+                return Err(format!(
+                    "  both answer {ring:?}, but database {database} differs"
+                ));
+            }
         }
         Ok(())
     }
 
-    fn has_same_data(&mut self, keys: &[String]) -> bool {
-        if keys.is_empty() || self.ring.digests(keys) == self.bare.digests(keys) {
+    fn has_same_data(&mut self, database: u8, keys: &[String]) -> bool {
+        if keys.is_empty() || self.ring.digests(database, keys) == self.bare.digests(database, keys)
+        {
             return true;
         }
         // A digest includes an expired key until a read removes it. And the leader may have changed.
         for side in [&mut self.ring, &mut self.bare] {
-            ask_all(&mut side.wire, &[[&["exists".to_owned()], keys].concat()]);
+            side.ask_in(database, &[[&["exists".to_owned()], keys].concat()]);
         }
         self.grid.wait_until_equal();
-        self.ring.digests(keys) == self.bare.digests(keys)
+        self.ring.digests(database, keys) == self.bare.digests(database, keys)
     }
 }
 
@@ -146,8 +167,13 @@ impl Side {
     /// Fills the keys of a case, and returns the answers to its requests.
     fn run(&mut self, group: &Group, case: &Case, protocol: u8) -> Vec<Answer> {
         if group.own_connection {
-            ask_all(&mut self.wire, &case.setup);
-            return ask_and_quit(open(self.address, protocol), &case.requests);
+            self.ask_in(case.database, &case.setup);
+            let mut wire = open(self.address, protocol);
+            // Redis leaves out the error of an `AUTH` behind another request of its pipeline.
+            if case.database > 0 {
+                wire.expect(&format!("select {}", case.database), "+OK");
+            }
+            return ask_and_quit(wire, &case.requests);
         }
         let mut requests = case.requests.clone();
         // `EXEC` nests the answer, and only the outermost elements are sorted.
@@ -155,11 +181,32 @@ impl Side {
             requests.insert(0, vec!["multi".to_owned()]);
             requests.push(vec!["exec".to_owned()]);
         }
-        let mut answers = ask_all(&mut self.wire, &[&case.setup[..], &requests].concat());
+        let mut answers = self.ask_in(case.database, &[&case.setup[..], &requests].concat());
         answers.split_off(case.setup.len())
     }
 
-    fn digests(&mut self, keys: &[String]) -> Vec<String> {
+    /// The connection is in database 0 before and afterwards.
+    fn ask_in(&mut self, database: u8, requests: &[Vec<String>]) -> Vec<Answer> {
+        if database == 0 {
+            return ask_all(&mut self.wire, requests);
+        }
+        let mut answers = ask_all(
+            &mut self.wire,
+            &[&[select(database)], requests, &[select(0)]].concat(),
+        );
+        assert_eq!(answers.remove(0).to_string(), "+OK");
+        answers.pop();
+        answers
+    }
+
+    fn digests(&mut self, database: u8, keys: &[String]) -> Vec<String> {
+        if std::mem::replace(&mut self.inspected, database) != database {
+            let number = (self.number_in_store)(database.into());
+            self.stores[0].expect(&format!("select {number}"), "+OK");
+        }
+        if database > 0 {
+            return digest::of_keys(&mut self.stores[0], keys);
+        }
         let mut digests = vec![String::new(); keys.len()];
         for store in &mut self.stores {
             // The key's own store has the highest digest.
@@ -170,11 +217,20 @@ impl Side {
         digests
     }
 
-    fn delete(&mut self, keys: &[String]) {
-        if !keys.is_empty() {
-            ask_all(&mut self.wire, &[[&["del".to_owned()], keys].concat()]);
+    fn clean_up(&mut self, group: &Group, case: &Case) {
+        if group.crosses_databases {
+            self.wire.expect("flushall", "+OK");
+        } else if !case.keys.is_empty() {
+            self.ask_in(
+                case.database,
+                &[[&["del".to_owned()], &case.keys[..]].concat()],
+            );
         }
     }
+}
+
+fn select(database: u8) -> Vec<String> {
+    vec!["select".to_owned(), database.to_string()]
 }
 
 fn open(address: SocketAddr, protocol: u8) -> Connection {

@@ -2,8 +2,8 @@
 
 use dynomite_rig::Connection;
 
-use super::commands;
 use super::syntax::Generator;
+use super::{commands, databases};
 use crate::clients::users::with_same_users;
 
 /// A generated key has its type in its name.
@@ -33,9 +33,9 @@ fn users_may_send_what_a_store_lets_them_send() {
     with_same_users(&lines.join("\n"), |grid, _, mut bare| {
         let (mut client, tags) = (grid.client(0), ["{t}".to_owned()]);
         let (mut differences, mut denials) = (Vec::new(), 0);
-        for (_, syntax) in commands::all(commands::GROUPS) {
-            let mut generator = Generator::new(1, syntax, &tags);
-            for request in (0..2).flat_map(|_| generator.case(false).requests) {
+        for (_, syntax) in commands::all(commands::GROUPS).chain(commands::all(databases::GROUPS)) {
+            let mut generator = Generator::new(1, syntax, &tags, &databases::DATABASES);
+            for request in (0..2).flat_map(|_| generator.case(0, false).requests) {
                 for user in USERS.iter().filter_map(|it| it.split(' ').next()) {
                     let theirs = verdict(&mut bare, user, &request);
                     let ours = verdict(&mut client, user, &request);

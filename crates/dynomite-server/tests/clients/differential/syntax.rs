@@ -9,6 +9,8 @@
 //! | `$list`, `$hash`, ... | mostly a key of this type; else a missing key, or a key of another type |
 //! | `$list!` | always a key of this type |
 //! | `$anywhere` | a key on any node; all other keys of a case are on one node |
+//! | `$same` | the first key of the case |
+//! | `$database` | a database that the case can reach from its own |
 //! | `$value`, `$index`, ... | a word of this pool in `words.rs` |
 
 use std::fmt;
@@ -17,6 +19,8 @@ use super::words::{CONTENTS, GARBAGE, POOLS, TIMELESS_TYPES};
 
 /// Requests, and the data that they find.
 pub(super) struct Case {
+    /// The setup and the requests begin in this database.
+    pub(super) database: u8,
     /// Requests that fill the keys.
     pub(super) setup: Vec<Vec<String>>,
     pub(super) requests: Vec<Vec<String>>,
@@ -36,8 +40,9 @@ impl fmt::Display for Case {
         };
         write!(
             out,
-            "{}\n  after {}",
+            "{}\n  in database {} after {}",
             show(&self.requests),
+            self.database,
             show(&self.setup)
         )
     }
@@ -104,6 +109,8 @@ pub(super) struct Generator {
     syntax: &'static str,
     /// A hash tag for each node of a rack.
     tags: Vec<String>,
+    /// The choices for `$database`.
+    databases: &'static [u8],
     /// The tag of the current case.
     tag: String,
     /// The keys of the current case, each with the syntax that fills it.
@@ -112,19 +119,38 @@ pub(super) struct Generator {
 
 impl Generator {
     /// Each syntax has random numbers of its own, so that a new syntax changes no other case.
-    pub(super) fn new(seed: u64, syntax: &'static str, tags: &[String]) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        syntax: &'static str,
+        tags: &[String],
+        databases: &'static [u8],
+    ) -> Self {
         let mix = |state: u64, byte| state.wrapping_mul(31).wrapping_add(u64::from(byte));
         Self {
             state: syntax.bytes().fold(seed, mix),
             syntax,
             tags: tags.to_vec(),
+            databases,
             tag: String::new(),
             keys: Vec::new(),
         }
     }
 
-    pub(super) fn case(&mut self, is_damaged: bool) -> Case {
+    /// A number below `end` that takes no random number from the next case.
+    pub(super) fn lot(&mut self, end: usize) -> usize {
+        let state = self.state;
+        self.state = !state;
+        let lot = self.below(end);
+        self.state = state;
+        lot
+    }
+
+    /// Only the keys of database 0 have hash tags.
+    pub(super) fn case(&mut self, database: u8, is_damaged: bool) -> Case {
         self.tag = self.pick(&self.tags.clone());
+        if database > 0 {
+            self.tag.clear();
+        }
         let mut requests = self.requests(self.syntax);
         let (mut setup, mut keys) = (Vec::new(), Vec::new());
         for (key, content) in std::mem::take(&mut self.keys) {
@@ -136,11 +162,25 @@ impl Generator {
             }
             keys.push(key);
         }
+        if self.syntax.contains("$database") {
+            // Another database has keys of the same names.
+            let twins: Vec<_> = keys
+                .iter()
+                .map(|key| vec!["setnx".into(), key.clone(), "twin".into()])
+                .collect();
+            setup.extend(self.requests("select $database"));
+            setup.extend(twins);
+            setup.extend(self.requests(&format!("select {database}")));
+        }
         if is_damaged {
             let index = self.below(requests.len());
             self.damage(&mut requests[index]);
             let words = requests[index].iter().filter(|word| word.is_ascii());
-            keys.extend(words.filter(|word| !word.is_empty()).cloned());
+            keys.extend(
+                words
+                    .filter(|word| database > 0 || !word.is_empty())
+                    .cloned(),
+            );
         }
         for request in &mut requests {
             for word in request.iter_mut().take(1).filter(|_| self.below(2) == 0) {
@@ -148,6 +188,7 @@ impl Generator {
             }
         }
         Case {
+            database,
             setup,
             requests,
             keys,
@@ -176,6 +217,11 @@ impl Grammar for Generator {
     fn word(&mut self, name: &str) -> String {
         if let Some((_, pool)) = POOLS.iter().find(|(pool, _)| *pool == name) {
             return self.pick(pool).to_owned();
+        }
+        match name {
+            "database" => return self.pick(self.databases).to_string(),
+            "same" => return self.keys[0].0.clone(),
+            _ => {}
         }
         let other = self.pick(TIMELESS_TYPES);
         let (tag, kind) = match (name, self.below(10)) {

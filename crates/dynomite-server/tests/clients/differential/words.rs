@@ -85,6 +85,11 @@ pub(crate) const POOLS: &[(&str, &[&str])] = &[
         "return redis.call('append',KEYS[1],'x')", "return {redis.pcall('lpop',KEYS[1]),1}",
         "redis.call('del',KEYS[1]) error('late')",
     ]),
+    ("crossing_script", &[
+        "redis.call('select',ARGV[2]) return redis.pcall('append',ARGV[1],'x')",
+        "return redis.call('move',ARGV[1],ARGV[2])",
+        "return redis.call('copy',ARGV[1],ARGV[1],'db',ARGV[2],'replace')",
+    ]),
     ("known_script", &["return 1"]),
     ("digest", &[
         "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB",

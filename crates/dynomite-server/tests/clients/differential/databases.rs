@@ -1,0 +1,72 @@
+//! The database of each case, and the cases that need databases 1 to 15.
+
+use super::commands::Likeness::{Equal, OwnWording};
+use super::commands::{Group, data, session, undamaged};
+
+pub(super) const DATABASES: [u8; 4] = [0, 1, 2, 3];
+
+/// A part of a ring's life. Each case runs in one stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Kvrocks has one database, and so one stage.
+    OneDatabase,
+    /// A rack of several nodes begins without an order, and takes half of the cases in database 0.
+    Classical,
+    /// The same rack with one order takes the other half.
+    SeveralNodes,
+    OneNode,
+}
+
+impl Stage {
+    /// How many different lots a case can draw.
+    pub(super) const LOTS: usize = 2 * DATABASES.len();
+
+    /// The databases between which transactions, scripts, `MOVE` and `COPY` may cross.
+    pub(super) fn neighbours(self) -> &'static [u8] {
+        match self {
+            Self::OneDatabase | Self::Classical => &DATABASES[..1],
+            Self::SeveralNodes => &DATABASES[1..],
+            Self::OneNode => &DATABASES,
+        }
+    }
+
+    /// The database in which a case begins; `None` if this stage does not run the case.
+    pub(super) fn database_of(self, group: &Group, syntax: &str, lot: usize) -> Option<u8> {
+        let neighbours = self.neighbours();
+        if group.crosses_databases {
+            return (neighbours.len() > 1).then(|| neighbours[lot % neighbours.len()]);
+        }
+        let with_order = DATABASES.get(lot).filter(|_| !syntax.contains(" [db 0]"));
+        match self {
+            Self::OneDatabase => Some(0),
+            Self::Classical => with_order.is_none().then_some(0),
+            Self::SeveralNodes => with_order.copied(),
+            Self::OneNode => Some(with_order.copied().unwrap_or(0)),
+        }
+    }
+}
+
+const fn crossing(group: Group) -> Group {
+    Group {
+        crosses_databases: true,
+        ..group
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const GROUPS: &[Group] = &[
+    crossing(data(Equal, &[
+        "move $key $database", "copy $key ($same|$key) [db $database] db $database [replace]",
+    ])),
+    // After a refused `SELECT`, a ring refuses the next commands too.
+    undamaged(crossing(session(Equal, &[
+        "select $database; type $key; {select (0|$database); (append $same x|del $same|dbsize);} [reset;] type $same",
+        "flushdb [async]; {select (0|$database); [flushdb;] exists $key $key;}",
+        "multi; {mset $key 1 $key 2;|move $key $database;|dbsize;|flushdb;} rename $key $key; exec",
+        "watch $string! $key; select $database; [append $same x;|move $same $database;|flushdb;] [watch $key;] \
+         select $database; multi; append $same y; exec",
+        "blpop $list! $timeout; select $database; del $same; rpush $same x; blmove $same $list left left $timeout",
+        "sort $list! by string* get string* get # alpha [store $key]; exists {$string!}",
+    ]))),
+    undamaged(crossing(data(OwnWording, &["eval $crossing_script (0|1 $key) $key $database; type $same"]))),
+];
