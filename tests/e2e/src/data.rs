@@ -104,7 +104,16 @@ pub fn fill(
     seed: &str,
     keys: usize,
 ) -> Result<()> {
-    let text = commands(seed, keys);
+    ask_engine(cluster, ring, pod, &commands(seed, keys)).map(drop)
+}
+
+/// Sends a command for each line through a node's engine, and returns the answers. No command may fail.
+pub fn ask_engine(
+    cluster: &TestCluster,
+    ring: &TestRing<'_>,
+    pod: &str,
+    text: &str,
+) -> Result<String> {
     let is_open = ring.get()?["status"]["access"].is_null();
     let [flag, address] = if is_open {
         ["-p", "8102"]
@@ -124,20 +133,20 @@ pub fn fill(
         flag,
         address,
     ];
-    let said = cluster.try_kubectl(&args, Some(&text))?;
+    let said = cluster.try_kubectl(&args, Some(text))?;
     ensure!(said.success, "redis-cli: {}", said.stderr);
     let wrong = said
         .stdout
         .lines()
         .find(|line| line.contains("ERR") || line.contains("rror"));
-    ensure!(wrong.is_none(), "a write was refused: {wrong:?}");
+    ensure!(wrong.is_none(), "a command was refused: {wrong:?}");
     ensure!(
         said.stdout.lines().count() >= text.lines().count(),
         "{} commands, but {} answers",
         text.lines().count(),
         said.stdout.lines().count()
     );
-    Ok(())
+    Ok(said.stdout.trim().to_owned())
 }
 
 /// The RDB file of a standalone Redis with the data of [`fill`]. That Redis runs

@@ -34,9 +34,19 @@ pub fn kill(pod_uid: &str, names: &[&str]) -> Result<()> {
 /// The embedded cluster's processes are this machine's: they are found by the
 /// control group that carries the pod's UID.
 pub fn signal(pod_uid: &str, names: &[&str], signal: &str) -> Result<()> {
+    signal_each(&victims(pod_uid, names)?, signal)
+}
+
+/// Like [`processes`], but fails if the pod has no such process.
+pub fn victims(pod_uid: &str, names: &[&str]) -> Result<Vec<u32>> {
     let pids = processes(pod_uid, names)?;
     ensure!(!pids.is_empty(), "pod {pod_uid} has no process {names:?}");
-    for pid in pids {
+    Ok(pids)
+}
+
+/// Sends a signal to processes, in their order.
+pub fn signal_each(pids: &[u32], signal: &str) -> Result<()> {
+    for &pid in pids {
         // A launcher takes its processes along: the next on the list may be gone.
         let is_there = || fs::exists(format!("/proc/{pid}"));
         if let Err(error) = send(pid, signal)

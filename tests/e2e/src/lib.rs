@@ -3,7 +3,7 @@
 //! - [`cluster`], [`namespace`], [`operator`]: the environment of a test
 //! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`], [`order`]: the ring under test,
 //!   and waiting for it
-//! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`], [`bulk`]: clients and their data
+//! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`], [`databases`], [`bulk`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
 //! - [`canary`]: keys, values and secrets where they must not be
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
@@ -17,6 +17,7 @@ pub mod chaos;
 pub mod client;
 pub mod cluster;
 pub mod data;
+pub mod databases;
 pub mod dial;
 pub mod endpoints;
 pub mod harm;

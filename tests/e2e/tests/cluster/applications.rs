@@ -15,7 +15,7 @@ use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::{TestRing, prepare, wait_for};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to be in one order.
@@ -35,21 +35,22 @@ struct Application {
     framework: &'static str,
     /// Its requirements with one node in each rack.
     one_node: &'static str,
-    /// Its requirements with several nodes in each rack; `None` if it cannot work there.
-    several_nodes: Option<&'static str>,
+    /// Its requirements with several nodes in each rack.
+    several_nodes: &'static str,
     /// Its requirements with Kvrocks. They come from a run by hand, which these tests do not repeat.
     kvrocks: &'static str,
     in_ci: bool,
 }
 
 const AS_IT_IS: &str = "as it is";
+const IN_DATABASE_1: &str = "database 1";
 
 const APPLICATIONS: &[Application] = &[
     Application {
         folder: "arq",
         framework: "arq",
         one_node: AS_IT_IS,
-        several_nodes: None,
+        several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -57,7 +58,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "asynq",
         framework: "asynq",
         one_node: AS_IT_IS,
-        several_nodes: Some(AS_IT_IS),
+        several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -65,7 +66,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "bullmq",
         framework: "BullMQ",
         one_node: AS_IT_IS,
-        several_nodes: Some("`prefix: \"{bull}\"`"),
+        several_nodes: "`prefix: \"{bull}\"`",
         kvrocks: "`skipVersionCheck: true`",
         in_ci: true,
     },
@@ -73,7 +74,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "celery",
         framework: "Celery",
         one_node: AS_IT_IS,
-        several_nodes: Some("`global_keyprefix: \"{celery}\"` for broker and results"),
+        several_nodes: "`global_keyprefix: \"{celery}\"` for broker and results",
         kvrocks: AS_IT_IS,
         in_ci: true,
     },
@@ -81,7 +82,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "channels",
         framework: "Django Channels",
         one_node: AS_IT_IS,
-        several_nodes: None,
+        several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -89,9 +90,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "django",
         framework: "Django: both caches, sessions",
         one_node: "`allow_flush`",
-        several_nodes: Some(
-            "the same; `set_many` and `delete_pattern` need a hash tag in `KEY_PREFIX`",
-        ),
+        several_nodes: "the same; `set_many` and `delete_pattern` need a hash tag in `KEY_PREFIX`",
         kvrocks: "`allow_flush`",
         in_ci: true,
     },
@@ -99,15 +98,15 @@ const APPLICATIONS: &[Application] = &[
         folder: "flask-limiter",
         framework: "Flask-Limiter",
         one_node: AS_IT_IS,
-        several_nodes: Some(AS_IT_IS),
+        several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
         in_ci: true,
     },
     Application {
         folder: "laravel",
         framework: "Laravel: cache, queue",
-        one_node: "`allow_flush`; the cache in database 0",
-        several_nodes: Some("the same; queue `{default}`; `putMany` needs a hash tag in `prefix`"),
+        one_node: "`allow_flushdb: \"1\"`",
+        several_nodes: "the same; queue `{default}`",
         kvrocks: "`allow_flush`; the cache in database 0",
         in_ci: false,
     },
@@ -115,7 +114,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "redisson",
         framework: "Redisson: locks",
         one_node: AS_IT_IS,
-        several_nodes: Some(AS_IT_IS),
+        several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -123,7 +122,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "rq",
         framework: "RQ",
         one_node: AS_IT_IS,
-        several_nodes: None,
+        several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -131,7 +130,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "sidekiq",
         framework: "Sidekiq",
         one_node: AS_IT_IS,
-        several_nodes: Some("`namespace: \"{sidekiq}\"`"),
+        several_nodes: "`namespace: \"{sidekiq}\"`",
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -139,7 +138,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "socket.io",
         framework: "socket.io: Redis adapter",
         one_node: AS_IT_IS,
-        several_nodes: Some(AS_IT_IS),
+        several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
         in_ci: true,
     },
@@ -147,7 +146,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "spring",
         framework: "Spring Session and Cache",
         one_node: AS_IT_IS,
-        several_nodes: Some("`spring.session.data.redis.namespace={session}`"),
+        several_nodes: "`spring.session.data.redis.namespace={session}`",
         kvrocks: AS_IT_IS,
         in_ci: false,
     },
@@ -155,7 +154,7 @@ const APPLICATIONS: &[Application] = &[
         folder: "walrus",
         framework: "walrus",
         one_node: AS_IT_IS,
-        several_nodes: None,
+        several_nodes: IN_DATABASE_1,
         kvrocks: "as it is; a failover is not tested",
         in_ci: false,
     },
@@ -168,7 +167,7 @@ impl Application {
             self.framework,
             self.folder,
             self.one_node,
-            self.several_nodes.unwrap_or("does not work"),
+            self.several_nodes,
             self.kvrocks,
             if self.in_ci { "yes" } else { "long runs" },
         )
@@ -191,9 +190,8 @@ fn applications_work_while_leaders_are_killed() -> Result<()> {
 
 #[test]
 fn all_applications_work_and_make_the_table_in_long_runs() -> Result<()> {
-    let mut chosen: Vec<_> = APPLICATIONS.iter().collect();
+    let chosen: Vec<_> = APPLICATIONS.iter().collect();
     let rows = try_applications("e2e-applications-one", 1, &chosen);
-    chosen.retain(|it| it.several_nodes.is_some());
     // One run reports the failures of both rings.
     let several = try_applications("e2e-applications-two", 2, &chosen);
     let rows = rows?;
@@ -256,21 +254,12 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
         // The whole node fails. An engine that saw its store die would fail the open scripts, because
         // one of them may be the cause.
         for names in [ENGINE, STORE] {
-            let pids = harm::processes(&uids[leader], names)?;
-            ensure!(!pids.is_empty(), "{leader} has no process {names:?}");
-            victims.extend(pids);
+            victims.extend(harm::victims(&uids[leader], names)?);
         }
     }
     running.iter_mut().for_each(Running::resume);
     thread::sleep(HEAD_START);
-    for pid in victims {
-        let pid = Pid::from_raw(pid.try_into()?).context("a process id")?;
-        match kill_process(pid, Signal::KILL) {
-            // A store's child may have ended meanwhile.
-            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    harm::signal_each(&victims, "KILL")?;
     for application in &mut running {
         if application.line("finished").is_some() {
             application.fail(anyhow!("it finished before the leaders were killed"));
@@ -281,7 +270,7 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
     }
     reached("finished");
 
-    // A cache's `clear()` empties the whole ring, so the applications end one after the other.
+    // A cache's `clear()` empties a whole database, so the applications end one after the other.
     let (mut rows, mut failures) = (Vec::new(), String::new());
     for (application, running) in chosen.iter().zip(running) {
         match running.finish() {

@@ -13,9 +13,10 @@ use dynomite_e2e::data::{self, DataDigest};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, holds, prepare,
-    recording, wait_for,
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, databases, harm, holds,
+    prepare, recording, wait_for,
 };
+use dynomite_protocol::database::number_in_store;
 use serde_json::{Value, json};
 
 /// The time limit for a ring to recover, and for a backup or restore.
@@ -24,9 +25,9 @@ const DONE_WITHIN: Duration = Duration::from_mins(2);
 const RENEWED_WITHIN: Duration = Duration::from_mins(5);
 const PODS: usize = 3;
 
-fn manifest() -> Result<String> {
+fn manifest() -> Result<Value> {
     let store = variable("DYNOMITE_E2E_STORE_IMAGE")?;
-    let ring = json!({
+    Ok(json!({
         "apiVersion": "dynomite.io/v1alpha1",
         "kind": "DynomiteCluster",
         "metadata": {"name": "ring"},
@@ -42,8 +43,20 @@ fn manifest() -> Result<String> {
                 "credentialsSecret": SECRET,
             }]},
         },
-    });
-    Ok(ring.to_string())
+    }))
+}
+
+/// Whether the earlier release's definition of a ring has this field.
+fn earlier_release_knows(field: &str) -> Result<bool> {
+    let root = variable("DYNOMITE_E2E_EARLIER_ROOT")?;
+    let definition = Path::new(&root).join("crds/dynomiteclusters.dynomite.io.yaml");
+    Ok(std::fs::read_to_string(definition)?.contains(&format!("  {field}:\n")))
+}
+
+/// Whether the ring gets a stray: a user's key in the store's database 1, beside the engine's own keys.
+/// The other releases show that a ring without such a key goes back without a setting.
+fn has_stray() -> Result<bool> {
+    earlier_release_knows("home")
 }
 
 struct World<'a> {
@@ -126,6 +139,53 @@ impl World<'_> {
         data::fill(self.cluster, &self.ring, "ring-dc1-a-0", seed, 200)
     }
 
+    fn leave_stray(&self) -> Result<()> {
+        if has_stray()? {
+            wait_ordered(self.cluster, &self.ring, DONE_WITHIN)?;
+            let script = "redis.call('SELECT', 1) return redis.call('SET', KEYS[1], 'kept')";
+            let line = format!("EVAL \"{script}\" 1 stray\n");
+            data::ask_engine(self.cluster, &self.ring, "ring-dc1-a-0", &line)?;
+        }
+        self.stores_have_stray(1)
+    }
+
+    fn stores_have_stray(&self, in_store: u32) -> Result<()> {
+        if !has_stray()? {
+            return Ok(());
+        }
+        for pod in self.ring.pod_uids()?.keys() {
+            let what = format!("the stray in database {in_store} of the store of {pod}");
+            wait_for(&what, DONE_WITHIN, || {
+                let value = self
+                    .ring
+                    .redis_cli(pod, &["-n", &in_store.to_string(), "GET", "stray"])?;
+                Ok(holds(value == "kept", format!("it is {value:?}")))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Clients have database 1. It holds the stray, and no key of the engine.
+    fn has_databases(&self) -> Result<()> {
+        let pod = "ring-dc1-b-0";
+        databases::wait_on(self.cluster, &self.ring, pod)?;
+        self.stores_have_stray(number_in_store(1))?;
+        let expected = if has_stray()? {
+            "OK\nkept\n1"
+        } else {
+            "OK\n\n0"
+        };
+        wait_for("a client to read database 1", DONE_WITHIN, || {
+            let read = data::ask_engine(
+                self.cluster,
+                &self.ring,
+                pod,
+                "SELECT 1\nGET stray\nDBSIZE\n",
+            )?;
+            Ok(holds(read == expected, format!("it reads {read:?}")))
+        })
+    }
+
     fn renewed(&self, before: &BTreeMap<String, String>) -> Result<()> {
         self.ring.wait_replaced(before, RENEWED_WITHIN)?;
         self.ring.wait_settled(PODS, DONE_WITHIN)
@@ -137,9 +197,7 @@ fn ring_with_users<'a>(
     cluster: &'a TestCluster,
     namespace: &'a Namespace,
 ) -> Result<Option<TestRing<'a>>> {
-    let root = variable("DYNOMITE_E2E_EARLIER_ROOT")?;
-    let definition = Path::new(&root).join("crds/dynomiteclusters.dynomite.io.yaml");
-    if !std::fs::read_to_string(definition)?.contains("overlapSeconds") {
+    if !earlier_release_knows("overlapSeconds")? {
         return Ok(None);
     }
     let users = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "users"},
@@ -182,13 +240,14 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     Operator::earlier(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-earlier")?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
-    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?.to_string())?;
     ring.wait_ready()?;
     let world = World {
         cluster: &cluster,
         ring,
     };
     world.fill("first")?;
+    world.leave_stray()?;
     let first = world.backup("first")?;
     if let Some(folder) = std::env::var_os("DYNOMITE_E2E_RECORD") {
         // Node a then has a proof from a restore, and node b a proof from a warm-up.
@@ -234,6 +293,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.renewed(&pods)?;
     ensure!(world.held()? == second, "the volumes have something else");
     world.runs_earlier_image()?;
+    world.stores_have_stray(1)?;
 
     println!("the pods are renewed");
     let pods = world.ring.pod_uids()?;
@@ -245,37 +305,50 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     wait_ordered(&cluster, &world.ring, RENEWED_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
     no_write_is_lost(load)?;
+    world.has_databases()?;
     let third = world.backup("third")?;
     world.restore("second-by-new-pods", "second", second)?;
     world.restore("third-by-new-pods", "third", third)?;
+    world.has_databases()?;
     world.restore("first-by-new-pods", "first", first)?;
+    world.has_databases()?;
 
     println!("the ring is deleted, and made again on its volumes");
     let pods = world.ring.pod_uids()?;
     let delete = ["delete", "dyn", "ring", "-n", &namespace.name];
     cluster.kubectl(&delete)?;
-    cluster.apply(&namespace.name, &manifest()?)?;
+    let mut again = manifest()?;
+    if has_stray()? {
+        // This prepares the way back: the earlier release's stores would lack the place of database 1.
+        again["spec"]["store"]["settings"] = json!({"databases": "18"});
+    }
+    cluster.apply(&namespace.name, &again.to_string())?;
     world.renewed(&pods)?;
     ensure!(world.held()? == first, "the volumes have something else");
 
+    go_back(&world)?;
+    namespace.delete(DONE_WITHIN)?;
+    Operator::ensure(&cluster).map(drop)
+}
+
+fn go_back(world: &World<'_>) -> Result<()> {
     println!("back to the earlier release");
-    wait_ordered(&cluster, &world.ring, DONE_WITHIN)?;
+    wait_ordered(world.cluster, &world.ring, DONE_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
-    let pods = world.ring.pod_uids()?;
+    let (pods, before) = (world.ring.pod_uids()?, world.held()?);
     let load = Load::new_keys(&world.ring.rack_targets()?.join(","), "back", 2)?;
     world
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
     wait_primaries(&world.ring, PODS, DONE_WITHIN)?;
-    Operator::earlier(&cluster)?;
+    Operator::earlier(world.cluster)?;
     let image = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
     let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
     world.ring.patch(&approved)?;
     world.renewed(&pods)?;
     no_write_is_lost(load)?;
-    ensure!(world.held()?.keys > first.keys, "the writes are gone");
-    namespace.delete(DONE_WITHIN)?;
-    Operator::ensure(&cluster).map(drop)
+    ensure!(world.held()?.keys > before.keys, "the writes are gone");
+    world.stores_have_stray(number_in_store(1))
 }
 
 fn no_write_is_lost(load: Load) -> Result<()> {
@@ -289,7 +362,7 @@ fn no_write_is_lost(load: Load) -> Result<()> {
 #[test]
 fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-earlier-rescaled")?;
-    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?.to_string())?;
     ring.wait_ready()?;
     let world = World {
         cluster: &cluster,

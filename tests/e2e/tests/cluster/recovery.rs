@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::harm::{self, Cordon, Off, OneWay, Way};
-use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, prepare, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, databases, holds, prepare, wait_for};
 use serde_json::json;
 
 /// Within what time a ring that was off is whole again.
@@ -64,13 +64,20 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     let place = Place::new("e2e-recovery-killed")?;
     let ring = place.ring("ring", &RACKS, "Volume")?;
     ring.wait_ready()?;
+    // A node must not count as empty because its database 0 is empty.
+    let database = if databases::are_possible(&ring)? {
+        databases::wait_on(&place.cluster, &ring, "ring-dc1-b-0")?;
+        "3"
+    } else {
+        "0"
+    };
     // Overwrites leave the number of keys equal. They end before the outage: a later write would
     // hide a loss.
-    overwrite(&place, "ring-dc1-b-0", "before")?;
+    overwrite(&place, "ring-dc1-b-0", database, "before")?;
     // Its successor cannot be scheduled before the other nodes are gone, so it copies no data.
     let closed = Cordon::all(&place.cluster)?;
     place.kubectl(&["delete", "pod", "ring-dc1-a-0"])?;
-    overwrite(&place, "ring-dc1-b-0", "after")?;
+    overwrite(&place, "ring-dc1-b-0", database, "after")?;
     let killed = [
         "ring-dc1-b-0",
         "ring-dc1-c-0",
@@ -84,7 +91,7 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     println!("whole again after {:.1} s", begin.elapsed().as_secs_f64());
     let heard = ring.events("FreshestServes")?;
     assert!(!heard.is_empty(), "no node had a proof");
-    all_have(&ring, "after").context(heard.concat())
+    all_have(&ring, database, "after").context(heard.concat())
 }
 
 /// The keys of [`overwrite`].
@@ -93,10 +100,11 @@ fn keys() -> Vec<String> {
 }
 
 /// Sets 50 keys through a pod's engine, again and again for 1.5 s: nodes note their writes once a second.
-fn overwrite(place: &Place, pod: &str, value: &str) -> Result<()> {
+fn overwrite(place: &Place, pod: &str, database: &str, value: &str) -> Result<()> {
     let keys = keys();
     let mut args = vec!["exec", pod, "-c", "store", "--", "redis-cli"];
-    args.extend(["-p", "8102", "-r", "15", "-i", "0.1", "MSET"]);
+    args.extend(["-p", "8102", "-n", database]);
+    args.extend(["-r", "15", "-i", "0.1", "MSET"]);
     args.extend(keys.iter().flat_map(|key| [key.as_str(), value]));
     let answers = place.kubectl(&args)?;
     ensure!(answers.lines().last() == Some("OK"), "{answers}");
@@ -104,9 +112,9 @@ fn overwrite(place: &Place, pod: &str, value: &str) -> Result<()> {
 }
 
 /// Checks that every store has this value under all keys of [`overwrite`].
-fn all_have(ring: &TestRing<'_>, value: &str) -> Result<()> {
+fn all_have(ring: &TestRing<'_>, database: &str, value: &str) -> Result<()> {
     let keys = keys();
-    let mut args = vec!["MGET"];
+    let mut args = vec!["-n", database, "MGET"];
     args.extend(keys.iter().map(String::as_str));
     for pod in ring.pod_uids()?.keys() {
         let values = ring.redis_cli(pod, &args)?;
@@ -135,7 +143,7 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     let (ring, cache) = (apply("ring", "Volume")?, apply("cache", "None")?);
     ring.wait_ready()?;
     cache.wait_ready()?;
-    overwrite(&place, "ring-dc1-a-0", "kept")?;
+    overwrite(&place, "ring-dc1-a-0", "0", "kept")?;
     // Kubernetes takes five minutes to move the operator from a machine that is off.
     let hosts = "-o=jsonpath={.items[*].spec.nodeName}";
     let operators = [
@@ -176,7 +184,7 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     drop(off);
     comes_back(&cache, 3)?;
     comes_back(&ring, 3)?;
-    all_have(&ring, "kept")
+    all_have(&ring, "0", "kept")
 }
 
 #[test]
@@ -184,6 +192,10 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
     let place = Place::new("e2e-recovery-deleted")?;
     let ring = place.ring("ring", &RACKS, "Volume")?;
     ring.wait_ready()?;
+    let has_databases = databases::are_possible(&ring)?;
+    if has_databases {
+        databases::fill(&place.cluster, &ring, "kept")?;
+    }
     let load = Load::new_keys(&ring.rack_targets()?.join(","), "deleted", 4)?;
     writes_go_on(&ring, "ring-dc1-b-0", 200)?;
     place.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
@@ -214,6 +226,9 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
     comes_back(&ring, 3)?;
     for target in ring.rack_targets()? {
         Load::verify(&target, keys)?;
+    }
+    if has_databases {
+        databases::check(&place.cluster, &ring, "kept")?;
     }
     Ok(())
 }

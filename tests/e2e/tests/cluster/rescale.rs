@@ -11,8 +11,8 @@ use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, holds, prepare,
-    wait_for,
+    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, canary, databases,
+    holds, prepare, wait_for,
 };
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
@@ -89,6 +89,7 @@ impl<'a> Scene<'a> {
         ring.wait_ready()?;
         if racks > 1 {
             wait_ordered(cluster, &ring, RESCALED_WITHIN)?;
+            databases::fill(cluster, &ring, "resting")?;
         }
         fill(cluster, &ring, FIRST_POD, "resting", 200)?;
         let resting = level(&ring)?.into_iter().sum();
@@ -185,6 +186,9 @@ impl<'a> Scene<'a> {
         level(&self.ring)?;
         let resting: DataDigest = level_of(&self.ring, "resting:*")?.into_iter().sum();
         assert_eq!(resting, self.resting);
+        if self.racks > 1 {
+            databases::check(self.cluster, &self.ring, "resting")?;
+        }
         let owners = self.owners()?;
         for pod in self.ring.pod_uids()?.keys() {
             let group = self.group_of(pod)?;
@@ -285,6 +289,9 @@ impl<'a> Scene<'a> {
 
     fn restore(&self) -> Result<()> {
         assert_eq!(self.ask(&["SET", "resting:later", "1"])?, "OK");
+        if self.racks > 1 {
+            databases::fill(self.cluster, &self.ring, "later")?;
+        }
         let restore = json!({"cluster": "ring", "from": {"backup": "saved"}});
         complete(self.cluster, &self.ring, "DynomiteRestore", &restore)?;
         self.ring.wait_ready()?;

@@ -85,6 +85,12 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
         );
     }
     ensure!(PLUGIN.json("key missing")?["verdict"] == "Absent");
+    PLUGIN.run("cli --database 1 -- SETRANGE apart 20000 v")?;
+    PLUGIN.wait_first_line("key apart --database 1", "All replicas agree")?;
+    wait_for("the status to count database 1", LIMIT, || {
+        let counts = PLUGIN.json("status")?["databases"].take();
+        Ok(holds(counts == json!({"1": 1}), counts))
+    })?;
 
     for_many_keys("GET user:7")?;
     let slow = "redis.log(redis.LOG_WARNING,KEYS[1]);for\ti=1,5e7\tdo\tend";
@@ -92,6 +98,10 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
     let top = PLUGIN.json("top")?;
     ensure!(
         top["largest"][0]["key"] == KEY && top["largest"][1]["key"] == r"binary\xff",
+        "{top}"
+    );
+    ensure!(
+        items(&top["largest"]).any(|it| it["key"] == "apart" && it["database"] == 1),
         "{top}"
     );
     ensure!(

@@ -14,8 +14,8 @@ use dynomite_e2e::data::{DataDigest, level};
 use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    EndpointWatch, Namespace, ObjectStorage, Person, TestCluster, TestRing, data, holds, long,
-    prepare, wait_for,
+    EndpointWatch, Namespace, ObjectStorage, Person, TestCluster, TestRing, data, databases, holds,
+    long, prepare, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -540,6 +540,11 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "lost")?;
+    let has_databases = databases::are_possible(&ring)?;
+    if has_databases {
+        databases::fill(&fixture.cluster, &ring, "lost")?;
+        databases::check(&fixture.cluster, &ring, "lost")?;
+    }
     let before = whole(&ring)?;
     fixture.backup("everything")?;
     let source = text(&ring.get()?, "/metadata/uid").to_owned();
@@ -555,6 +560,9 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     let again = fixture.ring("again", &json!({"nodesPerRack": 3, "bootstrap": bootstrap}))?;
     let after = whole(&again)?;
     ensure!(before == after, "{before:?} was there, {after:?} came back");
+    if has_databases {
+        databases::check(&fixture.cluster, &again, "lost")?;
+    }
     let tag = again.get()?["status"]["hashTag"].clone();
     ensure!(tag == "{}", "the backup's hash tag has become {tag}");
     if long() {
@@ -565,6 +573,11 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     let ring = fixture.ring("ring", &of_bootstrap)?;
     let after = whole(&ring)?;
     ensure!(before == after, "{before:?} was there, {after:?} came back");
+    if has_databases {
+        databases::check(&fixture.cluster, &ring, "lost")?;
+        // Later tests compare a backup's count of keys with database 0.
+        databases::clear(&fixture.cluster, &ring)?;
+    }
     Ok(())
 }
 

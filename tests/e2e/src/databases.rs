@@ -1,0 +1,84 @@
+//! A few keys in the databases 1 and 3, which the digests of [`crate::data`] do not cover.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use dynomite_protocol::database::number_in_store;
+
+use crate::data::ask_engine;
+use crate::{TestCluster, TestRing, holds, wait_for};
+
+/// Database 1 has another number in a store, and database 3 keeps its number.
+const FILLED: [u32; 2] = [1, 3];
+/// If a ring spread these keys by token, some would leave the first group.
+const KEYS: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+const WITHIN: Duration = Duration::from_mins(1);
+
+/// Whether the engine under test can have databases. Netflix's engine cannot.
+pub fn are_possible(ring: &TestRing<'_>) -> Result<bool> {
+    Ok(ring.condition("OneOrder")?.1 != "EngineUnaware")
+}
+
+/// Waits until the status reports the databases, and a node's engine lets clients select them.
+pub fn wait_on(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<()> {
+    wait_for("the ring to have databases", WITHIN, || {
+        let condition = ring.condition("Databases")?;
+        if condition.0 != "True" {
+            return Ok(Err(format!("Databases is {condition:?}")));
+        }
+        ask_engine(cluster, ring, pod, "SELECT 15\n").map(|_| Ok(()))
+    })
+}
+
+/// Gives the keys values that name the seed and their database.
+pub fn fill(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
+    wait_on(cluster, ring, &last_pod(ring)?)?;
+    let write = |number| {
+        let pairs = KEYS.map(|key| format!("{key} {seed}-{number}"));
+        format!("MSET {}", pairs.join(" "))
+    };
+    ask_each(cluster, ring, write).map(drop)
+}
+
+/// Waits until clients read the values of [`fill`], and exactly the first group's stores have the keys.
+pub fn check(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
+    let values = |number| vec![format!("{seed}-{number}"); KEYS.len()].join("\n");
+    let expected = FILLED.map(|it| format!("OK\n{}", values(it))).join("\n");
+    wait_for("the keys of databases 1 and 3", WITHIN, || {
+        for pod in ring.pod_uids()?.keys() {
+            let info = ring.redis_cli(pod, &["INFO", "keyspace"])?;
+            let is_right = |number| {
+                if pod.ends_with("-0") {
+                    info.contains(&format!("db{number}:keys={},", KEYS.len()))
+                } else {
+                    !info.contains(&format!("db{number}:"))
+                }
+            };
+            if !FILLED.map(number_in_store).into_iter().all(is_right) {
+                return Ok(Err(format!("the store of {pod} has {info:?}")));
+            }
+        }
+        let read = ask_each(cluster, ring, |_| format!("MGET {}", KEYS.join(" ")))?;
+        Ok(holds(read == expected, format!("a client reads {read:?}")))
+    })
+}
+
+/// Deletes the keys of [`fill`].
+pub fn clear(cluster: &TestCluster, ring: &TestRing<'_>) -> Result<()> {
+    ask_each(cluster, ring, |_| format!("DEL {}", KEYS.join(" "))).map(drop)
+}
+
+fn ask_each(
+    cluster: &TestCluster,
+    ring: &TestRing<'_>,
+    command: impl Fn(u32) -> String,
+) -> Result<String> {
+    let lines = FILLED.map(|number| format!("SELECT {number}\n{}\n", command(number)));
+    ask_engine(cluster, ring, &last_pod(ring)?, &lines.concat())
+}
+
+/// With several nodes in a rack, this node must forward the requests to the first group.
+fn last_pod(ring: &TestRing<'_>) -> Result<String> {
+    let last = ring.pod_uids()?.into_keys().next_back();
+    last.context("the ring has no pods")
+}
