@@ -41,6 +41,8 @@ pub struct Candidate {
     pub stores: Vec<Pid>,
     /// What clients need, if the candidate requires TLS and a password.
     pub credentials: Option<Rc<Credentials>>,
+    /// The databases that the connections of a uniform load take in turn.
+    pub databases: &'static [u8],
     /// The processes and directories, which end with the candidate.
     _running: Rc<dyn Any>,
 }
@@ -115,6 +117,7 @@ impl Candidate {
             proxies: Vec::new(),
             stores: stores.iter().map(|(store, _)| store.pid()).collect(),
             credentials: credentials.cloned(),
+            databases: &[0],
             _running: Rc::new(stores),
         };
         let mut client = primary.client();
@@ -154,6 +157,7 @@ impl Candidate {
             proxies: racks.iter().map(|it| ring.node(*it).pid()).collect(),
             stores: racks.iter().map(|it| ring.store_pid(*it)).collect(),
             credentials: None,
+            databases: &[0],
             _running: Rc::<Ring>::clone(ring),
         }
     }
@@ -214,6 +218,7 @@ impl Candidate {
             proxies: proxy.into_iter().collect(),
             stores: vec![store.pid()],
             credentials: None,
+            databases: &[0],
             _running: Rc::new((store, running)),
         };
         candidate.once_writable(program)
@@ -242,6 +247,15 @@ impl Candidate {
         Self {
             credentials: credentials.cloned(),
             ..self
+        }
+    }
+
+    /// The same servers under another name, with clients in these databases.
+    pub fn in_databases(&self, name: &'static str, databases: &'static [u8]) -> Self {
+        Self {
+            name,
+            databases,
+            ..self.clone()
         }
     }
 

@@ -162,17 +162,21 @@ impl UniformLoad {
             pipeline,
             bytes,
         } = workload;
-        let connect = |client| {
+        let connect = |(client, database): (u32, &u8)| {
             let keys = client * pipeline..(client + 1) * pipeline;
             let exchanges = keys.map(|key| candidate.protocol.exchange(command, key, bytes));
             let mut client = Client::new(candidate.client(), exchanges.unzip());
+            if *database != 0 {
+                client.stream.expect(&format!("SELECT {database}"), "+OK");
+            }
             if candidate.protocol == Protocol::RedisWithWait && command == "SET" {
                 client.append_wait();
             }
             client
         };
+        let databases = candidate.databases.iter().cycle();
         Self {
-            clients: (0..connections).map(connect).collect(),
+            clients: (0..connections).zip(databases).map(connect).collect(),
             pipeline,
         }
     }

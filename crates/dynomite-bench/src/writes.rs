@@ -22,9 +22,11 @@ use crate::{Common, programs};
 const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
 const EARLIER: &str = "earlier";
+const DATABASE_1: &str = "ring, database 1";
+const TWO_DATABASES: &str = "ring, databases 0 and 1";
 const FAR_RING: &str = "ring, 2 ms round trip between racks";
 /// The order of the candidates in tables and pictures.
-const ORDER: [&str; 4] = [RING, PRIMARY, KVROCKS, EARLIER];
+const ORDER: [&str; 6] = [RING, PRIMARY, KVROCKS, EARLIER, DATABASE_1, TWO_DATABASES];
 
 /// Writes per second while latency is measured.
 const STEADY_RATE: u32 = 2000;
@@ -52,6 +54,10 @@ pub struct WritesOptions {
     /// Takes Debian's Redis instead of Valkey 8, for ring and primary. The page stays as it is.
     #[arg(long)]
     redis: bool,
+    /// Adds the ring's throughput with all clients in database 1, and with every other client there. The
+    /// page stays as it is.
+    #[arg(long)]
+    databases: bool,
     /// The length of one turn, milliseconds. A round takes about 40 times as long.
     #[arg(long, default_value_t = 250, value_parser = value_parser!(u64).range(10..=60_000))]
     millis: u64,
@@ -83,7 +89,14 @@ pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
     bench.check_baseline();
     let candidates = bench.start();
     let (idle, steady) = (bench.idle(&candidates()), bench.steady(&candidates));
-    let costs = bench.throughput(candidates);
+    let costs = bench.throughput(move || {
+        let mut all = candidates();
+        if options.databases {
+            all.push(all[0].in_databases(DATABASE_1, &[1]));
+            all.push(all[0].in_databases(TWO_DATABASES, &[0, 1]));
+        }
+        all
+    });
     let far = bench.far();
     println!(
         "\n{}\nMedians of {} rounds. Without clients, the servers use this share of a processor: {idle}.\n\n{}\n{}",
@@ -92,7 +105,7 @@ pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
         details(&costs),
         latency_table(far.iter().map(|(name, it)| (*name, FAR_RATE, *it)))
     );
-    let is_other = options.bare || options.redis || options.from.is_some();
+    let is_other = options.bare || options.redis || options.databases || options.from.is_some();
     let page = common.page().unless(is_other);
     publish_throughput(page, &costs)?;
     let near = ORDER
