@@ -304,7 +304,7 @@ impl Link {
             let bytes = self.codec.bytes_of(payload);
             self.out.header(message.id, kind, self.same_dc, tag, bytes);
         }
-        self.codec.push(payload, &mut self.out);
+        self.codec.push(payload, !message.write, &mut self.out);
         self.counters.requests += 1;
         self.counters.request_bytes += payload.len() as u64;
         self.in_flight.push_back(message);

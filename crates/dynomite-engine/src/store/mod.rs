@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
 //! | `greeting` | whether the store is of the expected kind |
-//! | `pipe`, `block`, `watches` | transactions and databases over a connection that all clients share |
+//! | `pipe`, `block`, `watches`, `selection` | transactions and databases over a connection that all clients share |
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `carrier` | a key on its way to another store, which may have another release |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
@@ -28,6 +28,7 @@ mod pairing;
 mod pipe;
 mod redis;
 mod request_keys;
+mod selection;
 mod side_connection;
 mod stamp;
 mod watches;
@@ -41,7 +42,8 @@ pub(crate) use self::greeting::check_greeting;
 pub(crate) use self::kind::StoreProfile;
 pub(crate) use self::out_of_step::OutOfStep;
 pub(crate) use self::own::{ChangedKeys, OwnStore, commands, is_any};
-pub(crate) use self::pipe::{StorePipe, select};
+pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::redis::order::faults::library_corrections;
+pub(crate) use self::selection::select;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};
 pub(crate) use self::stamp::Stamp;

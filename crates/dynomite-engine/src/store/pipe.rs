@@ -11,9 +11,6 @@
 //! So the store executes all requests in the order in which they were pushed. The answer of a detour
 //! replaces the answer to the `PING`.
 //!
-//! A request for another database waits until its `SELECT` has succeeded. A store that runs a long script
-//! could refuse the `SELECT`, and then take the request. `MULTI` would spare that wait, but a full store refuses it.
-//!
 //! An echo (see [`pairing`](super::pairing)) precedes each fenced request, so that no other answer
 //! becomes part of its answer. An echo after every batch would slow plain requests down, so they get
 //! an echo only at a tick.
@@ -31,6 +28,7 @@ use super::block::{Block, BlockContent, Verb, is_block, outcome};
 use super::fence::{Fence, needs_fence};
 use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
+use super::selection::{Selection, select};
 use super::side_connection::SideEvent;
 use super::watches::WatchConnections;
 use super::{StoreProfile, commands};
@@ -49,10 +47,6 @@ const INVALID: &str = "ERR Dynomite: the transaction has a command that the owne
 
 /// These commands come between all others, and need no `SELECT`.
 const IN_ANY_DATABASE: &[&str] = &["ping", "publish", "info", "role"];
-
-pub(crate) fn select(database: Database) -> Bytes {
-    write::strings_reply(["SELECT", &database.in_store().to_string()])
-}
 
 /// A request without its wrapping, and its database.
 #[inline]
@@ -122,9 +116,24 @@ impl Exception {
 /// How a request is sent.
 #[derive(Debug, Clone, Copy)]
 enum Sending {
-    Alone { is_fenced: bool },
+    Alone { is_fenced: bool, is_read: bool },
     Transaction { commands: u64 },
     Echo,
+}
+
+impl Sending {
+    const PLAIN: Self = Self::Alone {
+        is_fenced: false,
+        is_read: false,
+    };
+
+    fn needs_database(self, payload: &[u8]) -> bool {
+        match self {
+            Self::Alone { .. } => !is_named(payload, IN_ANY_DATABASE),
+            Self::Transaction { .. } => true,
+            Self::Echo => false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -132,18 +141,15 @@ enum Detour {
     /// The block waits for the earlier answers.
     Due(Block, BlockContent),
     Begun,
-    /// The last request on the shared connection selects the database of the first waiting request.
-    Select,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct StorePipe {
     pairing: Pairing,
     exceptions: VecDeque<Exception>,
-    /// That of the shared connection.
-    database: Database,
+    selection: Selection,
     detour: Option<Detour>,
-    /// Requests behind the detour.
+    /// Requests behind the detour, or behind a `SELECT`.
     waiting: VecDeque<(Database, Bytes, Sending)>,
     waiting_bytes: usize,
     watches: WatchConnections,
@@ -175,7 +181,7 @@ impl StorePipe {
     pub(crate) fn reset(&mut self) {
         self.pairing.reset();
         self.waiting_bytes = 0;
-        self.database = Database::ZERO;
+        self.selection = Selection::default();
         self.detour = None;
         self.exceptions.clear();
         self.waiting.clear();
@@ -184,7 +190,7 @@ impl StorePipe {
 
     /// Closes the connections of all watches, at a store that no longer decides.
     pub(super) fn end_watches(&mut self) {
-        if matches!(self.detour, None | Some(Detour::Select)) {
+        if self.detour.is_none() {
             self.watches.close_all();
         }
     }
@@ -214,18 +220,23 @@ impl StorePipe {
         self.enqueue(Database::ZERO, &Bytes::new(), Sending::Echo, out);
     }
 
-    pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
+    pub(crate) fn push(&mut self, payload: &Bytes, is_read: bool, out: &mut Outgoing) {
         let (database, payload) = unpacked(payload);
         let (payload, is_fenced) = match self.adapter {
             Some(adapter) => adapter.adapt(&payload),
             None => (Cow::Borrowed(&*payload), needs_fence(&payload)),
         };
-        self.enqueue(database, &payload, Sending::Alone { is_fenced }, out);
+        self.enqueue(
+            database,
+            &payload,
+            Sending::Alone { is_fenced, is_read },
+            out,
+        );
     }
 
     pub(super) fn push_unfenced(&mut self, payload: &Bytes, out: &mut Outgoing) {
         let (database, payload) = unpacked(payload);
-        self.enqueue(database, &payload, Sending::Alone { is_fenced: false }, out);
+        self.enqueue(database, &payload, Sending::PLAIN, out);
     }
 
     /// Sends so many `commands` between `MULTI` and `EXEC`, as one request. They begin and end in database 0.
@@ -240,7 +251,10 @@ impl StorePipe {
 
     #[inline]
     fn enqueue(&mut self, database: Database, payload: &Bytes, how: Sending, out: &mut Outgoing) {
-        if self.detour.is_none() && database == self.database {
+        if self.detour.is_none()
+            && !self.selection.is_pending()
+            && !self.selection.needs_select(database)
+        {
             return self.send(payload, how, out);
         }
         self.waiting_bytes += payload.len();
@@ -251,13 +265,15 @@ impl StorePipe {
     fn send(&mut self, payload: &Bytes, how: Sending, out: &mut Outgoing) {
         match how {
             Sending::Alone { .. } if is_block(payload) => self.push_block(payload, out),
-            Sending::Alone { is_fenced: true } => {
+            Sending::Alone {
+                is_fenced: true, ..
+            } => {
                 self.pairing.push_echo(out);
                 self.pairing.expect(1);
                 out.push(payload);
                 self.pairing.push_fence(out);
             }
-            Sending::Alone { is_fenced: false } => {
+            Sending::Alone { .. } => {
                 self.pairing.expect(1);
                 out.push(payload);
             }
@@ -319,7 +335,10 @@ impl StorePipe {
         let Some(Detour::Due(block, content)) = self.detour.take_if(is_due) else {
             return;
         };
-        match self.watches.begin(block, content, self.database) {
+        match self
+            .watches
+            .begin(block, content, self.selection.database())
+        {
             Some(answer) => self.substitute(answer, out),
             None => self.detour = Some(Detour::Begun),
         }
@@ -329,39 +348,31 @@ impl StorePipe {
         while self.detour.is_none()
             && let Some((database, payload, how)) = self.waiting.pop_front()
         {
-            let may_go = database == self.database
-                || match how {
-                    Sending::Alone { .. } => is_named(&payload, IN_ANY_DATABASE),
-                    Sending::Transaction { .. } => false,
-                    Sending::Echo => true,
-                };
-            if may_go {
-                self.waiting_bytes -= payload.len();
-                self.send(&payload, how, out);
-            } else {
-                self.send(&select(database), Sending::Alone { is_fenced: false }, out);
-                self.waiting.push_front((database, payload, how));
-                self.detour = Some(Detour::Select);
+            let needs_database = how.needs_database(&payload);
+            if needs_database && self.selection.needs_select(database) {
+                self.send(&select(database), Sending::PLAIN, out);
+                self.selection.note_select(self.pairing.sent(), database);
             }
+            if needs_database && self.selection.is_pending() {
+                if !matches!(how, Sending::Alone { is_read: true, .. }) || is_block(&payload) {
+                    return self.waiting.push_front((database, payload, how));
+                }
+                self.selection.note_early_read(self.pairing.sent() + 1);
+            }
+            self.waiting_bytes -= payload.len();
+            self.send(&payload, how, out);
         }
     }
 
-    /// Whether the answer that was read last is that of a `SELECT`.
-    fn has_selected(&self) -> bool {
-        matches!(self.detour, Some(Detour::Select)) && !self.pairing.owes_answers()
-    }
-
-    /// Returns an error, which is then the answer to the request that needed the database.
-    fn take_selection(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
-        let error = reply::is_error(&answer).then_some(answer);
-        if error.is_some() {
-            self.waiting_bytes -= self.waiting.pop_front()?.1.len();
-        } else {
-            self.database = self.waiting.front()?.0;
+    /// The first waiting request gets the error of its `SELECT`, and the next request tries again.
+    fn resume_after_select(&mut self, out: &mut Outgoing) {
+        if let Some(error) = self.selection.failure().cloned()
+            && let Some((_, payload, _)) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= payload.len();
+            self.substitute(error, out);
         }
-        self.detour = None;
         self.push_waiting(out);
-        error
     }
 
     /// The next answer of the shared connection. It must go to [`take`](Self::take) before the next call.
@@ -371,7 +382,7 @@ impl StorePipe {
         let exception = self.exceptions.front().filter(|it| it.first <= number);
         let fits = |answer: &Bytes| match exception {
             Some(exception) => exception.admits(number, answer),
-            None => !self.has_selected() || *answer == write::OK || reply::is_error(answer),
+            None => self.selection.admits(number, answer),
         };
         if answer.as_ref().is_none_or(fits) {
             Ok(answer)
@@ -389,9 +400,10 @@ impl StorePipe {
     /// is complete now.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         let number = self.pairing.received();
-        if self.has_selected() {
-            return self.take_selection(answer, out);
-        }
+        let Some(answer) = self.selection.take(number, answer) else {
+            self.resume_after_select(out);
+            return None;
+        };
         if self.detour.is_some() {
             self.begin_detour(out);
             self.push_waiting(out);
@@ -461,17 +473,18 @@ mod tests {
 
         fn push(&mut self, verb: Verb, watch: &str, count: u64, requests: &[&str]) {
             let block = of(verb, watch, count, requests);
-            self.0.push(&block.write(), &mut self.1);
+            self.0.push(&block.write(), false, &mut self.1);
         }
 
         fn push_in(&mut self, database: u8, payload: Bytes) {
+            let is_read = is_named(&payload, &["get"]);
             let payload = in_database(Database::new(database).unwrap(), payload);
-            self.0.push(&payload, &mut self.1);
+            self.0.push(&payload, is_read, &mut self.1);
         }
 
         fn get(&mut self) {
             self.0
-                .push(Request::from_args(&["GET", "k"]).raw(), &mut self.1);
+                .push(Request::from_args(&["GET", "k"]).raw(), true, &mut self.1);
         }
 
         fn shared(&mut self) -> String {
@@ -526,25 +539,40 @@ mod tests {
     }
 
     #[test]
-    fn a_request_leaves_only_after_its_database_is_selected() {
+    fn a_write_leaves_only_after_its_database_is_selected() {
         let mut rig = Rig::new();
         for (database, name) in [
             (1, "INCR"),
             (1, "DECR"),
             (0, "PING"),
             (1, "DEL"),
-            (0, "GET"),
+            (0, "SET"),
         ] {
             rig.push_in(database, write::strings_reply([name, "k"]));
         }
+        assert_eq!((&*rig.shared(), &*rig.answer("-BUSY")), ("SELECT", ""));
         assert_eq!(
-            (&*rig.shared(), &*rig.answer("-BUSY")),
-            ("SELECT", "-BUSY;")
+            (&*rig.shared(), &*rig.answer("+PONG +OK")),
+            ("PING SELECT", "-BUSY;")
         );
-        assert_eq!((&*rig.shared(), &*rig.answer("+OK")), ("SELECT", ""));
         assert_eq!(rig.shared(), "DECR PING DEL SELECT");
         assert_eq!(rig.answer(":1 +PONG :2 +OK"), ":1;+PONG;:2;");
-        assert_eq!((&*rig.shared(), rig.0.waiting_bytes()), ("GET", 0));
+        assert_eq!((&*rig.shared(), rig.0.waiting_bytes()), ("SET", 0));
+    }
+
+    #[test]
+    fn a_read_leaves_at_once_but_gets_no_answer_from_the_wrong_database() {
+        let mut rig = Rig::new();
+        for (database, name) in [(1, "GET"), (2, "GET"), (2, "PUBLISH"), (2, "GET")] {
+            rig.push_in(database, write::strings_reply([name, "k"]));
+        }
+        assert_eq!(rig.shared(), "SELECT GET SELECT GET PUBLISH GET");
+        assert_eq!(rig.answer("+OK :1 -BUSY :1 :0 :1"), ":1;-BUSY;:0;-BUSY;");
+        rig.push_in(2, write::strings_reply(["GET", "k"]));
+        assert_eq!(
+            (&*rig.shared(), &*rig.answer("+OK :2")),
+            ("SELECT GET", ":2;")
+        );
     }
 
     #[test]

@@ -35,10 +35,11 @@ fn further_databases_lie_whole_on_the_first_group() {
     client.expect_error("SET a lost", "spec.consistency.order");
 }
 
+/// In database 0, the second group owns the key `e`.
 fn keys_stay_apart(ring: &Ring) {
     for database in 0..3 {
         let mut client = client_in(ring, 1, database);
-        client.expect(&format!("MSET a {database} b 1 c 1 d 1"), "+OK");
+        client.expect(&format!("MSET a {database} b 1 c 1 e 1"), "+OK");
     }
     ring.wait_until_equal();
     for (node, count) in [(0, 4), (1, 0), (2, 4), (3, 0)] {
@@ -51,8 +52,8 @@ fn keys_stay_apart(ring: &Ring) {
 
     let mut client = client_in(ring, 1, 1);
     client.expect("CONFIG GET databases", "*[\"databases\" \"16\"]");
-    client.expect("COPY a e DB 2; MOVE b 15; FLUSHDB", ":1; :1; +OK");
-    client.expect("DBSIZE; SELECT 2; MGET a e", ":0; +OK; *[\"2\" \"1\"]");
+    client.expect("COPY a d DB 2; MOVE b 15; FLUSHDB", ":1; :1; +OK");
+    client.expect("DBSIZE; SELECT 2; MGET a d", ":0; +OK; *[\"2\" \"1\"]");
     client.expect_error("FLUSHDB", "add 2 to allow_flushdb");
     client.expect_error("FLUSHALL", "set allow_flush ");
     client.expect_error("MOVE a 0", "DUMP and RESTORE");
@@ -87,8 +88,8 @@ fn a_watch_keeps_its_database(ring: &Ring) {
     }
     let mut client = client_in(ring, 1, 1);
     client.expect("WATCH w; SELECT 0; MULTI", "+OK; +OK; +OK");
-    let answers = client.ask_text("GET a; GET b; GET c; GET d; GET e; GET f");
-    assert!(answers.contains("wholly inside database 0"), "{answers}");
+    client.expect("GET a", "+QUEUED");
+    client.expect_error("GET e", "wholly inside database 0");
 }
 
 fn clients_of_several_databases_share_the_store(ring: &Ring) {
@@ -101,6 +102,11 @@ fn clients_of_several_databases_share_the_store(ring: &Ring) {
     for client in &mut clients {
         (1..=100).for_each(|count| assert_eq!(client.answer(), format!(":{count}")));
     }
+    // Grouping by database must keep the order of one client.
+    clients[3].expect(
+        "SET m 1; MOVE m 2; SELECT 2; INCR m; MOVE m 1; SELECT 1; INCR m",
+        "+OK; :1; +OK; :2; :1; +OK; :3",
+    );
 }
 
 fn a_full_store_can_be_emptied(ring: &Ring) {

@@ -244,7 +244,8 @@ impl Transactions {
         let Some(queued) = self.queues.get_mut(&id) else {
             return Ok(());
         };
-        let known = queued.places.first().copied().or(self.watches.place_of(id));
+        let watched = self.watches.place_of(id).into_iter();
+        let known = watched.chain(queued.places.first().copied());
         segment_of_all(cx, places.iter().copied().chain(known))?;
         let limit = cx.settings.max_request_bytes;
         if queued.requests.len() + raw.len() > limit {

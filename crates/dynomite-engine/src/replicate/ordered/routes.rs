@@ -14,7 +14,7 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::{Access, split_database};
 use crate::error_text;
-use crate::interface::LinkId;
+use crate::interface::{LinkId, SessionId};
 use crate::job::Job;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
 use crate::link::{Links, OrderMessage, PartId};
@@ -66,6 +66,8 @@ struct Route {
 pub(crate) struct Routes {
     by_token: BTreeMap<Token, Route>,
     last_id: u64,
+    /// The ids up to here may have left this engine.
+    fixed_id: u64,
     /// Whether a route has requests to send, or needs another target.
     is_due: bool,
 }
@@ -161,6 +163,7 @@ impl Routes {
         if !std::mem::take(&mut self.is_due) {
             return;
         }
+        let fixed_id = std::mem::replace(&mut self.fixed_id, self.last_id);
         let no_replica = if own.config().serves {
             error_text::PEER_NOT_CONNECTED
         } else {
@@ -171,6 +174,7 @@ impl Routes {
             .iter_mut()
             .filter(|(_, it)| !it.requests.is_empty())
         {
+            route.group_by_database(fixed_id, |part| Some(cx.jobs.get(part.job)?.session()));
             let best = route.best_replica(cx, own, token);
             if best != route.target || route.is_leaving {
                 if route.awaits_local_writes(cx.now.since_start) {
@@ -282,6 +286,33 @@ impl Routes {
 }
 
 impl Route {
+    /// A write waits at the leader's store for each change of the database. The requests of different
+    /// clients have no order yet, so those after `fixed_id` can exchange their places and their ids.
+    fn group_by_database(
+        &mut self,
+        fixed_id: u64,
+        client_of: impl Fn(PartId) -> Option<SessionId>,
+    ) {
+        let database = |it: &Submitted| split_database(&it.operation.payload).0;
+        let first = self
+            .requests
+            .partition_point(|it| it.operation.id <= fixed_id);
+        let fresh = || self.requests.range(first..);
+        let mut last = BTreeMap::new();
+        let keeps_order =
+            |it: &Submitted| last.insert(client_of(it.part), database(it)) <= Some(database(it));
+        if fresh().is_sorted_by_key(database) || !fresh().all(keeps_order) {
+            return;
+        }
+        let ids: Vec<u64> = fresh().map(|it| it.operation.id).collect();
+        let mut grouped: Vec<Submitted> = self.requests.drain(first..).collect();
+        grouped.sort_by_key(database);
+        for (mut request, id) in grouped.into_iter().zip(ids) {
+            request.operation.id = id;
+            self.requests.push_back(request);
+        }
+    }
+
     fn pop_if(&mut self, test: impl FnOnce(&mut Submitted) -> bool) -> Option<Submitted> {
         let request = self.requests.pop_front_if(test)?;
         self.bytes -= request.operation.payload.len();

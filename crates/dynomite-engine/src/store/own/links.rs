@@ -116,7 +116,11 @@ impl StoreLinks {
     /// Sends a client's request.
     pub(super) fn send(&mut self, request: &Bytes, expected: Expected) {
         self.count_request(request, &expected);
-        self.pipe.push(request, &mut self.commands.out);
+        self.pipe.push(
+            request,
+            expected.is_write() == Some(false),
+            &mut self.commands.out,
+        );
         self.expected.push_back(expected);
     }
 
