@@ -220,7 +220,10 @@ impl Settings {
                 };
                 is_due && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
-            .min_by_key(|(name, _)| *name != BACKLOG)
+            .min_by_key(|(name, value)| {
+                let bytes = |text: &str| text.parse::<u64>().ok();
+                *name != BACKLOG || in_force(cx, name).as_deref().and_then(bytes) < bytes(value)
+            })
             .map(|(name, value)| (name.to_owned(), value))
     }
 

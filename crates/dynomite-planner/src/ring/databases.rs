@@ -118,14 +118,15 @@ fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
         return Some((reason::ONE_DATABASE, missing.to_string()));
     }
     let mut remotes = spec.remote_datacenters.iter();
+    // A classical ring has one order for the time of a change of size.
+    let is_classical =
+        spec.consistency.order == Some(WriteOrder::Classical) && ring.home.wish().is_none();
     let need =
         if spec.home.is_none() && remotes.any(|it| it.describe.is_some() || !it.seeds.is_empty()) {
             "a home if the ring has remote datacenters: see docs/guides/datacenters.md"
-        } else if write_order::is_wanted(cluster, ring) {
+        } else if !is_classical && write_order::is_wanted(cluster, ring) {
             return None;
-        } else if spec.consistency.order == Some(WriteOrder::Classical)
-            || write_order::needs_no_leader(cluster, ring)
-        {
+        } else if is_classical || write_order::needs_no_leader(cluster, ring) {
             "one order: set spec.consistency.order to One"
         } else {
             "one order: see the condition OneOrder"

@@ -93,7 +93,7 @@ fn a_watch_keeps_its_database(ring: &Ring) {
 }
 
 fn clients_of_several_databases_share_the_store(ring: &Ring) {
-    let mut clients = [0, 1, 2, 3].map(|it| client_in(ring, it.into(), it));
+    let mut clients = [0, 1, 2, 3].map(|it| client_in(ring, 1, it));
     for _ in 0..100 {
         for client in &mut clients {
             client.send_text("INCR count");

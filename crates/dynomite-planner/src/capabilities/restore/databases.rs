@@ -43,10 +43,13 @@ pub(super) fn unreachable_note(token: &RestoreTokenStatus, keys: u64) -> String 
     if keys == 0 {
         return String::new();
     }
-    let reachable = if are_ordered(token) {
-        "databases 0 to 15"
+    let (reachable, advice) = if are_ordered(token) {
+        ("databases 0 to 15", "")
     } else {
-        "database 0"
+        (
+            "database 0",
+            ": to get them, restore again when the condition Databases is True",
+        )
     };
-    format!("{keys} keys lie outside of {reachable}, where no client finds them")
+    format!("{keys} keys lie outside of {reachable}, where no client finds them{advice}")
 }

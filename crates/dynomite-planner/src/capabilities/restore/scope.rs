@@ -101,9 +101,9 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
     }
     let end = |id| {
         view.ring.rescale.token_of(id).ok_or_else(|| {
-let why = format!("token {id} owns no keys: name a token from status.ranges of the DynomiteCluster, or one of its nodes");
-NoSource::never(reason::DOES_NOT_FIT, why)
-})
+            let why = format!("token {id} owns no keys of database 0: name a token from status.ranges of the DynomiteCluster, or one of its nodes, or restore the whole ring");
+            NoSource::never(reason::DOES_NOT_FIT, why)
+        })
     };
     tokens.into_iter().map(end).collect()
 }
