@@ -153,10 +153,14 @@ fn no_command_on_a_large_key_harms_the_ring() {
         ring.wait_until_equal();
     }
     assert!(seen > 0, "the slow logs show no request");
+    // The repertoire also serves rings of several nodes, where no key leaves database 0.
+    let missing = repertoire::missing_writes(&mut ring.client(0));
+    assert_eq!(missing, ["flushall", "flushdb", "move"]);
+    harmlessly(&ring, "MOVE", || {
+        ring.client(1).expect("MOVE original 1", ":1");
+    });
     // A flush takes the counters too.
-    let flushes = repertoire::missing_writes(&mut ring.client(0));
-    assert_eq!(flushes, ["flushall", "flushdb"]);
-    for flush in &flushes {
+    for flush in ["flushall", "flushdb"] {
         REPERTOIRES[3].fill(&mut ring.client(1), 100_000);
         assert_eq!(ring.client(2).ask(&[flush]), Reply::of("OK"));
         ring.wait_until_level();
