@@ -130,7 +130,10 @@ pub(super) fn lossy_links(world: &mut World) -> Result<(), String> {
     world.steps(5000)?;
     world.ring.network.loss_percent = 0;
     world.say("nothing is lost any more");
-    if breaks {
+    // A restarted leader cannot merge the writes that a lagging replica took at `DC_ONE`. The operator must say so.
+    let reports_loss = |line: &String| line.contains("Event WritesDropped");
+    let were_apart = !world.config.classical && world.ring.log.iter().any(reports_loss);
+    if breaks || were_apart {
         // Each replica may lack different writes that were in flight when a connection broke.
         world.excuse_scattered_writes();
     }
