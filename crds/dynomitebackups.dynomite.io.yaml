@@ -90,9 +90,41 @@ spec:
                 default: false
                 description: 'true exempts the backup from the cluster''s retention: it stays until a person deletes it.'
                 type: boolean
+              sourceCluster:
+                description: 'With time: the cluster that wrote the archive. Absent: the cluster of this backup.'
+                properties:
+                  name:
+                    description: The cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: 'The cluster''s namespace. Absent: this namespace.'
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                  uid:
+                    description: |-
+                      The cluster's UID, if several clusters have had that name. Absent: this ring, or the only
+                      other ring of that name.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
               store:
-                description: 'The store to write to, a name in the cluster''s spec.backup.stores. Absent: the first store.'
+                description: |-
+                  The store to write to, a name in the cluster's spec.backup.stores. Absent: the first store,
+                  or with time the store of spec.backup.log.
                 maxLength: 63
+                minLength: 1
+                type: string
+              time:
+                description: |-
+                  Derives the backup from the archive of spec.backup.log: it gets the data of this moment, as in
+                  2026-11-20T17:03:12.345Z, or of the last archived moment with latest. Absent: the present data.
+                maxLength: 64
                 minLength: 1
                 type: string
               verify:
@@ -108,11 +140,22 @@ spec:
               rule: has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store)
             - message: 'directory cannot be changed: create another DynomiteBackup'
               rule: has(self.directory) == has(oldSelf.directory) && (!has(self.directory) || self.directory == oldSelf.directory)
+            - message: 'time cannot be changed: create another DynomiteBackup'
+              rule: has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)
+            - message: 'sourceCluster cannot be changed: create another DynomiteBackup'
+              rule: has(self.sourceCluster) == has(oldSelf.sourceCluster) && (!has(self.sourceCluster) || self.sourceCluster == oldSelf.sourceCluster)
+            - message: give time or directory, not both
+              rule: '!has(self.time) || !has(self.directory)'
+            - message: 'sourceCluster needs time: without time, the backup has the present data of its own cluster'
+              rule: has(self.time) || !has(self.sourceCluster)
             - message: 'deletionPolicy must be Retain where directory is given: a backup that this object did not take is not deleted with it'
               rule: '!has(self.directory) || self.deletionPolicy == ''Retain'''
           status:
             description: The progress and result of a backup.
             properties:
+              base:
+                description: For a derived backup, the key prefix of the backup with which the replay begins.
+                type: string
               bytes:
                 description: Bytes of data, as the stores wrote it.
                 format: int64
@@ -214,6 +257,9 @@ spec:
               reason:
                 description: The reason for the phase, one CamelCase word.
                 type: string
+              replay:
+                description: 'What is replayed: JSON, for the operator. It is written once, and emptied at the end.'
+                type: string
               retention:
                 description: |-
                   Why the retention after this backup did not free all the space it should. Absent: there was
@@ -247,6 +293,11 @@ spec:
                 format: int64
                 minimum: 0.0
                 type: integer
+              time:
+                description: |-
+                  For a derived backup, the moment of its data. It is text, because times in resources have
+                  only whole seconds.
+                type: string
               tokens:
                 description: The progress of each token.
                 items:

@@ -156,10 +156,17 @@ spec:
                         maxItems: 128
                         type: array
                     type: object
+                  time:
+                    description: |-
+                      The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
+                      latest is the last moment that the archive has.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
                 type: object
                 x-kubernetes-validations:
-                - message: from must have exactly one of backup, id, latest, asOf, file, files and manager
-                  rule: '[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1'
+                - message: from must have exactly one of backup, id, latest, asOf, time, file, files and manager
+                  rule: '[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.time), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1'
                 - message: from.latest is true or absent
                   rule: '!has(self.latest) || self.latest'
               nodes:
@@ -204,7 +211,7 @@ spec:
               store:
                 description: |-
                   The store with the data, a name in the cluster's spec.backup.stores. Absent: the store of
-                  the named DynomiteBackup, otherwise the first store.
+                  the named DynomiteBackup, with from.time that of spec.backup.log, otherwise the first store.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -417,6 +424,10 @@ spec:
               reason:
                 description: The reason for the phase, one CamelCase word.
                 type: string
+              restedAt:
+                description: Since when the held ring has waited for the upload of its last writes.
+                format: date-time
+                type: string
               skippedBackups:
                 description: |-
                   Newer backups that were skipped because they are damaged or incomplete, the
@@ -515,6 +526,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - token
                 x-kubernetes-list-type: map
+              undoIncomplete:
+                description: Whether the archive may lack the last writes from before this restore.
+                type: boolean
+              undoTime:
+                description: 'With spec.backup.log: the value of from.time that brings back the data from before this restore.'
+                type: string
               waitingSince:
                 description: |-
                   Since when the restore has made no progress. The time limit of its phase counts from this

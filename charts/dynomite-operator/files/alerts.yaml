@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 75 % of its journal, and will soon refuse writes.
           runbook_url: datacenters.md
+      - alert: DynomiteArchiveLags
+        expr: dynomite_cluster_archive_healthy == 0 unless dynomite_cluster_hibernated == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} cannot be restored to a recent time.
+          runbook_url: archive-lags.md
       - alert: DynomiteBackupFails
         expr: dynomite_cluster_backup_healthy == 0 unless dynomite_cluster_hibernated == 1
         for: 1h

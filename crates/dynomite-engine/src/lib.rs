@@ -49,6 +49,7 @@
 //! | module | part | contents |
 //! |---|---|---|
 //! | `engine` | [`Engine`] | owns the parts, and passes events between them |
+//! | [`archive`] | | the backlog's entries and their writes, for the sidecar |
 //! | `feature` | `Features` | transactions, scripts, blocking, subscribers, tracking, local commands |
 //! | `route` | | turns a command and the ring into a plan |
 //! | `rescale` | `Rescale` | the ring map, and moves of ranges between groups |
@@ -79,6 +80,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod answer;
+pub mod archive;
 mod budget;
 mod buffer;
 mod command;

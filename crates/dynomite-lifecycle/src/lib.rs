@@ -90,6 +90,7 @@
 //! | `desired` | `Desired` | the desired state, and which documents the node accepts |
 //! | `outbox` | `Outbox` | effects, and the command in flight |
 //! | `comparison` | [`Comparison`] | which value wins when replicas differ; the sidecar drives it |
+//! | `archive` | [`ArchiveDuty`] | which replica uploads the log, and when; the sidecar drives it |
 //! | `access`, `copy_memory` | | rules without state |
 //! | `effect`, `event`, `record`, [`reason`], `time` | | plain values |
 //!
@@ -101,6 +102,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod access;
+mod archive;
 mod comparison;
 mod context;
 mod copy_memory;
@@ -127,6 +129,7 @@ mod time;
 mod warm_up;
 
 pub use access::{gets_peer_certificate, keep_access};
+pub use archive::{ArchiveDuty, ArchiveOutcome, ArchiveRole, ArchiveStep};
 pub use comparison::{
     Comparison, Difference, SETTLE, Verdict, has_majority, leader_has_written, merge_source,
     repairable, same, settle_time, unchanged, verdict, verdict_with_leader, vote_without_key,

@@ -65,7 +65,13 @@ pub struct NodeDir {
 
 impl NodeDir {
     pub(crate) fn create(path: &Path, desired: &NodeDesired) -> Result<()> {
-        replace(&path.join(DESIRED), &serde_yaml::to_string(desired)?)
+        // The supervisor replaces these two fields, so each must take one line.
+        let mut rest = desired.clone();
+        let (grant, distrust) = (rest.grant.take(), rest.distrust.take());
+        let mut lines = vec![serde_yaml::to_string(&rest)?];
+        lines.extend(grant.map(|it| format!("{GRANT} {}\n", serde_json::json!(it))));
+        lines.extend(distrust.map(|it| format!("{DISTRUST} {}\n", serde_json::json!(it))));
+        replace(&path.join(DESIRED), &lines.concat())
     }
 
     pub fn open(path: &Path) -> Result<Self> {

@@ -1,5 +1,6 @@
 //! The metrics at `/metrics`: the operator's work and each cluster's state.
 
+mod archive;
 mod datacenters;
 mod order;
 mod rescale;
@@ -20,6 +21,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};
 
+use self::archive::ArchiveMetrics;
 use self::datacenters::DatacenterMetrics;
 use self::order::OrderMetrics;
 use self::rescale::RescaleMetrics;
@@ -51,6 +53,7 @@ pub struct Metrics {
     backup_completed_at: Family<ClusterLabels, Gauge>,
     backup_verified_at: Family<ClusterLabels, Gauge>,
     hibernated: Family<ClusterLabels, Gauge>,
+    archive: ArchiveMetrics,
     order: OrderMetrics,
     rescale: RescaleMetrics,
     datacenters: DatacenterMetrics,
@@ -251,6 +254,7 @@ impl Default for Metrics {
                 "hibernated",
                 "1 while the ring stops or has stopped for spec.hibernated",
             ),
+            archive: ArchiveMetrics::new(ring),
             order: OrderMetrics::new(ring),
             rescale: RescaleMetrics::new(ring),
             datacenters: DatacenterMetrics::new(ring),
@@ -346,7 +350,7 @@ impl Metrics {
     }
 
     /// The families with one series for each cluster.
-    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 15] {
+    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 18] {
         [
             &self.ready,
             &self.available,
@@ -363,6 +367,9 @@ impl Metrics {
             &self.backup_completed_at,
             &self.backup_verified_at,
             &self.hibernated,
+            &self.archive.healthy,
+            &self.archive.window_open,
+            &self.archive.until,
         ]
     }
 
@@ -454,6 +461,7 @@ impl Metrics {
                 family.remove(&labels);
             }
         }
+        self.archive.update(&labels, status);
         self.rescale.update(&labels, status.rescale.as_ref());
         self.show_passing(&mut shown.passing, key, status);
     }
@@ -580,11 +588,15 @@ mod tests {
     fn operator_metrics_are_documented() {
         let status = serde_json::json!({
             "conditions": [{
+                "type": "LogArchived", "status": "True", "reason": "r", "message": "m",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }, {
                 "type": "RemotesKnown", "status": "True", "reason": "r", "message": "m",
                 "lastTransitionTime": "2026-01-01T00:00:00Z",
             }],
             "backup": {
                 "lastCompletedAt": "2026-01-01T00:00:00Z", "lastVerifiedAt": "2026-01-01T00:00:00Z",
+                "windows": [{"from": "2026-01-01T00:00:00Z", "until": "2026-01-01T00:00:00Z"}],
             },
             "tokens": [{"token": 1, "ready": 0, "required": 1, "headroom": -1}],
             "racks": [{"name": "a", "nodes": [{

@@ -103,7 +103,9 @@ mod volume;
 pub mod wire;
 mod workload;
 
-pub use backlog::{Backlog, BacklogJob, BacklogPiece, Files};
+pub use backlog::{
+    Backlog, BacklogJob, BacklogPiece, BacklogReader, Continuation, Files, sample_file,
+};
 pub use interface::{
     Beginning, Bottleneck, CallerId, Config, CutId, Member, Membership, Now, Operation, PeerId,
     ProcessorUse, Protection, Reply, Waiter, identify, identify_bytes, in_messages,

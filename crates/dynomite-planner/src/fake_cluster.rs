@@ -3,6 +3,7 @@
 mod access;
 mod actions;
 mod advice;
+mod archive;
 mod controllers;
 mod datacenters;
 mod engines;
@@ -15,8 +16,8 @@ mod stores;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Account, AppliedPosition, Call, CallOutcome, CompareReport, NodeDesired, OrderFacts, ProofKind,
-    Received, RestoreReport, SnapshotReport, StoreFacts, StoreKind,
+    Account, AppliedPosition, ArchiveReport, Call, CallOutcome, CompareReport, NodeDesired,
+    OrderFacts, ProofKind, Received, RestoreReport, SnapshotReport, StoreFacts, StoreKind,
 };
 use dynomite_api::crd::DynomiteCluster;
 use jiff::{SignedDuration, Timestamp};
@@ -75,6 +76,7 @@ pub(crate) struct FakeCluster {
     pub(crate) lives: BTreeMap<String, Life>,
     /// The object storage.
     pub(crate) storage: storage::Storage,
+    pub(crate) archive: archive::Archive,
     /// How many volumes were deleted.
     pub(crate) wiped: u32,
     /// The API server's verdict on a dry run.
@@ -121,6 +123,7 @@ pub(crate) struct Life {
     pub(crate) previous: Option<String>,
     /// The snapshot it was asked for.
     pub(crate) snapshot: Option<SnapshotReport>,
+    pub(crate) archive: Option<ArchiveReport>,
     /// The ids of the credentials it holds.
     pub(crate) credentials: Vec<String>,
     /// Its comparison report; `None` for a sidecar without comparisons.
@@ -197,6 +200,7 @@ impl FakeCluster {
             unheard: false,
             lives: BTreeMap::new(),
             storage: storage::Storage::default(),
+            archive: archive::Archive::default(),
             wiped: 0,
             judge: |pod| TrialVerdict::Comes(Some(Resources::of(pod.spec.as_ref()))),
             engines: None,
@@ -316,6 +320,7 @@ impl FakeCluster {
         }
         self.run_engines();
         for name in &names {
+            self.run_archiver(name);
             storage::live(self, name);
             self.report(name);
         }

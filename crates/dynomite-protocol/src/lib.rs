@@ -15,6 +15,7 @@
 //! | `received` | which numbered writes a node has, and which it lacks |
 //! | `order` | one order for a token's writes: positions, and an engine's report |
 //! | `applied_position` | the position that a store keeps with its data |
+//! | `cursor`, `archive` | a reader's place in a log, and the entries that an archive keeps |
 //! | `home` | datacenters that follow a home: epochs, and an engine's report |
 //! | `ring_map`, `rescale` | a ring that changes its size: who owns a key, moves, and an engine's report |
 //! | `replication` | the replication stream between a donor and its replica |
@@ -34,11 +35,13 @@
 pub mod access;
 pub mod acl;
 pub mod applied_position;
+pub mod archive;
 pub mod backoff;
 #[cfg(feature = "x509")]
 pub mod certificate;
 pub mod config;
 pub mod consistency;
+pub mod cursor;
 pub mod database;
 pub mod dnode;
 pub mod hash;

@@ -237,6 +237,9 @@ pub struct OrderFacts {
     /// Earlier engines would repair and move only the keys of database 0.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
+    /// Whether the engine knows [`OrderWish::archives`].
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub knows_archive: bool,
     /// Present if the wish names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
@@ -314,12 +317,14 @@ pub struct OrderWish {
     pub is_durable: bool,
     /// The id of the group that holds databases 1 to 15. Without it, clients have only database 0.
     pub first_group: Option<Token>,
+    /// The backlog is archived, so a leader gives its entries a [`Stamp`](crate::archive::Stamp).
+    pub archives: bool,
 }
 
 impl OrderWish {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk` and `yields`, each behind a semicolon.
-    /// Unknown parameters are ignored.
+    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk`, `archives` and `yields`,
+    /// each behind a semicolon. Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
         let number = |name| parts().find_map(|part| part.strip_prefix(name)?.parse().ok());
@@ -329,6 +334,7 @@ impl OrderWish {
             backlog: number("volume=").map_or(in_memory, BacklogSize::OnVolume),
             yields: parts().any(|part| part == "yields"),
             is_durable: parts().any(|part| part == "disk"),
+            archives: parts().any(|part| part == "archives"),
             local_writes: number("local="),
             first_group: parts().find_map(|part| part.strip_prefix("first=")?.parse().ok()),
             home: parts().find_map(|part| HomeWish::parse(part.strip_prefix("home=")?)),
@@ -357,6 +363,7 @@ impl fmt::Display for OrderWish {
             write!(f, "; first={group}")?;
         }
         f.write_str(if self.is_durable { "; disk" } else { "" })?;
+        f.write_str(if self.archives { "; archives" } else { "" })?;
         f.write_str(if self.yields { "; yields" } else { "" })
     }
 }
@@ -377,6 +384,7 @@ mod tests {
                 local_writes: None,
                 is_durable: wait.is_none(),
                 first_group: wait.map(|_| Token(u32::MAX)),
+                archives: wait.is_some(),
             };
             assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
         }

@@ -1,4 +1,4 @@
-//! Programs with a wall clock that is ahead.
+//! Programs with a wall clock that is ahead or behind.
 
 use std::fs;
 use std::path::Path;
@@ -31,10 +31,19 @@ time_t time(time_t *out) {
 ";
 
 /// Gives a program a clock that is `seconds` ahead. The library is kept in `dir`.
-pub(crate) fn ahead(mut command: Command, seconds: usize, dir: &Path) -> Command {
+pub(crate) fn ahead(command: Command, seconds: usize, dir: &Path) -> Command {
     if seconds == 0 {
         return command;
     }
+    shifted(command, seconds.cast_signed(), dir)
+}
+
+/// A store with this clock loads and shows the keys that have expired during a test.
+pub fn an_hour_ago(command: Command, dir: &Path) -> Command {
+    shifted(command, -3600, dir)
+}
+
+fn shifted(mut command: Command, seconds: isize, dir: &Path) -> Command {
     let (source, library) = (dir.join("clock.c"), dir.join(format!("clock-{seconds}.so")));
     if !library.exists() {
         fs::write(&source, LIBRARY).unwrap();

@@ -55,9 +55,17 @@ impl Connection {
         trusted: &Authority,
         own: Option<&Identity>,
     ) -> Self {
-        let mut connection = Self::to(address).unwrap();
-        connection.0.get_mut().tls = Some(Box::new(trusted.client(version, own)));
-        connection
+        Self::to(address).unwrap().with_tls(version, trusted, own)
+    }
+
+    pub(crate) fn with_tls(
+        mut self,
+        version: &'static SupportedProtocolVersion,
+        trusted: &Authority,
+        own: Option<&Identity>,
+    ) -> Self {
+        self.0.get_mut().tls = Some(Box::new(trusted.client(version, own)));
+        self
     }
 
     pub fn socket(&self) -> &Socket {

@@ -3,6 +3,7 @@
 //! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
 //!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
 //! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. A [`Disk`] fails under them.
+//!   [`Archive`] does the operator's part for its archive, which a [`Scratch`] pod replays.
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
@@ -12,6 +13,7 @@
 
 mod addresses;
 mod answer;
+mod archive;
 mod authority;
 mod clock;
 mod connection;
@@ -28,6 +30,8 @@ mod patience;
 mod provider;
 mod relay;
 mod ring;
+mod scratch;
+mod secure_port;
 mod shape;
 mod sidecars;
 mod store;
@@ -37,12 +41,14 @@ pub mod usage;
 
 pub use addresses::{Addresses, free_port};
 pub use answer::{Answer, Reply, strings};
+pub use archive::{Archive, Base};
 pub use authority::{Authority, HOST, Identity, PEER};
+pub use clock::an_hour_ago;
 pub use connection::Connection;
 pub use datacenters::Datacenters;
 pub use dir::Dir;
 pub use disk::{Disk, DiskFault, Tail};
-pub use dynomite_local::{Launcher, NodeProcess};
+pub use dynomite_local::{Launcher, NodeProcess, Programs};
 pub use groups::{Groups, NEW, OLD, tag_of};
 pub use load::{CLOCK, Load, Writes, burst};
 pub use moved_data::{BusyCollections, fill_range, wait_for_range};
@@ -51,6 +57,7 @@ pub use patience::{PATIENCE, StopOnDrop, eventually};
 pub use provider::Provider;
 pub use relay::Relay;
 pub use ring::{Member, Ring};
+pub use scratch::Scratch;
 pub use shape::Shape;
 pub use sidecars::{SidecarRing, probe};
 pub use store::{REPLICA_BUFFER, Store};

@@ -2,9 +2,10 @@
 //! their processes by themselves.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use dynomite_api::contract::{DesiredWriteOrder, NodeDesired};
+use dynomite_api::contract::{DesiredWriteOrder, NodeDesired, NodeReport, OrderRole};
 use dynomite_local::{
     Layout, NodeDir, NodeProcess, Output, Ports, Programs, Request, Supervisor, kind_of, report,
 };
@@ -14,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::node::print_after_failure;
 use crate::patience::eventually_some;
 use crate::turn::Turn;
-use crate::{Addresses, Connection, Dir, Disk, eventually, http};
+use crate::{Addresses, Connection, Dir, Disk, eventually, http, secure_port};
 
 /// Three racks, whose nodes are numbered rack after rack.
 pub struct SidecarRing {
@@ -50,7 +51,13 @@ impl SidecarRing {
         let layout = Layout::new(hosts.collect(), nodes_per_rack, kind, Ports::STANDARD);
         let mut nodes = layout.unwrap().write(&dir).unwrap();
         for node in &mut nodes {
-            node.change(&change).unwrap();
+            secure_port::write_certificates(&node.path().join("tls"), node.site().clients().ip());
+            let prepare = |desired: &mut NodeDesired| {
+                // The keys of backups need a namespace.
+                "rig".clone_into(&mut desired.cluster.namespace);
+                change(desired);
+            };
+            node.change(prepare).unwrap();
         }
         let mut ring = Self {
             supervisor: Supervisor::start(nodes, programs, Output::Files).unwrap(),
@@ -89,6 +96,25 @@ impl SidecarRing {
         });
     }
 
+    #[track_caller]
+    pub(crate) fn wait_for_each(
+        &mut self,
+        what: &str,
+        nodes: Range<usize>,
+        holds: impl Fn(usize, &NodeReport) -> bool,
+    ) {
+        self.wait_until(&format!("each of the nodes {nodes:?} {what}"), |ring| {
+            nodes
+                .clone()
+                .all(|node| ring.report(node).is_some_and(|it| holds(node, it)))
+        });
+    }
+
+    /// Edits the document of a running node. [`Self::node`] keeps the first document.
+    pub(crate) fn change(&self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
+        self.node(node).clone().change(change).unwrap();
+    }
+
     /// Kills all processes of these nodes, or starts them again.
     pub fn switch(&mut self, nodes: &[usize], is_on: bool) {
         for node in nodes {
@@ -103,13 +129,35 @@ impl SidecarRing {
 
     /// What a node has reported during the last wait, if it served then.
     pub fn serving(&self, node: usize) -> Option<&OrderFacts> {
-        let (_, found) = self.supervisor.nodes().nth(node)?;
-        found
+        self.report(node)
             .filter(|it| report::serves(it))?
             .engine
             .as_ref()?
             .order
             .as_ref()
+    }
+
+    /// What a node has reported during the last wait.
+    pub fn report(&self, node: usize) -> Option<&NodeReport> {
+        self.supervisor.nodes().nth(node)?.1
+    }
+
+    pub fn leads(&self, node: usize) -> bool {
+        self.serving(node)
+            .is_some_and(|it| it.role == OrderRole::Leader)
+    }
+
+    pub fn nodes(&self) -> Range<usize> {
+        0..self.supervisor.nodes().count()
+    }
+
+    /// The nodes of the first rack.
+    pub fn groups(&self) -> Range<usize> {
+        0..self.node(0).nodes_per_rack()
+    }
+
+    pub fn replicas(&self, group: usize) -> impl DoubleEndedIterator<Item = usize> {
+        self.nodes().skip(group).step_by(self.groups().len())
     }
 
     pub fn node(&self, node: usize) -> &NodeDir {

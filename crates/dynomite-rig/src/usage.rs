@@ -9,6 +9,21 @@ pub fn processor_seconds(pid: Pid) -> f64 {
     threads(pid).into_iter().filter_map(seconds_of_thread).sum()
 }
 
+/// The processor time in steps of 10 ms. It includes the threads that have ended.
+pub fn processor_seconds_ever(pid: Pid) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap();
+    let user_and_system = stat
+        .rsplit_once(") ")
+        .unwrap()
+        .1
+        .split(' ')
+        .skip(11)
+        .take(2);
+    user_and_system
+        .map(|it| it.parse::<f64>().unwrap() / 100.0)
+        .sum()
+}
+
 /// Waits for the end of a child with one thread, and leaves the child to be collected.
 pub fn processor_seconds_at_end(child: Pid) -> f64 {
     waitid(
@@ -34,8 +49,13 @@ pub fn seconds_of_thread(thread: Pid) -> Option<f64> {
 
 /// A size in `status`, such as `VmRSS`.
 pub fn kibibytes(pid: Pid, field: &str) -> usize {
-    let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).unwrap();
+    try_kibibytes(pid, field).unwrap()
+}
+
+/// `None` if the process has ended.
+pub fn try_kibibytes(pid: Pid, field: &str) -> Option<usize> {
+    let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
     let mut lines = status.lines();
     let size = lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    size.unwrap().trim_end_matches("kB").trim().parse().unwrap()
+    size?.trim_end_matches("kB").trim().parse().ok()
 }

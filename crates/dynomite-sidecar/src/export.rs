@@ -17,10 +17,8 @@ use dynomite_bucket::{Bucket, ENTRY_CA, entry_names};
 use dynomite_snapshot::commands::{Commands, LARGEST};
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
-use dynomite_snapshot::transfer::SnapshotDecoder;
-use jiff::Timestamp;
 
-use crate::snapshot::APPEND_ONLY_ADVICE;
+use crate::snapshot::{APPEND_ONLY_ADVICE, RawSnapshot};
 
 /// Bytes that are unpacked at once.
 const PIECE: usize = 256 << 10;
@@ -34,6 +32,9 @@ pub(crate) struct Arguments {
     /// Only the data of this token; of all tokens when it is not given
     #[arg(long)]
     token: Vec<u32>,
+    /// Only the keys that match this pattern, as for KEYS; a DEL precedes each key
+    #[arg(long = "match")]
+    pattern: Option<String>,
     /// A key of encryption: its id, and a file with its 32 bytes
     #[arg(long, value_name = "ID=FILE", value_parser = key)]
     key: Vec<(String, PathBuf)>,
@@ -49,6 +50,16 @@ pub(crate) struct Arguments {
     /// A file with the CA certificates of the endpoint, if its CA is not public
     #[arg(long)]
     ca: Option<PathBuf>,
+}
+
+impl Arguments {
+    fn commands(&self) -> Commands {
+        let mut commands = Commands::new(LARGEST);
+        if let Some(pattern) = self.pattern.clone() {
+            commands.choose(move |key| dynomite_engine::archive::matches(pattern.as_bytes(), key));
+        }
+        commands
+    }
 }
 
 fn key(text: &str) -> anyhow::Result<(String, PathBuf)> {
@@ -70,7 +81,7 @@ pub(crate) async fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyhow::Result<()> {
     let file = Path::new(&arguments.location);
     if file.exists() && !file.is_dir() {
-        return plain(file, out);
+        return plain(arguments, file, out);
     }
     let (provider, directory) = place(arguments)?;
     let entries = entries(arguments)?;
@@ -120,12 +131,12 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
 }
 
 /// Exports an RDB file of any store.
-fn plain(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
+fn plain(arguments: &Arguments, path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
     let mut file = io::BufReader::new(std::fs::File::open(path)?);
     if io::BufRead::fill_buf(&mut file)?.starts_with(b"*") {
         bail!("{} {APPEND_ONLY_ADVICE}", path.display());
     }
-    let (mut commands, mut text) = (Commands::new(LARGEST), BytesMut::new());
+    let (mut commands, mut text) = (arguments.commands(), BytesMut::new());
     let mut buffer = vec![0; PIECE];
     loop {
         let length = io::Read::read(&mut file, &mut buffer)?;
@@ -152,35 +163,19 @@ async fn object(
     let key = key
         .map(|with| encryption_key(arguments, &with.key_id))
         .transpose()?;
-    let mut download = SnapshotDecoder::new(manifest, snapshot, key.as_ref(), Timestamp::now())?;
-    let name = format!("{directory}{}", snapshot.object);
-    let mut pieces = bucket.download(&name).await?;
-    let (mut commands, mut text) = (Commands::new(LARGEST), BytesMut::new());
-    let mut raw = Vec::new();
-    let mut write = |raw: &mut Vec<u8>| -> anyhow::Result<()> {
+    if snapshot.archive.is_some() && arguments.pattern.is_some() {
+        bail!("this backup consists of a store's files: leave out --match");
+    }
+    let mut raw = RawSnapshot::open(bucket, directory, manifest, snapshot, key.as_ref()).await?;
+    let (mut commands, mut text) = (arguments.commands(), BytesMut::new());
+    while let Some(piece) = raw.next_piece().await? {
         if snapshot.archive.is_some() {
-            out.write_all(raw)?;
+            out.write_all(piece)?;
         } else {
-            commands.push(raw, &mut text)?;
+            commands.push(piece, &mut text)?;
         }
-        raw.clear();
         out.write_all(&text)?;
         text.clear();
-        Ok(())
-    };
-    while let Some(piece) = pieces.next().await? {
-        let mut rest: &[u8] = &piece;
-        while !rest.is_empty() {
-            download.push(&mut rest, &mut raw)?;
-            write(&mut raw)?;
-        }
-    }
-    loop {
-        let ended = download.finish(&mut raw)?;
-        write(&mut raw)?;
-        if ended.is_some() {
-            break;
-        }
     }
     if snapshot.archive.is_none() {
         commands.finish(&mut text)?;
@@ -267,6 +262,7 @@ mod tests {
     use dynomite_snapshot::envelope::{SALT, Secret, context};
     use dynomite_snapshot::manifest::{Compression, Extent};
     use dynomite_snapshot::transfer::SnapshotEncoder;
+    use jiff::Timestamp;
     use serde_json::json;
 
     use super::*;
@@ -343,6 +339,16 @@ mod tests {
             export(&asked, &mut commands).await.expect("it is whole");
 
             let target = Store::start(&server, &[]);
+            pipe(commands, &target);
+            assert_eq!(digest(&target), digest(&origin), "{server:?}");
+
+            target.ask::<()>(&[b"RPUSH", b"list:2", b"wrong"]);
+            for store in [&origin, &target] {
+                store.ask::<()>(&[b"DEL", b"hash:2"]);
+            }
+            asked.pattern = Some("list:?".to_owned());
+            let mut commands = Vec::new();
+            export(&asked, &mut commands).await.expect("it is whole");
             pipe(commands, &target);
             assert_eq!(digest(&target), digest(&origin), "{server:?}");
 
@@ -453,6 +459,7 @@ mod tests {
         Arguments {
             location: location.to_owned(),
             token: Vec::new(),
+            pattern: None,
             key: Vec::new(),
             endpoint: None,
             region: None,

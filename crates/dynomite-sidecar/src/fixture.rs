@@ -77,6 +77,7 @@ pub(crate) fn desired() -> NodeDesired {
         majority_elsewhere: false,
         rescale: None,
         save_copy: None,
+        archive: None,
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),

@@ -14,8 +14,10 @@
 //! - `comparison`: compares replicas and repairs keys.
 //! - `snapshot`: takes, stages and inspects backups.
 //! - `verifier`, `export`: the commands that verify a backup and print it as Redis commands.
+//! - `key_relay`: the command through which the plugin reaches the running sidecar.
 
 mod certificates;
+mod chain_reader;
 mod comparison;
 mod connection_limits;
 mod driver_channels;
@@ -26,6 +28,7 @@ mod export;
 mod fixture;
 mod gateway;
 mod http;
+mod key_relay;
 mod launch;
 mod peer_client;
 mod plain_port;
@@ -80,6 +83,8 @@ enum Command {
     Verify(site::PodArguments),
     /// Write a backup to standard output: as Redis commands, or as a tar archive for Kvrocks.
     Export(export::Arguments),
+    /// Pass a request of the kubectl plugin to the running sidecar.
+    Keys(site::PodArguments),
 }
 
 fn main() -> ExitCode {
@@ -92,6 +97,7 @@ fn main() -> ExitCode {
         Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
         Command::Run(arguments) => block_on(run::main(arguments)),
         Command::Verify(pod) => block_on(verifier::main(pod.site())),
+        Command::Keys(pod) => key_relay::main(&pod.site()),
         Command::Export(arguments) => block_on(export::main(&arguments)),
     };
     match outcome {

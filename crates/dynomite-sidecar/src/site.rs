@@ -90,6 +90,12 @@ pub(crate) struct PodArguments {
     /// `tls.crt`, `tls.key` and `ca.crt`
     #[arg(long, default_value = contract::DIR_TLS)]
     tls_dir: PathBuf,
+    /// The address for clients, peers, the operator and probes; all addresses by default
+    #[arg(long)]
+    listen: Option<IpAddr>,
+    /// The loopback address for traffic between this node's processes
+    #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
+    local: IpAddr,
 }
 
 impl PodArguments {
@@ -104,11 +110,11 @@ impl PodArguments {
             data_dir: absolute(&self.data_dir),
             tls_dir: absolute(&self.tls_dir),
             // The IPv6 wildcard also covers IPv4.
-            listen: match address {
+            listen: self.listen.unwrap_or(match address {
                 Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
                 _ => Ipv4Addr::UNSPECIFIED.into(),
-            },
-            local: Ipv4Addr::LOCALHOST.into(),
+            }),
+            local: self.local,
             address,
             ports: Ports::default(),
             node: self.node.clone(),

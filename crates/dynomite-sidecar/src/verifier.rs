@@ -40,7 +40,8 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let mut view = SidecarView::empty(&site);
     view.started = true;
     view.report.reason = "ScratchStore".into();
-    view.report.message = "this pod verifies backups and is not a node of the ring".into();
+    view.report.message =
+        "this pod verifies or derives backups and is not a node of the ring".into();
     let view = watch::Sender::new(view);
     let seen = view.subscribe();
     scratch(&site, &gate, &snapshots, &inputs, heard);
@@ -125,7 +126,7 @@ fn ended(process: &watch::Sender<ScratchProcess>, launcher: bool, how: String) {
     });
 }
 
-/// Shows the operator which credentials are held.
+/// Shows the operator which credentials are held, and how far a replay has come.
 async fn report(snapshots: &SnapshotService, view: &watch::Sender<SidecarView>) {
     let mut look = tokio::time::interval(REPORT_EVERY);
     loop {

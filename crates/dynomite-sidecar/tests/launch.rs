@@ -1,6 +1,8 @@
 //! The program in processes of its own: what a launcher does with its child, its socket and its signals,
 //! and a ring of whole nodes.
 
+mod point_in_time;
+
 use std::fs;
 use std::io::{BufRead, BufReader, IoSliceMut, Write};
 use std::mem::MaybeUninit;

@@ -17,7 +17,7 @@ use dynomite_api::contract::ObjectFacts;
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use crate::layout::{BackupId, BackupObject, Directory, Found, find};
+use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +59,8 @@ pub struct CatalogEntry {
     pub in_use: bool,
     /// Whether an upload into it is running.
     pub running: bool,
+    /// Whether its manifest was read, and says that it was derived from the log.
+    pub is_derived: bool,
     pub objects: BTreeMap<String, (u64, Timestamp)>,
 }
 
@@ -186,6 +188,7 @@ impl CatalogEntry {
         let running = facts.running.contains(&directory);
         let mut entry = Self {
             in_use: facts.in_use.contains(&directory),
+            is_derived: matches!(facts.manifests.get(&directory), Some(ManifestLookup::Read(it)) if it.is_derived()),
             state: BackupState::Failed,
             running,
             directory,
@@ -208,10 +211,7 @@ impl CatalogEntry {
 
     /// Why the backup cannot be restored, if it cannot.
     fn obstacle(&self, manifest: &Manifest, facts: &BucketFacts) -> Option<String> {
-        let Directory { place, id } = &self.directory;
-        if BackupId::parse(&manifest.backup.id).as_ref() != Some(id)
-            || manifest.ring.uid != place.uid()
-        {
+        if !manifest.belongs_in(&self.directory) {
             return Some("its manifest is of another backup".to_owned());
         }
         if facts.refuted.contains(&self.directory) {

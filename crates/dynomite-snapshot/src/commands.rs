@@ -9,12 +9,14 @@
 //! does anything in an encoding that is not decoded here. A store takes all of it by
 //! `redis-cli --pipe`.
 
+mod dumps;
 mod value;
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::write;
 
 use crate::rdb::{self, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64_of};
+pub use dumps::{DumpedKey, KeyDumps};
 use value::Value;
 
 /// Maximum elements in one command, so that no command blocks a store for long.
@@ -32,6 +34,8 @@ pub enum CommandsError {
     TooLarge { at: u64, limit: usize },
 }
 
+type NameFilter = Box<dyn Fn(&[u8]) -> bool + Send>;
+
 /// Writes an RDB as commands.
 pub struct Commands {
     reader: Reader,
@@ -41,6 +45,7 @@ pub struct Commands {
     /// The current value or library, as it is in the file.
     held: Vec<u8>,
     database: Option<u32>,
+    only: Option<NameFilter>,
 }
 
 impl Commands {
@@ -53,7 +58,13 @@ impl Commands {
             is_holding: false,
             held: Vec::new(),
             database: None,
+            only: None,
         }
+    }
+
+    /// Writes only the chosen keys, and no libraries. A `DEL` precedes each key, because the target has data.
+    pub fn choose(&mut self, is_chosen: impl Fn(&[u8]) -> bool + Send + 'static) {
+        self.only = Some(Box::new(is_chosen));
     }
 
     /// Takes the next bytes of the file and appends the commands that are complete.
@@ -75,9 +86,11 @@ impl Commands {
             }
             let Some(event) = event else { return Ok(()) };
             match event {
-                RdbEvent::Began(RecordKind::Function) | RdbEvent::Key(_) => {
-                    self.is_holding = true;
+                RdbEvent::Began(RecordKind::Function) => self.is_holding = self.only.is_none(),
+                RdbEvent::Key(key) => {
+                    self.is_holding = self.only.as_ref().is_none_or(|it| it(&key.name));
                 }
+                _ if !self.is_holding => {}
                 RdbEvent::Ended(RecordKind::Function) => {
                     if let Some(code) = value::text(&self.held, self.limit) {
                         // The snapshot of every token has the same libraries.
@@ -95,6 +108,9 @@ impl Commands {
                         self.database = Some(key.database);
                         let database = key.database.to_string();
                         command(out, &[b"SELECT", database.as_bytes()]);
+                    }
+                    if self.only.is_some() {
+                        command(out, &[b"DEL", &key.name]);
                     }
                     entry(version, key, &self.held, self.limit, out);
                     self.is_holding = false;
@@ -142,9 +158,16 @@ fn entry(version: Option<Version>, key: &RdbKey, bytes: &[u8], limit: usize, out
     }
 }
 
-/// A value as `DUMP` writes it: type, value, format, checksum. It names the oldest format that has
-/// the type, so that every store that knows the type takes it.
+/// A value as `DUMP` writes it: type, value, format, checksum.
 fn dumped(version: Option<Version>, encoding: u8, bytes: &[u8]) -> Vec<u8> {
+    let mut dumped = [&[encoding], bytes].concat();
+    seal(version, encoding, &mut dumped);
+    dumped
+}
+
+/// Appends format and checksum. It names the oldest format that has the type, so that every store
+/// that knows the type takes the value.
+fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
     let version: u16 = match (encoding, version) {
         (0..=15, _) => 9,
         (16..=19, _) => 10,
@@ -155,12 +178,9 @@ fn dumped(version: Option<Version>, encoding: u8, bytes: &[u8]) -> Vec<u8> {
         (_, Some(Version::Redis(version))) => version,
         (_, None) => 14,
     };
-    let mut dumped = vec![encoding];
-    dumped.extend_from_slice(bytes);
     dumped.extend_from_slice(&version.to_le_bytes());
-    let checksum = crc64_of(&dumped);
+    let checksum = crc64_of(dumped);
     dumped.extend_from_slice(&checksum.to_le_bytes());
-    dumped
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::rdb::{Counts, RdbKey};
 
 /// The auxiliary field that marks the first group's snapshot. Stores ignore it, while earlier releases
 /// would refuse a new field in the manifest.
-pub(crate) const FIRST_GROUP_FIELD: &[u8] = b"dynomite-first-group";
+pub const FIRST_GROUP_FIELD: &[u8] = b"dynomite-first-group";
 
 /// The databases that one group holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -89,12 +89,15 @@ pub struct Unpack {
 struct Stored {
     bytes: u64,
     sha256: Sha256,
+    skips_digest: bool,
 }
 
 impl Stored {
     fn update(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
-        self.sha256.update(bytes);
+        if !self.skips_digest {
+            self.sha256.update(bytes);
+        }
     }
 
     fn extent(&self) -> Extent {
@@ -137,6 +140,12 @@ impl Pack {
             between: Vec::new(),
             stored: Stored::default(),
         })
+    }
+
+    /// Saves the time for SHA-256 where the content has its own checksums. The digest is then meaningless.
+    pub(crate) fn without_digest(mut self) -> Self {
+        self.stored.skips_digest = true;
+        self
     }
 
     /// Takes bytes and appends the finished part of the object to `out`.
@@ -221,6 +230,12 @@ impl Unpack {
             opened: false,
             stored: Stored::default(),
         })
+    }
+
+    /// Saves the time for SHA-256 where the content has its own checksums. The digest is then meaningless.
+    pub(crate) fn without_digest(mut self) -> Self {
+        self.stored.skips_digest = true;
+        self
     }
 
     /// Consumes bytes of `input` and appends about [`OUTPUT`] bytes at most to `out`. Call it until

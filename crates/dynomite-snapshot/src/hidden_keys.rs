@@ -4,8 +4,10 @@
 //!
 //! Databases get the clients' numbers. All other bytes stay as they are, except for the checksum.
 
+use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, is_engine_key};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DRAFT_DATABASE, is_engine_key};
+use dynomite_protocol::rdb::ValueReader;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
 use crate::databases::{BackupNumbers, DatabaseShare, FIRST_GROUP_FIELD};
@@ -13,6 +15,9 @@ use crate::filter::length;
 use crate::limits::MAX_HELD;
 use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
 use crate::token_ranges::Ownership;
+
+/// More bytes than any bookmark has.
+const MAX_BOOKMARK: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemoverError {
@@ -31,6 +36,8 @@ enum Fate {
     Unknown,
     Kept,
     Removed,
+    /// Removed, but its value is remembered.
+    Bookmark,
 }
 
 /// Copies an RDB without its hidden keys.
@@ -46,6 +53,8 @@ pub struct HiddenKeyRemover {
     /// The fate of the present record, and its bytes while that is unknown.
     fate: Fate,
     held: Vec<u8>,
+    /// The value of the bookmark, as the RDB has it.
+    bookmark: Vec<u8>,
 }
 
 impl HiddenKeyRemover {
@@ -65,7 +74,14 @@ impl HiddenKeyRemover {
             database: 0,
             fate: Fate::Kept,
             held: Vec::new(),
+            bookmark: Vec::new(),
         }
+    }
+
+    /// The bookmark that was removed, once it has passed.
+    pub fn bookmark(&self) -> Option<AppliedPosition> {
+        let mut value = ValueReader::new(&self.bookmark, MAX_BOOKMARK);
+        AppliedPosition::parse(&value.text()?).filter(|_| value.at_end())
     }
 
     fn is_among_drafts(&self) -> bool {
@@ -85,6 +101,9 @@ impl HiddenKeyRemover {
                 Fate::Unknown => self.held.extend_from_slice(piece),
                 Fate::Kept => out.extend_from_slice(piece),
                 Fate::Removed => {}
+                Fate::Bookmark => self
+                    .bookmark
+                    .extend(piece.iter().take(MAX_BOOKMARK - self.bookmark.len())),
             }
             let is_last = event.is_none();
             match event {
@@ -92,7 +111,13 @@ impl HiddenKeyRemover {
                     if self.fate == Fate::Unknown && is_hidden(key, self.range.as_ref()) =>
                 {
                     self.held.clear();
-                    self.fate = Fate::Removed;
+                    let is_bookmark =
+                        key.database == BOOKMARK_DATABASE && key.name == BOOKMARK_KEY.as_bytes();
+                    self.fate = if is_bookmark {
+                        Fate::Bookmark
+                    } else {
+                        Fate::Removed
+                    };
                 }
                 Some(RdbEvent::Began(RecordKind::Entry)) if is_among_drafts => {
                     self.held.clear();
@@ -176,7 +201,7 @@ fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
 mod tests {
     use super::*;
     use crate::rdb::crc64_of;
-    use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY, RESCUED_KEY};
+    use dynomite_protocol::order::{LEDGER_KEY, RESCUED_KEY};
 
     fn copy(source: &[u8], piece: usize) -> Result<Vec<u8>, RemoverError> {
         copy_range(source, piece, None)

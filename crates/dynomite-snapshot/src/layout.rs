@@ -146,6 +146,13 @@ impl Place {
     pub fn uid(&self) -> &str {
         &self.uid
     }
+
+    /// The prefix of the keys of the ring's archived log, with a trailing slash.
+    pub fn log(&self) -> String {
+        let mut beside = self.clone();
+        beside.cluster.push_str("_log");
+        beside.to_string()
+    }
 }
 
 impl fmt::Display for Place {
@@ -244,7 +251,7 @@ impl BackupObject {
     }
 }
 
-fn strip<'a>(text: &'a str, suffix: &str) -> (&'a str, bool) {
+pub(crate) fn strip<'a>(text: &'a str, suffix: &str) -> (&'a str, bool) {
     text.strip_suffix(suffix)
         .map_or((text, false), |rest| (rest, true))
 }
@@ -256,7 +263,21 @@ impl fmt::Display for Directory {
     }
 }
 
+/// The `N` in `CLUSTER.base.HASH-N`, which names a backup that the operator takes only for the archive.
+pub fn base_number(cluster: &str, name: &str) -> Option<u32> {
+    let (hash, number) = name
+        .strip_prefix(cluster)?
+        .strip_prefix(".base.")?
+        .split_once('-')?;
+    number.parse().ok().filter(|_| hash.len() == 8)
+}
+
 impl Directory {
+    /// Whether the operator has taken this backup only for the archive.
+    pub(crate) fn is_automatic(&self) -> bool {
+        base_number(&self.place.cluster, &self.id.name).is_some()
+    }
+
     pub fn key(&self, object: BackupObject) -> String {
         format!("{self}{object}")
     }

@@ -10,6 +10,7 @@
 //! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
+//! | `log/` | the archive of the log, for a restore to a point in time |
 //! | `task` | the procedures that list, search and delete in a bucket |
 //! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
 //! | `manager_files` | backup files of Dynomite-manager |
@@ -35,6 +36,7 @@ pub mod future_times;
 pub mod hidden_keys;
 pub mod layout;
 pub mod limits;
+pub mod log;
 pub mod manager_files;
 pub mod manifest;
 pub mod rdb;

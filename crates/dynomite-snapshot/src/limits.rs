@@ -27,3 +27,6 @@ pub const MAX_MANIFEST: usize = 4 << 20;
 
 /// Files of an archive. With tables of 128 MiB, that is enough for 12 TiB on one node.
 pub const MAX_FILES: usize = 100_000;
+
+/// Bytes of effects in one record of a segment. A larger entry has several records.
+pub const MAX_RECORD: usize = 1 << 20;

@@ -8,6 +8,7 @@ mod validation;
 
 use std::collections::BTreeMap;
 
+use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::hash::{Hash, HashTag, Placement};
 use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::token::Token;
@@ -15,6 +16,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::contents::SnapshotFormat;
+use crate::layout::Directory;
 use crate::limits::MAX_MANIFEST;
 use crate::rdb::{Checksum, Counts, Summary, Version};
 use crate::sha256::Sha256;
@@ -22,13 +24,15 @@ use crate::sha256::Sha256;
 pub use validation::Flaw;
 
 /// The newest format that is read.
-pub const FORMAT_VERSION: u32 = 2;
+pub const FORMAT_VERSION: u32 = 3;
+/// The first format with [`Snapshot::log`] and [`Backup::time`].
+const FORMAT_WITH_LOG: u32 = 3;
 
 /// A backup of a whole ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
-    /// The [`SnapshotFormat::manifest_version`] of its snapshots.
+    /// See [`Manifest::version_for`].
     pub format_version: u32,
     pub backup: Backup,
     pub ring: RingShape,
@@ -46,6 +50,9 @@ pub struct Backup {
     /// When its last snapshot was complete.
     pub finished_at: Timestamp,
     pub operator_version: String,
+    /// Present in a backup that was derived from the archived log: the moment whose data it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Timestamp>,
 }
 
 /// The shape of a ring, as far as it decides where keys are.
@@ -99,6 +106,9 @@ pub struct Snapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     pub source: SourceNode,
+    /// Where the archived log continues it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogPosition>,
     pub compression: Compression,
     /// Applied after the compression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -106,6 +116,19 @@ pub struct Snapshot {
     pub started_at: Timestamp,
     /// When its object was complete.
     pub finished_at: Timestamp,
+}
+
+/// The exact place of a snapshot in its group's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LogPosition {
+    /// After a change of size, it may differ from the snapshot's token.
+    #[serde(with = "as_number")]
+    pub group: Token,
+    /// The last entry that the snapshot has. That entry is committed.
+    pub cursor: Cursor,
+    /// The stamp of that entry, or of the next entry with a stamp.
+    pub time: Timestamp,
 }
 
 /// A snapshot that consists of a store's files: see [`archive`](crate::archive).
@@ -190,12 +213,30 @@ const DAMAGED: &str = "the manifest was changed or damaged after it was written,
 
 /// The one field that every format version has.
 #[derive(Deserialize)]
-struct VersionOnly {
+pub(crate) struct VersionOnly {
     #[serde(rename = "formatVersion")]
-    format_version: u32,
+    pub(crate) format_version: u32,
 }
 
 impl Manifest {
+    /// The oldest format that can describe this backup, so that earlier releases read what they can.
+    pub fn version_for(backup: &Backup, snapshots: &[Snapshot]) -> u32 {
+        if backup.time.is_some() || snapshots.iter().any(|it| it.log.is_some()) {
+            return FORMAT_WITH_LOG;
+        }
+        let format = snapshots.first().map(Snapshot::format);
+        format.unwrap_or(SnapshotFormat::Rdb).manifest_version()
+    }
+
+    /// Whether it has the data of an earlier moment. It then never counts as a recent backup.
+    pub fn is_derived(&self) -> bool {
+        self.backup.time.is_some()
+    }
+
+    pub(crate) fn belongs_in(&self, directory: &Directory) -> bool {
+        self.backup.id == directory.id.to_string() && self.ring.uid == directory.place.uid()
+    }
+
     pub fn read(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MAX_MANIFEST {
             return Err(ManifestError::TooLarge(bytes.len()));

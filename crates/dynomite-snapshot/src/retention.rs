@@ -13,6 +13,8 @@ use jiff::Timestamp;
 use self::orphaned_objects::{ORPHAN_GRACE, window_start};
 use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::layout::{BackupObject, Directory, Found, Place, find};
+use crate::log::LogRetention;
+use crate::log::survey::Survey;
 use crate::manifest::Manifest;
 use crate::task::{KEYS_PER_DELETE, TaskBucket, TaskError, list, manifest_text, request};
 
@@ -29,8 +31,10 @@ const PAGES: usize = 1000;
 pub struct RetentionOrder {
     /// Where the backups of the ring lie.
     pub ring: Place,
-    /// Without a policy only orphaned objects go.
+    /// Without a policy and a log only orphaned objects go.
     pub policy: Option<Policy>,
+    /// Without it, an archived log stays as it is, and protects no backup.
+    pub log: Option<LogRetention>,
     /// The time from which ages count.
     pub now: Timestamp,
     /// Backups that are being restored or verified, or that must be kept.
@@ -57,16 +61,51 @@ pub struct RetentionReport {
     pub versions_kept: bool,
 }
 
+impl RetentionOrder {
+    fn deletes_backups(&self) -> bool {
+        self.policy.is_some() || self.log.is_some()
+    }
+}
+
 pub(crate) async fn retain(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
 ) -> Result<RetentionReport, TaskError> {
+    let Some(log) = &order.log else {
+        return retain_backups(bucket, order, &BTreeMap::new()).await;
+    };
+    let damaged = order.refuted.iter().map(ToString::to_string).collect();
+    let survey = Survey::read(bucket, &order.ring, &damaged).await?;
+    let mut order = order.clone();
+    let needed = log.needed(&survey, order.now);
+    order.in_use.extend(
+        needed
+            .iter()
+            .map(|it| &it.directory)
+            .chain(&log.replayed)
+            .cloned(),
+    );
+    // Backups go before their segments, so that no search chooses a base whose log is being deleted.
+    let mut report = retain_backups(bucket, &order, &survey.manifests).await?;
+    if report.waits_for.is_none() {
+        log.trim(bucket, &survey, &order, &mut report).await?;
+    }
+    Ok(report)
+}
+
+/// `known` has the manifests that this run has already read.
+async fn retain_backups(
+    bucket: &mut impl TaskBucket,
+    order: &RetentionOrder,
+    known: &BTreeMap<Directory, Manifest>,
+) -> Result<RetentionReport, TaskError> {
     let mut report = RetentionReport::default();
     // Each round adds to `gone`, or is the last.
     let catalog = loop {
-        let catalog = read_catalog(bucket, order).await?;
-        let rule = |policy| catalog.retention(order.ring.uid(), policy, order.now);
-        let expired = match order.policy.map(rule) {
+        let catalog = read_catalog(bucket, order, known).await?;
+        let (policy, log) = (order.policy.unwrap_or_default(), order.log.as_ref());
+        let rule = || catalog.retention(order.ring.uid(), policy, log, order.now);
+        let expired = match order.deletes_backups().then(rule) {
             Some(RetentionDecision::Delete(expired)) => expired,
             Some(RetentionDecision::Wait { newest, why }) => {
                 report.waits_for = Some((newest, why));
@@ -93,7 +132,7 @@ pub(crate) async fn retain(
         }
         expire(bucket, order, &data, &mut report).await?;
     };
-    if order.policy.is_some() {
+    if order.deletes_backups() {
         let mut unlisted = &(&order.recorded - &order.in_use) - &order.refuted;
         for entry in catalog.entries() {
             if entry.lists_manifest() {
@@ -112,13 +151,14 @@ pub(crate) async fn retain(
     Ok(report)
 }
 
-/// Without a policy, only directories that may hold orphans are read.
+/// If no backup can go, only directories that may hold orphans are read.
 async fn read_catalog(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
+    known: &BTreeMap<Directory, Manifest>,
 ) -> Result<Catalog, TaskError> {
     let prefix = order.ring.prefix();
-    let start = window_start(order).filter(|_| order.policy.is_none());
+    let start = window_start(order).filter(|_| !order.deletes_backups());
     let mut facts = BucketFacts {
         refuted: order.refuted.clone(),
         in_use: order.in_use.clone(),
@@ -132,7 +172,14 @@ async fn read_catalog(
         }
         facts.listing.push(object);
     }
-    has_manifest.retain(|_, listed| order.policy.is_some() || !*listed);
+    for (directory, manifest) in known {
+        if has_manifest.get(directory) == Some(&true) {
+            has_manifest.remove(directory);
+            let manifest = ManifestLookup::Read(Box::new(manifest.clone()));
+            facts.manifests.insert(directory.clone(), manifest);
+        }
+    }
+    has_manifest.retain(|_, listed| order.deletes_backups() || !*listed);
     let mut directories: Vec<Directory> = has_manifest.into_keys().collect();
     directories.sort_by_key(|directory| directory.id.started());
     if directories.len() > OLDEST + NEWEST {
@@ -161,7 +208,7 @@ async fn read_manifest(
 }
 
 /// Deletes objects, and reports what the bucket keeps.
-async fn expire(
+pub(crate) async fn expire(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
     keys: &[String],

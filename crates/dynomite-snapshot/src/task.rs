@@ -13,13 +13,16 @@ use jiff::Timestamp;
 
 use crate::future_times::is_ahead;
 use crate::layout::{BackupObject, Directory, Found, find};
+use crate::log::{Moment, TimeRefusal, TimeSearch, Window, WindowsOrder};
 use crate::manager_files::{Wanted, choose};
+use crate::manifest::Manifest;
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
 pub use search::{BackupChoice, BackupSearch, Choice};
+pub(crate) use search::{drop_derived_rings, keep_one_ring};
 
 /// The most pages of a listing, of a thousand objects each.
-const PAGES: usize = 100;
+pub(crate) const PAGES: usize = 100;
 pub(crate) const KEYS_PER_DELETE: usize = 500;
 
 /// Why a request to a bucket got no answer, for people.
@@ -49,6 +52,10 @@ pub enum BucketTask {
     ListBackups { prefix: String, under: String },
     /// Find the backup for a restore. Gives [`TaskOutput::Chosen`].
     Search(BackupSearch),
+    /// Find the backup and the log for a time. Gives [`TaskOutput::Moment`].
+    SearchTime(TimeSearch),
+    /// List the times that can be restored. Gives [`TaskOutput::Windows`].
+    Windows(WindowsOrder),
     /// Read the heads of the RDB files with these keys. Gives [`TaskOutput::Files`].
     InspectFiles(Vec<String>),
     /// Choose files of Dynomite-manager, and read their heads. Gives [`TaskOutput::Files`].
@@ -65,6 +72,9 @@ pub enum TaskOutput {
     /// Directories with a manifest, newest first.
     Backups(Vec<Directory>),
     Chosen(Box<Choice>),
+    Moment(Box<Result<Moment, TimeRefusal>>),
+    /// Oldest first.
+    Windows(Vec<Window>),
     Files(Vec<FileHead>),
     Retained(RetentionReport),
 }
@@ -112,7 +122,7 @@ impl TaskError {
         }
     }
 
-    fn content(reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn content(reason: &str, message: impl Into<String>) -> Self {
         Self {
             origin: FailureOrigin::Content,
             reason: reason.to_owned(),
@@ -152,6 +162,8 @@ impl BucketTask {
                 TaskOutput::Backups(backups(prefix, &objects))
             }
             Self::Search(search) => TaskOutput::Chosen(Box::new(search.run(bucket).await?)),
+            Self::SearchTime(search) => TaskOutput::Moment(Box::new(search.run(bucket).await?)),
+            Self::Windows(order) => TaskOutput::Windows(order.run(bucket).await?),
             Self::InspectFiles(keys) => {
                 let files = keys.iter().map(|key| (key.clone(), None)).collect();
                 TaskOutput::Files(inspect(bucket, files).await?)
@@ -189,6 +201,20 @@ pub(crate) async fn request(
     }
 }
 
+/// One page of a listing, and whether more pages follow.
+pub(crate) async fn page(
+    bucket: &mut impl TaskBucket,
+    under: &str,
+    after: Option<String>,
+) -> Result<(Vec<ObjectFacts>, bool), TaskError> {
+    let under = under.to_owned();
+    match request(bucket, BucketAction::List { under, after }).await? {
+        BucketAnswer::Listed { objects, more } if !objects.is_empty() => Ok((objects, more)),
+        BucketAnswer::Listed { .. } | BucketAnswer::Missing => Ok((Vec::new(), false)),
+        other => Err(TaskError::unexpected(&other)),
+    }
+}
+
 /// All objects under a prefix and after a key.
 pub(crate) async fn list(
     bucket: &mut impl TaskBucket,
@@ -198,20 +224,11 @@ pub(crate) async fn list(
 ) -> Result<Vec<ObjectFacts>, TaskError> {
     let mut all: Vec<ObjectFacts> = Vec::new();
     for _ in 0..pages {
-        let page = BucketAction::List {
-            under: under.to_owned(),
-            after: all.last().map(|last| &last.key).or(start.as_ref()).cloned(),
-        };
-        match request(bucket, page).await? {
-            BucketAnswer::Listed { objects, more } => {
-                let is_last = !more || objects.is_empty();
-                all.extend(objects);
-                if is_last {
-                    return Ok(all);
-                }
-            }
-            BucketAnswer::Missing => return Ok(all),
-            other => return Err(TaskError::unexpected(&other)),
+        let after = all.last().map(|last| &last.key).or(start.as_ref()).cloned();
+        let (objects, more) = page(bucket, under, after).await?;
+        all.extend(objects);
+        if !more {
+            return Ok(all);
         }
     }
     let why = format!(
@@ -226,7 +243,30 @@ pub(crate) async fn manifest_text(
     bucket: &mut impl TaskBucket,
     directory: &Directory,
 ) -> Result<Option<String>, TaskError> {
-    let key = directory.key(BackupObject::Manifest);
+    text(bucket, directory.key(BackupObject::Manifest)).await
+}
+
+/// The manifest in a directory, unless it is missing or damaged.
+pub(crate) async fn readable_manifest(
+    bucket: &mut impl TaskBucket,
+    directory: &Directory,
+) -> Result<Option<Manifest>, TaskError> {
+    let text = readable_text(bucket, directory.key(BackupObject::Manifest)).await?;
+    Ok(text.and_then(|text| Manifest::read(text.as_bytes()).ok()))
+}
+
+/// The text of an object, unless it is missing, or so damaged that the node cannot give it as a small text.
+pub(crate) async fn readable_text(
+    bucket: &mut impl TaskBucket,
+    key: String,
+) -> Result<Option<String>, TaskError> {
+    match text(bucket, key).await {
+        Err(error) if ["NotText", "TooLarge"].contains(&&*error.reason) => Ok(None),
+        result => result,
+    }
+}
+
+async fn text(bucket: &mut impl TaskBucket, key: String) -> Result<Option<String>, TaskError> {
     match request(bucket, BucketAction::Get { key }).await? {
         BucketAnswer::Text { text } => Ok(Some(text)),
         BucketAnswer::Missing => Ok(None),
@@ -235,7 +275,7 @@ pub(crate) async fn manifest_text(
 }
 
 /// The directories with a manifest in a listing, newest first.
-fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
+pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
         Found::Ours(directory, BackupObject::Manifest) => Some((directory, object.modified)),
         _ => None,
@@ -334,4 +374,4 @@ async fn inspect(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

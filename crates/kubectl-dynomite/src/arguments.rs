@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use dynomite_api::contract::WriteSearch;
 use dynomite_protocol::database::Database;
 use jiff::SignedDuration;
 
@@ -27,15 +28,33 @@ pub(crate) struct Arguments {
 impl Arguments {
     /// Ends the program if the command line is wrong.
     pub(crate) fn read() -> Self {
-        Self::try_parse().unwrap_or_else(|mut error| {
-            let lenient = Self::command().ignore_errors(true).try_get_matches();
-            let is_cli = lenient.is_ok_and(|it| it.subcommand_name() == Some("cli"));
-            if is_cli && std::env::args_os().all(|word| word != "--") {
-                let tips = ContextValue::StyledStrs(vec![CLI_HINT.into()]);
-                error.insert(ContextKind::Suggested, tips);
+        Self::try_parse()
+            .and_then(Self::with_ring_of_restore)
+            .unwrap_or_else(|mut error| {
+                let lenient = Self::command().ignore_errors(true).try_get_matches();
+                let is_cli = lenient.is_ok_and(|it| it.subcommand_name() == Some("cli"));
+                if is_cli && std::env::args_os().all(|word| word != "--") {
+                    let tips = ContextValue::StyledStrs(vec![CLI_HINT.into()]);
+                    error.insert(ContextKind::Suggested, tips);
+                }
+                error.exit()
+            })
+    }
+
+    /// With `--time`, the first name of `restore` is the ring.
+    fn with_ring_of_restore(mut self) -> Result<Self, clap::Error> {
+        if let Command::Restore(asked) = &mut self.command
+            && asked.time.is_some()
+        {
+            if asked.target.ring.is_some() {
+                return Err(clap::Error::raw(
+                    ErrorKind::ArgumentConflict,
+                    "give a backup or --time, not both\n",
+                ));
             }
-            error.exit()
-        })
+            asked.target.ring = asked.backup.take();
+        }
+        Ok(self)
     }
 }
 
@@ -87,6 +106,65 @@ pub(crate) struct HomeRing {
     /// Its context of the kubeconfig [default: that of this ring]
     #[arg(long = "from-context", id = "from-context", value_name = "CONTEXT")]
     pub context: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct WritesArguments {
+    /// A pattern as for KEYS, such as 'user:*'
+    pub pattern: String,
+    #[command(flatten)]
+    pub target: Target,
+    /// How far to look back, or a time such as 2026-11-20T17:00:00Z
+    #[arg(long, default_value = "1h", value_name = "TIME")]
+    pub since: String,
+    /// The end of the search [default: now]
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<String>,
+    /// Only these commands, separated by commas; flushes are always listed
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    pub command: Vec<String>,
+    /// Only this database [default: all]
+    #[arg(long, value_parser = database, value_name = "NUMBER")]
+    pub database: Option<Database>,
+    /// How many writes to list, oldest first
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=i64::from(WriteSearch::LIMIT_MAX)))]
+    pub limit: u16,
+    /// The node that reads the archive [default: a ready node]
+    #[arg(long, value_parser = name)]
+    pub node: Option<String>,
+    #[command(flatten)]
+    pub format: Format,
+}
+
+#[derive(Args)]
+pub(crate) struct RestoreArguments {
+    /// A name that `backups` lists; leave it out with --time
+    #[arg(value_parser = name, required_unless_present = "time")]
+    pub backup: Option<String>,
+    #[command(flatten)]
+    pub target: Target,
+    /// The data of this moment: 2026-11-20T17:03:12.345Z, "10 minutes ago" or latest
+    #[arg(long)]
+    pub time: Option<String>,
+    /// Only bring back the missing keys that match, such as 'user:*', while the ring serves
+    #[arg(long, value_name = "PATTERN")]
+    pub keys: Option<String>,
+    /// With --keys: only this database [default: all]
+    #[arg(long, requires = "keys", value_parser = database, value_name = "NUMBER")]
+    pub database: Option<Database>,
+    /// With --keys: also overwrite the keys that exist
+    #[arg(long, requires = "keys")]
+    pub replace: bool,
+    /// With --keys: only the keys that were written after --time, up to this time
+    #[arg(long, requires_all = ["keys", "time"], value_name = "TIME")]
+    pub damaged_until: Option<String>,
+    /// With --keys: the node that does the work [default: a ready node]
+    #[arg(long, requires = "keys", value_parser = name)]
+    pub node: Option<String>,
+    #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
+    pub waiting: Waiting,
 }
 
 #[derive(Subcommand)]
@@ -204,18 +282,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         format: Format,
     },
-    /// Replace the ring's data with a backup
-    Restore {
-        /// A name that `backups` lists
-        #[arg(value_parser = name)]
-        backup: String,
-        #[command(flatten)]
-        target: Target,
-        #[command(flatten)]
-        consent: Consent,
-        #[command(flatten)]
-        waiting: Waiting,
-    },
+    /// List the archived writes to some keys, to find a mistake and its time
+    #[command(after_help = "Example: kubectl dynomite writes 'user:*' --command DEL --since 30m")]
+    Writes(WritesArguments),
+    /// Replace the ring's data with that of a backup or a time, or bring back some keys
+    #[command(
+        after_help = "Example: kubectl dynomite restore --time '10 minutes ago' --keys 'user:*'"
+    )]
+    Restore(RestoreArguments),
     /// Change the number of nodes in each rack, while the ring serves
     Scale {
         /// The new spec.nodesPerRack
@@ -347,7 +421,10 @@ impl Command {
     pub(crate) fn node(&self) -> Option<&str> {
         match self {
             Self::Replace { node, .. } => Some(node),
-            Self::Cli { node, .. } | Self::Logs { node, .. } => node.as_deref(),
+            Self::Cli { node, .. }
+            | Self::Logs { node, .. }
+            | Self::Writes(WritesArguments { node, .. })
+            | Self::Restore(RestoreArguments { node, .. }) => node.as_deref(),
             _ => None,
         }
     }
@@ -363,7 +440,8 @@ impl Command {
             | Self::Detach { target, .. }
             | Self::Backup { target, .. }
             | Self::Backups { target, .. }
-            | Self::Restore { target, .. }
+            | Self::Writes(WritesArguments { target, .. })
+            | Self::Restore(RestoreArguments { target, .. })
             | Self::Restart { target, .. }
             | Self::Replace { target, .. }
             | Self::Switchover { target, .. }

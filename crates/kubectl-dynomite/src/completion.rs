@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Arg, CommandFactory as _, FromArgMatches as _};
+use dynomite_api::crd::TIME_LATEST;
 use kube::ResourceExt as _;
 
 use crate::arguments::Arguments;
@@ -68,7 +69,11 @@ async fn candidates(before: &[String], begun: &str) -> Option<Vec<String>> {
         .get_arguments()
         .find(awaits_value)
         .or_else(next_positional)?;
-    let id = wanted.get_id().as_str();
+    let id = match wanted.get_id().as_str() {
+        "backup" if given.contains_id("time") => "ring",
+        "time" => return Some(vec![TIME_LATEST.to_owned()]),
+        id => id,
+    };
     if !matches!(id, "ring" | "node" | "from") {
         return Some(
             wanted

@@ -34,11 +34,12 @@ const CAUSES: [(&str, &str); 15] = [
 ];
 
 /// Conditions that can be false while every node serves, with their runbooks.
-const LESSER: [(ConditionType, &str); 6] = [
+const LESSER: [(ConditionType, &str); 7] = [
     (ConditionType::Durable, "change-waits"),
     (ConditionType::ReplicasLevel, "replicas-differ"),
     (ConditionType::RemotesKnown, "unreachable"),
     (ConditionType::BackupHealthy, "backup-fails"),
+    (ConditionType::LogArchived, "archive-lags"),
     (ConditionType::WritesForwarded, "missed-writes"),
     (ConditionType::Rescaled, "rescale"),
 ];

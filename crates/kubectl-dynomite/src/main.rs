@@ -1,9 +1,9 @@
 //! `kubectl dynomite`: shows and steers rings. It uses only the resources, annotations and routes
 //! that a person can use with kubectl. Its modules, in reading order:
 //!
-//! - `arguments`, `connection`, `completion`: the command line
+//! - `arguments`, `connection`, `completion`, `moment`: the command line
 //! - `kubernetes/`, `ring`: requests to the API server, and their errors
-//! - `scrape`, `store`: a node's metrics, and scripts in its store
+//! - `scrape`, `store`, `sidecar`: a node's metrics, scripts in its store, and requests to its sidecar
 //! - `view`, `headline`, `troubles`, `promise`: the ring's status joined with the metrics, and its problems
 //! - `text`, `output`, `screen`, `progress`: what the terminal shows
 //! - `commands/`: one file for each group of commands
@@ -15,6 +15,7 @@ mod completion;
 mod connection;
 mod headline;
 mod kubernetes;
+mod moment;
 mod output;
 mod page;
 mod progress;
@@ -22,6 +23,7 @@ mod promise;
 mod ring;
 mod scrape;
 mod screen;
+mod sidecar;
 mod store;
 mod text;
 mod troubles;

@@ -30,6 +30,46 @@ impl Progress {
     }
 }
 
+/// Never moves backwards, and vanishes when it is dropped.
+pub(crate) struct Bar {
+    drawing: ProgressBar,
+    start: Instant,
+    reached: u32,
+    message: String,
+}
+
+impl Bar {
+    pub(crate) fn new() -> Result<Self> {
+        let style =
+            ProgressStyle::with_template("{bar:30.green/dim} {pos:>3}%  {elapsed}{prefix}\n{msg}")?;
+        Ok(Self {
+            drawing: ProgressBar::new(100)
+                .with_style(style)
+                .with_finish(ProgressFinish::AndClear),
+            start: Instant::now(),
+            reached: 0,
+            message: String::new(),
+        })
+    }
+
+    pub(crate) fn show(&mut self, percent: u32, message: &str) {
+        let reached = percent.clamp(self.reached, 99);
+        let left = (self.start.elapsed() * (100 - reached)).checked_div(reached);
+        let left = left
+            .map(|it| format!(", about {} left", HumanDuration(it)))
+            .unwrap_or_default();
+        if self.drawing.is_hidden() && (message != self.message || reached / 10 > self.reached / 10)
+        {
+            output::note(&format!("{reached}%{left}: {message}"));
+        }
+        self.drawing.set_position(reached.into());
+        self.drawing.set_prefix(left);
+        self.drawing.set_message(plain(message));
+        self.reached = reached;
+        message.clone_into(&mut self.message);
+    }
+}
+
 /// Looks until the work is done. Leaving early, as by Ctrl-C, does not stop the operator.
 pub(crate) async fn follow(
     work: &str,
@@ -40,42 +80,26 @@ pub(crate) async fn follow(
     if waiting.no_wait {
         return Ok(());
     }
-    let style =
-        ProgressStyle::with_template("{bar:30.green/dim} {pos:>3}%  {elapsed}{prefix}\n{msg}")?;
-    let bar = ProgressBar::new(100)
-        .with_style(style)
-        .with_finish(ProgressFinish::AndClear);
-    let (start, mut shown, mut reached) = (Instant::now(), (String::new(), 0), 0);
+    let mut bar = Bar::new()?;
     loop {
-        let message = match look().await {
+        let (percent, message) = match look().await {
             Ok(Progress::Done(sentence)) => {
-                bar.finish_and_clear();
+                drop(bar);
                 return output::sentence(&sentence);
             }
-            Ok(Progress::Going { percent, message }) => {
-                reached = percent.clamp(reached, 99);
-                message
-            }
+            Ok(Progress::Going { percent, message }) => (percent, message),
             Err(error) if matches!(error.downcast_ref(), Some(ApiError::Unreachable(_))) => {
-                error.to_string()
+                (0, error.to_string())
             }
             Err(error) => return Err(error),
         };
-        let left = (start.elapsed() * (100 - reached)).checked_div(reached);
-        let left = left
-            .map(|it| format!(", about {} left", HumanDuration(it)))
-            .unwrap_or_default();
-        if bar.is_hidden() && (&message, reached / 10) != (&shown.0, shown.1) {
-            output::note(&format!("{reached}%{left}: {message}"));
-        }
-        bar.set_position(reached.into());
-        bar.set_prefix(left);
-        bar.set_message(plain(&message));
+        bar.show(percent, &message);
         ensure!(
-            waiting.timeout.is_none_or(|limit| start.elapsed() < limit),
+            waiting
+                .timeout
+                .is_none_or(|limit| bar.start.elapsed() < limit),
             "{work} has not finished in time, and stays requested: {message}"
         );
-        shown = (message, reached / 10);
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, bail};
 use dynomite_api::Token;
+use dynomite_api::crd::NodeStatus;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
@@ -168,6 +169,23 @@ fn quantile(buckets: &[(f64, f64)], share: f64) -> Option<f64> {
     } else {
         start
     })
+}
+
+/// The named node, or else the healthiest ready node.
+pub(crate) async fn choose_node<'a>(
+    ring: &'a Ring,
+    name: Option<&str>,
+) -> anyhow::Result<&'a NodeStatus> {
+    if let Some(name) = name {
+        return ring.node(name);
+    }
+    // The status takes a while to show that a machine is down.
+    let scrapes = all(ring).await;
+    let is_silent = |node: &NodeStatus| scrapes.get(&node.name).is_none_or(Result::is_err);
+    ring.nodes()
+        .filter(|node| node.ready)
+        .min_by_key(|node| (is_silent(node), node.findings.len()))
+        .ok_or_else(|| anyhow::anyhow!("no node is ready: `kubectl dynomite status` says why"))
 }
 
 #[cfg(test)]

@@ -34,6 +34,15 @@ pub(crate) fn keys(count: Option<u64>) -> String {
     count.map_or_else(|| "keys".to_owned(), |count| format!("{count} keys"))
 }
 
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// One argument in a command that the user can paste into a shell.
+pub(crate) fn shell_word(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 pub(crate) fn bytes(amount: Option<u64>) -> String {
     or_gap(amount.map(HumanBytes))
 }

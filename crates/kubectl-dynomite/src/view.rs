@@ -9,7 +9,7 @@ use dynomite_api::contract::{HomeRole, NodePhase, StoreKind};
 use dynomite_api::crd::{
     ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, LocalWritesStatus, MoveStatus,
     NodeStatus, PlanStatus, RangeStatus, RemoteDatacenter, RemoteLagStatus, RescaleStatus,
-    WarmUpStatus, condition,
+    RestoreWindow, WarmUpStatus, condition,
 };
 use dynomite_protocol::store::Ability;
 use indicatif::HumanDuration;
@@ -55,6 +55,7 @@ pub(crate) struct View {
     pub local_writes: Vec<String>,
     pub datacenters: Vec<Datacenter>,
     pub backups: String,
+    pub windows: Vec<RestoreWindow>,
     pub plan: Vec<PlanStatus>,
     pub troubles: Troubles,
     pub gaps: Vec<String>,
@@ -160,6 +161,7 @@ impl View {
                 .map(|it| Datacenter::new(it, status))
                 .collect(),
             backups: backups(kind, status),
+            windows: windows(status),
             plan: status.plan.clone(),
             troubles,
             gaps,
@@ -458,13 +460,33 @@ fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
         .filter_map(|it| it.next.as_ref())
         .min();
     parts.extend(next.map(|at| format!("next at {}", at.0)));
-    let health = condition(&status.conditions, ConditionType::BackupHealthy);
-    parts.extend(
-        health
-            .filter(|it| it.status == "False")
-            .map(|it| it.message.clone()),
-    );
+    let newest = windows(status).pop();
+    parts.extend(newest.map(|it| format!("restorable from {}", period(&it))));
+    for kind in [ConditionType::BackupHealthy, ConditionType::LogArchived] {
+        let fault = condition(&status.conditions, kind).filter(|it| it.status == "False");
+        parts.extend(fault.map(|it| it.message.clone()));
+    }
     parts.join(", ")
+}
+
+/// A window whose uploads fail may grow again, but it does not reach the present.
+pub(crate) fn windows(status: &DynomiteClusterStatus) -> Vec<RestoreWindow> {
+    let archive = condition(&status.conditions, ConditionType::LogArchived);
+    let is_current = archive.is_some_and(|it| it.status == "True");
+    let all = status.backup.iter().flat_map(|it| &it.windows).cloned();
+    all.map(|it| RestoreWindow {
+        open: it.open && is_current,
+        ..it
+    })
+    .collect()
+}
+
+pub(crate) fn period(window: &RestoreWindow) -> String {
+    if window.open {
+        format!("{} to now", window.from.0)
+    } else {
+        format!("{} to {}", window.from.0, window.until.0)
+    }
 }
 
 fn gaps(kind: StoreKind, nodes: &[Node], scrapes: &Scrapes) -> Vec<String> {

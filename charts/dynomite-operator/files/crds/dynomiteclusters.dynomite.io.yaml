@@ -175,6 +175,30 @@ spec:
                     - keyId
                     - keySecret
                     type: object
+                  log:
+                    description: 'Archives every write, so that a restore can go back to any time. Absent: no archive.'
+                    properties:
+                      intervalSeconds:
+                        default: 10
+                        description: The longest pause between two uploads. Losing the whole ring loses about so many seconds.
+                        format: int64
+                        maximum: 300.0
+                        minimum: 1.0
+                        type: integer
+                      retention:
+                        default: 7d
+                        description: How far back a restore can go, as in 12h or 30d.
+                        maxLength: 64
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'give a whole number of hours, days or weeks, such as 12h, 30d or 8w: write months and years in days'
+                          rule: self.matches('[1-9]') && self.matches(r'(?i)^\s*([1-9][0-9]{0,4}\s*(w|wks?|weeks?)\s*)?([1-9][0-9]{0,4}\s*(d|days?)\s*)?([1-9][0-9]{0,4}\s*(h(0m(0s)?)?|hrs?|hours?)\s*)?$')
+                      store:
+                        description: The store; the first one when absent.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                    type: object
                   parallelism:
                     default: 4
                     description: How many nodes of the ring may take a snapshot at the same time.
@@ -660,10 +684,17 @@ spec:
                                 maxItems: 128
                                 type: array
                             type: object
+                          time:
+                            description: |-
+                              The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
+                              latest is the last moment that the archive has.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
                         type: object
                         x-kubernetes-validations:
-                        - message: from must have exactly one of backup, id, latest, asOf, file, files and manager
-                          rule: '[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1'
+                        - message: from must have exactly one of backup, id, latest, asOf, time, file, files and manager
+                          rule: '[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.time), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1'
                         - message: from.latest is true or absent
                           rule: '!has(self.latest) || self.latest'
                       removeExpiry:
@@ -1667,21 +1698,21 @@ spec:
                           preferredDuringSchedulingIgnoredDuringExecution:
                             description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node matches the corresponding matchExpressions; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: An empty preferred scheduling term matches all objects with implicit weight 0 (i.e. it's a no-op). A null preferred scheduling term matches no objects (i.e. is also a no-op).
+                              description: As in a pod's spec.affinity.
                               properties:
                                 preference:
-                                  description: A node selector term, associated with the corresponding weight.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1691,7 +1722,7 @@ spec:
                                             - Lt
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -1701,15 +1732,15 @@ spec:
                                         type: object
                                       type: array
                                     matchFields:
-                                      description: A list of node selector requirements by node's fields.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1719,7 +1750,7 @@ spec:
                                             - Lt
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -1730,7 +1761,7 @@ spec:
                                       type: array
                                   type: object
                                 weight:
-                                  description: Weight associated with matching the corresponding nodeSelectorTerm, in the range 1-100.
+                                  description: As in a pod's spec.affinity.
                                   format: int32
                                   type: integer
                               required:
@@ -1744,18 +1775,18 @@ spec:
                               nodeSelectorTerms:
                                 description: Required. A list of node selector terms. The terms are ORed.
                                 items:
-                                  description: A null or empty node selector term matches no objects. The requirements of them are ANDed. The TopologySelectorTerm type implements a subset of the NodeSelectorTerm.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1765,7 +1796,7 @@ spec:
                                             - Lt
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -1775,15 +1806,15 @@ spec:
                                         type: object
                                       type: array
                                     matchFields:
-                                      description: A list of node selector requirements by node's fields.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1793,7 +1824,7 @@ spec:
                                             - Lt
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -1814,24 +1845,24 @@ spec:
                           preferredDuringSchedulingIgnoredDuringExecution:
                             description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
+                              description: As in a pod's spec.affinity.
                               properties:
                                 podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
+                                      description: As in a pod's spec.affinity.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                            description: As in a pod's spec.affinity.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
+                                                description: As in a pod's spec.affinity.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                                description: As in a pod's spec.affinity.
                                                 enum:
                                                 - In
                                                 - NotIn
@@ -1839,7 +1870,7 @@ spec:
                                                 - DoesNotExist
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                                description: As in a pod's spec.affinity.
                                                 items:
                                                   type: string
                                                 type: array
@@ -1851,32 +1882,32 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           type: object
                                       type: object
                                     matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
+                                      description: As in a pod's spec.affinity.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                            description: As in a pod's spec.affinity.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
+                                                description: As in a pod's spec.affinity.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                                description: As in a pod's spec.affinity.
                                                 enum:
                                                 - In
                                                 - NotIn
@@ -1884,7 +1915,7 @@ spec:
                                                 - DoesNotExist
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                                description: As in a pod's spec.affinity.
                                                 items:
                                                   type: string
                                                 type: array
@@ -1896,22 +1927,22 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
+                                      description: As in a pod's spec.affinity.
                                       type: string
                                   required:
                                   - topologyKey
                                   type: object
                                 weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
+                                  description: As in a pod's spec.affinity.
                                   format: int32
                                   type: integer
                               required:
@@ -1922,21 +1953,21 @@ spec:
                           requiredDuringSchedulingIgnoredDuringExecution:
                             description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
                             items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
+                              description: As in a pod's spec.affinity.
                               properties:
                                 labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1944,7 +1975,7 @@ spec:
                                             - DoesNotExist
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -1956,32 +1987,32 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       type: object
                                   type: object
                                 matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -1989,7 +2020,7 @@ spec:
                                             - DoesNotExist
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -2001,16 +2032,16 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
+                                  description: As in a pod's spec.affinity.
                                   type: string
                               required:
                               - topologyKey
@@ -2023,24 +2054,24 @@ spec:
                           preferredDuringSchedulingIgnoredDuringExecution:
                             description: The scheduler will prefer to schedule pods to nodes that satisfy the anti-affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling anti-affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
+                              description: As in a pod's spec.affinity.
                               properties:
                                 podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
+                                      description: As in a pod's spec.affinity.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                            description: As in a pod's spec.affinity.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
+                                                description: As in a pod's spec.affinity.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                                description: As in a pod's spec.affinity.
                                                 enum:
                                                 - In
                                                 - NotIn
@@ -2048,7 +2079,7 @@ spec:
                                                 - DoesNotExist
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                                description: As in a pod's spec.affinity.
                                                 items:
                                                   type: string
                                                 type: array
@@ -2060,32 +2091,32 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           type: object
                                       type: object
                                     matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
+                                      description: As in a pod's spec.affinity.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                            description: As in a pod's spec.affinity.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
+                                                description: As in a pod's spec.affinity.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                                description: As in a pod's spec.affinity.
                                                 enum:
                                                 - In
                                                 - NotIn
@@ -2093,7 +2124,7 @@ spec:
                                                 - DoesNotExist
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                                description: As in a pod's spec.affinity.
                                                 items:
                                                   type: string
                                                 type: array
@@ -2105,22 +2136,22 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                          description: As in a pod's spec.affinity.
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
+                                      description: As in a pod's spec.affinity.
                                       items:
                                         type: string
                                       type: array
                                     topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
+                                      description: As in a pod's spec.affinity.
                                       type: string
                                   required:
                                   - topologyKey
                                   type: object
                                 weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
+                                  description: As in a pod's spec.affinity.
                                   format: int32
                                   type: integer
                               required:
@@ -2131,21 +2162,21 @@ spec:
                           requiredDuringSchedulingIgnoredDuringExecution:
                             description: If the anti-affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the anti-affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
                             items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
+                              description: As in a pod's spec.affinity.
                               properties:
                                 labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -2153,7 +2184,7 @@ spec:
                                             - DoesNotExist
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -2165,32 +2196,32 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       type: object
                                   type: object
                                 matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
+                                  description: As in a pod's spec.affinity.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                        description: As in a pod's spec.affinity.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
+                                            description: As in a pod's spec.affinity.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                            description: As in a pod's spec.affinity.
                                             enum:
                                             - In
                                             - NotIn
@@ -2198,7 +2229,7 @@ spec:
                                             - DoesNotExist
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                            description: As in a pod's spec.affinity.
                                             items:
                                               type: string
                                             type: array
@@ -2210,16 +2241,16 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                      description: As in a pod's spec.affinity.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
+                                  description: As in a pod's spec.affinity.
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
+                                  description: As in a pod's spec.affinity.
                                   type: string
                               required:
                               - topologyKey
@@ -3338,6 +3369,8 @@ spec:
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'none')
             - message: 'store.persistence: a store of kind kvrocks lacks the ability "periodic saves", because Kvrocks logs every write: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
+            - message: 'backup.log: a store of kind kvrocks lacks the ability "Redis'' replication protocol", because Kvrocks has a protocol of its own: remove this field, because the archive is replayed through that protocol'
+              rule: self.store.kind != 'kvrocks' || !(has(self.backup) && has(self.backup.log))
             - message: 'home.localWrites: a store of kind kvrocks lacks the ability "local writes", because Kvrocks has only one database: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.home) && has(self.home.localWrites) && self.home.localWrites)
             - message: 'remoteDatacenters: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: link the datacenters, and name their home'
@@ -3364,6 +3397,8 @@ spec:
               rule: self.store.kind != 'memcached' || !(has(self.hibernated) && self.hibernated)
             - message: 'backup: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.backup))
+            - message: 'backup.log: a store of kind memcached lacks the ability "Redis'' replication protocol", because memcached has no replicas: remove this field, because the archive is replayed through that protocol'
+              rule: self.store.kind != 'memcached' || !(has(self.backup) && has(self.backup.log))
             - message: 'bootstrap: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.bootstrap))
             - message: 'refresh: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
@@ -3392,6 +3427,18 @@ spec:
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.consistency.order) && self.consistency.order == ''Classical'')'
             - message: 'consistency.durability: Disk excludes home.localWrites, because a local write is answered before it is on disk: remove one of the two'
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.home) && has(self.home.localWrites) && self.home.localWrites)'
+            - message: 'backup.log: needs at least two racks, because only a follower''s snapshot has a position in the log: add racks'
+              rule: '!(has(self.backup) && has(self.backup.log) && (size(self.racks) < 2))'
+            - message: 'backup.log: needs persistence, because the log is read from the volume: use storage.medium Volume, and store.persistence aof or rdb'
+              rule: '!(has(self.backup) && has(self.backup.log) && (self.storage.medium == ''None'' || has(self.store.persistence) && self.store.persistence == ''none''))'
+            - message: 'backup.log: needs a backlog, because writes wait there for their upload: remove storage.backlogSize, or raise it'
+              rule: '!(has(self.backup) && has(self.backup.log) && (has(self.storage.backlogSize) && isQuantity(string(self.storage.backlogSize)) && !quantity(string(self.storage.backlogSize)).isGreaterThan(quantity(''0''))))'
+            - message: 'backup.log: needs one order, because a classical ring has no log: set consistency.order to One'
+              rule: '!(has(self.backup) && has(self.backup.log) && (has(self.consistency.order) && self.consistency.order == ''Classical''))'
+            - message: 'backup.log: needs a home, because datacenters without a home share no log: link the datacenters, and name their home'
+              rule: '!(has(self.backup) && has(self.backup.log) && (size(self.remoteDatacenters) > 0 && !has(self.home)))'
+            - message: 'backup.log: names no store: add that store to backup.stores, or leave backup.log.store out for the first store'
+              rule: '!(has(self.backup) && has(self.backup.log) && (has(self.backup.log.store) && !self.backup.stores.exists(s, s.name == self.backup.log.store)))'
           status:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
@@ -3473,6 +3520,27 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  windows:
+                    description: The times that can be restored with spec.backup.log, oldest first.
+                    items:
+                      description: A period in which every moment can be restored.
+                      properties:
+                        from:
+                          description: Its first whole second.
+                          format: date-time
+                          type: string
+                        open:
+                          description: Whether it still grows. Then until is renewed about once a minute.
+                          type: boolean
+                        until:
+                          description: Its last whole second.
+                          format: date-time
+                          type: string
+                      required:
+                      - from
+                      - until
+                      type: object
+                    type: array
                 type: object
               binding:
                 description: The Secret with everything that an application needs to connect.

@@ -59,6 +59,9 @@ pub struct NodeDesired {
     /// A snapshot to take and upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<super::SnapshotOrder>,
+    /// Where the log is archived. Only a sidecar with [`ArchiveOrder::FEATURE`](super::ArchiveOrder::FEATURE) gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<super::ArchiveOrder>,
     /// A backup to stage or to load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreOrder>,
@@ -473,6 +476,7 @@ impl NodeDesired {
             distrust: self.distrust,
             hold: self.hold,
             snapshot: self.snapshot,
+            archive: self.archive,
             serve: self.serve,
             majority_elsewhere: self.majority_elsewhere,
             consistency: self.consistency,

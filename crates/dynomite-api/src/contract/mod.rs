@@ -5,10 +5,12 @@
 //! can know. The operator joins them with its view of Kubernetes.
 
 mod access;
+mod archive;
 mod comparison;
 mod cut;
 mod desired;
 mod history;
+mod key_tools;
 mod link;
 mod object_storage;
 mod paths;
@@ -20,6 +22,7 @@ mod snapshot;
 mod write_order;
 
 pub use access::{NetflixEncryption, NetflixScope, NodeAccess};
+pub use archive::{ArchiveFailure, ArchiveOrder, ArchiveReport, ChainEnd, ReplayOrder};
 pub use comparison::{
     Broken, COMPARE_BODY_MAX, COMPARE_KEYS_MAX, COMPARE_REPAIR_MAX, COMPARE_VALUE_MAX, CompareAsk,
     CompareKeys, CompareOrder, CompareQuestion, CompareReport, CompareRound, CompareTally,
@@ -41,6 +44,10 @@ pub use dynomite_protocol::home::{
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, Term};
 pub use dynomite_protocol::received::{Received, Source};
 pub use history::{LastRun, RingHistory, RunStatus};
+pub use key_tools::{
+    ArchiveGap, KeyAnswer, KeyRecovery, KeyRequest, KeyTask, LoggedWrite, RecoveryTally, WriteList,
+    WriteSearch,
+};
 pub use link::{DatacenterLink, is_unreachable};
 pub use object_storage::{
     BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,

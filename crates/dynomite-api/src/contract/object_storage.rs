@@ -258,6 +258,11 @@ pub enum BucketAction {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         bytes_per_second: Option<u64>,
     },
+    /// Replay a log in this pod's scratch store. Nodes of a ring never do this.
+    Replay {
+        /// What to replay, and where the result goes.
+        order: Box<super::ReplayOrder>,
+    },
 }
 
 impl BucketAction {
@@ -343,6 +348,11 @@ pub enum BucketAnswer {
     Loaded {
         /// Keys that the store had then.
         keys: u64,
+    },
+    /// A log was replayed, and the snapshot of the result is stored.
+    Replayed {
+        /// The entry of the manifest, as `dynomite-snapshot` writes it.
+        entry: serde_json::Value,
     },
     /// The operation failed.
     Failed {

@@ -85,6 +85,9 @@ pub struct NodeReport {
     /// The snapshot that was ordered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<super::SnapshotReport>,
+    /// The archive that was ordered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<super::ArchiveReport>,
     /// The restore that was ordered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreReport>,
@@ -113,6 +116,7 @@ impl NodeReport {
     pub fn current_features() -> Vec<String> {
         let features = [
             crate::settings::FEATURE_CLIENT_LIMITS,
+            super::ArchiveOrder::FEATURE,
             super::BackupPlace::FEATURE_PROXY,
             super::BucketAction::FEATURE_EXPIRE,
             super::DesiredLog::FEATURE_HOME,
@@ -177,6 +181,7 @@ impl NodeReport {
             link_errors: BTreeMap::new(),
             rescale: None,
             saved_copy: None,
+            archive: None,
         }
     }
 }

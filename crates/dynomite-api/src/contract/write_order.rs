@@ -130,6 +130,7 @@ impl NodeDesired {
             home: self.log.home,
             local_writes: self.log.local_writes,
             first_group: self.log.first_group,
+            archives: self.archive.is_some(),
         })
     }
 

@@ -52,6 +52,10 @@ use crate::Token;
 #[x_kube(
     validation = Rule::new("has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store)").message("store cannot be changed: create another DynomiteBackup for the other store"),
     validation = Rule::new("has(self.directory) == has(oldSelf.directory) && (!has(self.directory) || self.directory == oldSelf.directory)").message("directory cannot be changed: create another DynomiteBackup"),
+    validation = Rule::new("has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)").message("time cannot be changed: create another DynomiteBackup"),
+    validation = Rule::new("has(self.sourceCluster) == has(oldSelf.sourceCluster) && (!has(self.sourceCluster) || self.sourceCluster == oldSelf.sourceCluster)").message("sourceCluster cannot be changed: create another DynomiteBackup"),
+    validation = Rule::new("!has(self.time) || !has(self.directory)").message("give time or directory, not both"),
+    validation = Rule::new("has(self.time) || !has(self.sourceCluster)").message("sourceCluster needs time: without time, the backup has the present data of its own cluster"),
     validation = Rule::new("!has(self.directory) || self.deletionPolicy == 'Retain'").message("deletionPolicy must be Retain where directory is given: a backup that this object did not take is not deleted with it")
 )]
 pub struct DynomiteBackupSpec {
@@ -59,7 +63,8 @@ pub struct DynomiteBackupSpec {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed: create another DynomiteBackup for the other cluster"))]
     pub cluster: String,
-    /// The store to write to, a name in the cluster's spec.backup.stores. Absent: the first store.
+    /// The store to write to, a name in the cluster's spec.backup.stores. Absent: the first store,
+    /// or with time the store of spec.backup.log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -70,6 +75,14 @@ pub struct DynomiteBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub directory: Option<String>,
+    /// Derives the backup from the archive of spec.backup.log: it gets the data of this moment, as in
+    /// 2026-11-20T17:03:12.345Z, or of the last archived moment with latest. Absent: the present data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time: Option<String>,
+    /// With time: the cluster that wrote the archive. Absent: the cluster of this backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_cluster: Option<super::restore::SourceCluster>,
     /// The fate of the stored backup when this object is deleted: Retain keeps it, Delete deletes
     /// it, the manifest first.
     #[serde(default)]
@@ -130,6 +143,16 @@ pub struct DynomiteBackupStatus {
     /// when nothing more will be stored or removed there.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub place: String,
+    /// For a derived backup, the moment of its data. It is text, because times in resources have
+    /// only whole seconds.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub time: String,
+    /// For a derived backup, the key prefix of the backup with which the replay begins.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub base: String,
+    /// What is replayed: JSON, for the operator. It is written once, and emptied at the end.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub replay: String,
     /// When the backup began. Later writes may be missing from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,

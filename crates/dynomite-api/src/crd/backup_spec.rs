@@ -33,6 +33,9 @@ pub struct BackupSpec {
     /// deleted, regardless of the rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<BackupRetention>,
+    /// Archives every write, so that a restore can go back to any time. Absent: no archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<super::BackupLog>,
     /// Verifies backups: a temporary pod loads each into a scratch store and compares the result
     /// with the manifest. Absent: only backups with their own spec.verify set to true are verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -36,6 +36,8 @@ pub enum ConditionType {
     RemotesKnown,
     /// The last backup is good, whatever its age.
     BackupHealthy,
+    /// A window of restorable times is open, and its end is recent. Only with `backup.log`.
+    LogArchived,
     /// The operator changes nothing, because `spec.paused` says so.
     Paused,
 }
@@ -68,6 +70,7 @@ impl ConditionType {
             Self::WritesForwarded => "WritesForwarded",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",
+            Self::LogArchived => "LogArchived",
             Self::Paused => "Paused",
         }
     }

@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 
 use super::{
-    DynomiteBackup, DynomiteCluster, DynomiteRestore, durability, quantities, schema,
+    DynomiteBackup, DynomiteCluster, DynomiteRestore, backup_log, durability, quantities, schema,
     settings_spec, store_abilities, text_formats,
 };
 
@@ -38,6 +38,7 @@ fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinitio
         if is_cluster && path == ".spec" {
             store_abilities::constrain(schema);
             durability::constrain(schema);
+            backup_log::constrain(schema);
         }
         if path.starts_with(".spec.") {
             text_formats::constrain(schema, path);
@@ -69,6 +70,10 @@ fn simplify(schema: &mut JSONSchemaProps, path: &str) {
         Some("uint" | "uint16" | "uint32" | "uint64")
     ) {
         schema.format = Some("int64".into());
+    }
+    // The size of a definition is limited, and `kubectl explain pod.spec.affinity` has these texts.
+    if path.contains(".affinity.") && path.contains("[]") && schema.description.is_some() {
+        schema.description = Some("As in a pod's spec.affinity.".to_owned());
     }
     // Argo CD compares a list as a whole, so a default in an element would differ from Git for
     // ever. Serde fills these defaults in when the operator reads the object.

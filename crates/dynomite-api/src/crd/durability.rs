@@ -5,20 +5,13 @@
 use dynomite_protocol::store::Ability;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 
-use super::schema::{require, rule};
+use super::schema::{Conflict, require, rule};
 use super::{Durability, DynomiteClusterSpec, StorageMedium, WriteOrder};
 use crate::contract::{ConsistencyLevel, Persistence};
 
 /// [`DynomiteClusterSpec::is_durable`] in CEL.
 pub(super) const IS_DURABLE: &str =
     "has(self.consistency.durability) && self.consistency.durability == 'Disk'";
-
-struct Conflict {
-    /// Whether the spec has the conflict, in CEL.
-    cel: &'static str,
-    is_in: fn(&DynomiteClusterSpec) -> bool,
-    message: &'static str,
-}
 
 const CONFLICTS: &[Conflict] = &[
     Conflict {

@@ -9,6 +9,7 @@
 
 mod access;
 mod backup;
+mod backup_log;
 mod backup_spec;
 mod backup_store;
 mod condition;
@@ -43,6 +44,7 @@ pub use backup::{
     BackupDeletionPolicy, BackupPhase, BackupTokenPhase, BackupTokenStatus, BackupVerification,
     DynomiteBackup, DynomiteBackupSpec, DynomiteBackupStatus, RetentionNotice, VerificationPhase,
 };
+pub use backup_log::{BackupLog, RestoreWindow, TIME_LATEST};
 pub use backup_spec::{
     BackupCompression, BackupEncryption, BackupRetention, BackupSchedule, BackupSpec, BackupVerify,
     BootstrapRestore, BootstrapSpec,

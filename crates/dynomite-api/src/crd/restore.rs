@@ -65,7 +65,7 @@ pub struct DynomiteRestoreSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed: create another DynomiteRestore for the other cluster"))]
     pub cluster: String,
     /// The store with the data, a name in the cluster's spec.backup.stores. Absent: the store of
-    /// the named DynomiteBackup, otherwise the first store.
+    /// the named DynomiteBackup, with from.time that of spec.backup.log, otherwise the first store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -98,7 +98,7 @@ pub struct DynomiteRestoreSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1").message("from must have exactly one of backup, id, latest, asOf, file, files and manager"),
+    validation = Rule::new("[has(self.backup), has(self.id), has(self.latest), has(self.asOf), has(self.time), has(self.file), has(self.files), has(self.manager)].filter(x, x).size() == 1").message("from must have exactly one of backup, id, latest, asOf, time, file, files and manager"),
     validation = Rule::new("!has(self.latest) || self.latest").message("from.latest is true or absent")
 )]
 pub struct RestoreFrom {
@@ -118,6 +118,11 @@ pub struct RestoreFrom {
     /// 2026-11-20T00:00:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of: Option<Time>,
+    /// The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
+    /// latest is the last moment that the archive has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time: Option<String>,
     /// A file that any Redis or Valkey has saved (dump.rdb), by its whole key in the bucket. The
     /// store's prefix is not added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -239,6 +244,15 @@ pub struct DynomiteRestoreStatus {
     /// When the ring stopped serving clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_at: Option<Time>,
+    /// With spec.backup.log: the value of from.time that brings back the data from before this restore.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub undo_time: String,
+    /// Whether the archive may lack the last writes from before this restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undo_incomplete: bool,
+    /// Since when the held ring has waited for the upload of its last writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rested_at: Option<Time>,
     /// Since when all tokens have been loaded while the commit still waits, because other nodes of
     /// the ring do not answer or are not yet held.
     #[serde(default, skip_serializing_if = "Option::is_none")]

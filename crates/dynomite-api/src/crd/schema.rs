@@ -4,6 +4,16 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
 };
 
+use super::DynomiteClusterSpec;
+
+/// A field that contradicts a feature. It gives a rule of the schema, and the operator's own check.
+pub(super) struct Conflict {
+    /// Whether the spec has the conflict, in CEL.
+    pub(super) cel: &'static str,
+    pub(super) is_in: fn(&DynomiteClusterSpec) -> bool,
+    pub(super) message: &'static str,
+}
+
 /// Visits a schema and all schemas below it, each with its path.
 ///
 /// `[]` stands for the elements of a list and `{}` for the values of a map, as in

@@ -158,6 +158,9 @@ pub struct ClusterBackupStatus {
     /// When that backup was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_verified_at: Option<Time>,
+    /// The times that can be restored with spec.backup.log, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub windows: Vec<super::RestoreWindow>,
     /// The schedules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

@@ -6,6 +6,7 @@
 use dynomite_protocol::store::{Ability, StoreKind};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 
+use super::backup_log::HAS_LOG;
 use super::durability::IS_DURABLE;
 use super::schema::{require, rule};
 use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
@@ -102,6 +103,13 @@ const DEMANDS: &[Demand] = &[
         cel: "has(self.backup)",
         is_made: |spec| spec.backup.is_some(),
         remedy: REMOVE,
+    },
+    Demand {
+        field: "backup.log",
+        ability: Ability::RedisReplication,
+        cel: HAS_LOG,
+        is_made: |spec| spec.backup_log().is_some(),
+        remedy: "remove this field, because the archive is replayed through that protocol",
     },
     Demand {
         field: "bootstrap",

@@ -251,7 +251,7 @@ const FORMS: &[Form] = &[
         message: "timeZone is the name of a time zone without blanks, such as UTC, Europe/Berlin or America/New_York",
     },
     Form {
-        fields: &[".retention.age", ".verify.interval"],
+        fields: &[".retention.age", ".log.retention", ".verify.interval"],
         check: Cel(PERIOD_RULE),
         message: "give a whole number of hours, days or weeks, such as 12h, 30d or 8w: write months and years in days",
     },

@@ -27,7 +27,8 @@ fn class(mut pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     }
 }
 
-pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+/// Whether `text` matches a pattern, as in `KEYS`.
+pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Only the last `*` ever takes more, so the time is at most the product of the lengths.
     let mut star: Option<(&[u8], &[u8])> = None;
     while let [byte, later @ ..] = text {

@@ -39,6 +39,8 @@ impl Engine {
             },
         };
         act(&mut self.rescale, &mut cx);
+        let epoch = self.rescale.resting_epoch();
+        self.replication.moves().set_map_epoch(epoch);
         let has_moved = self.rescale.map().is_some_and(|it| self.ring.set_map(it));
         let hold = self.rescale.held().map(|(range, since)| Hold {
             range: range.clone(),

@@ -62,6 +62,8 @@ pub(crate) struct Rescale {
     rate: Option<u64>,
     /// Whether the sidecar has answered since this engine's start.
     has_heard_sidecar: bool,
+    /// The epoch of the sidecar's map, unless the sidecar names a task.
+    wished_rest: Option<u64>,
     duty: Duty,
     /// The range whose requests wait, and since when.
     held: Option<(Range, Duration)>,
@@ -81,6 +83,7 @@ impl Rescale {
             task: Task::None,
             rate: None,
             has_heard_sidecar: false,
+            wished_rest: Some(0),
             duty: Duty::new(store),
             held: None,
             arrival: InternalClient::default(),
@@ -93,6 +96,7 @@ impl Rescale {
     pub(crate) fn set_wish(&mut self, cx: &mut Context<'_>, wish: Option<RescaleWish>) {
         let is_first = !std::mem::replace(&mut self.has_heard_sidecar, true);
         let Some(wish) = wish else { return };
+        self.wished_rest = wish.task.is_none().then_some(wish.map.epoch);
         self.rate = wish.bytes_per_second;
         self.learn(cx, &wish.map);
         if self.map.as_ref() != Some(&wish.map) {
@@ -278,6 +282,12 @@ impl Rescale {
 
     pub(crate) fn map(&self) -> Option<&RingMap> {
         self.map.as_ref()
+    }
+
+    /// The map's epoch, unless keys may be moving. A map that the sidecar does not know yet is followed by a sweep.
+    pub(crate) fn resting_epoch(&self) -> Option<u64> {
+        self.wished_rest
+            .filter(|it| *it == self.standing().epoch && matches!(self.task, Task::None))
     }
 
     /// The range whose requests must wait, and since when.

@@ -174,6 +174,7 @@ mod tests {
             majority_elsewhere: false,
             rescale: None,
             save_copy: None,
+            archive: None,
             links: Vec::new(),
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),

@@ -21,6 +21,8 @@ use crate::reconcile::context::{Context, Memory};
 
 /// When the Secrets are read again while they are needed.
 const FRESH: Duration = Duration::from_secs(10);
+/// When they are read again while only the archive needs them, which it always does.
+const FRESH_FOR_ARCHIVE: Duration = Duration::from_secs(30);
 /// How often a missing Secret is checked while nothing needs it.
 const CLOSED: Duration = Duration::from_secs(30);
 /// Bytes of a key of encryption.
@@ -59,13 +61,17 @@ pub async fn look_at_stores(
         (memory.stores, memory.stores_checked) = (None, None);
         return BTreeMap::new();
     };
-    if !needed && !backups_need_stores(cluster, backups) {
+    let fresh = if needed || backups_need_stores(cluster, backups) {
+        FRESH
+    } else if spec.log.is_some() {
+        FRESH_FOR_ARCHIVE
+    } else {
         memory.stores = None;
         return check(ctx, memory, cluster, spec, now).await;
-    }
+    };
     if let Some(held) = &memory.stores
         && held.spec == *spec
-        && now.duration_since(held.at) < FRESH
+        && now.duration_since(held.at) < fresh
     {
         return held.ids.clone();
     }

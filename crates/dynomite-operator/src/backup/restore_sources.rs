@@ -1,8 +1,8 @@
-//! The backups that open restores read, and that retention must spare.
+//! The backups that open restores and derivations read, and that retention must spare.
 
 use std::collections::BTreeSet;
 
-use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RestorePhase};
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
 use kube::ResourceExt;
 
 use crate::watch::Watches;
@@ -17,9 +17,6 @@ pub fn is_open(restore: &DynomiteRestore) -> bool {
 pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
     let restores = watches.restores.all();
     let open: Vec<_> = restores.iter().filter(|restore| is_open(restore)).collect();
-    if open.is_empty() {
-        return BTreeSet::new();
-    }
     let chosen = open
         .iter()
         .filter_map(|restore| Some(restore.status.as_ref()?.directory.clone()));
@@ -31,7 +28,11 @@ pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
         let wanted = open.iter().any(|restore| names(restore, backup, directory));
         wanted.then(|| directory.clone())
     });
-    let read = chosen.chain(named);
+    let statuses = backups.iter().filter_map(|backup| backup.status.as_ref());
+    let bases = statuses
+        .filter(|status| !status.phase.is_some_and(BackupPhase::is_final))
+        .map(|status| status.base.clone());
+    let read = chosen.chain(named).chain(bases);
     read.filter(|directory| !directory.is_empty()).collect()
 }
 
@@ -110,6 +111,22 @@ mod tests {
         }
         let read: Vec<String> = being_restored(&watches).into_iter().collect();
         assert_eq!(read, ["shop/ring/uid/monday/", "shop/ring/uid/tuesday/"]);
+    }
+
+    #[test]
+    fn the_base_of_a_derived_backup_is_in_use_until_that_backup_ends() {
+        let watches = Watches::new(false, Arc::new(Metrics::default()));
+        for phase in ["Running", "Completed"] {
+            let backup = json!({
+                "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
+                "metadata": {"name": phase, "namespace": "staging", "uid": phase},
+                "spec": {"cluster": "test", "time": "latest"},
+                "status": {"phase": phase, "base": phase},
+            });
+            let backup = serde_json::from_value(backup).expect("a backup");
+            watches.backups.handle(&None, Event::Apply(backup));
+        }
+        assert_eq!(being_restored(&watches), ["Running".to_owned()].into());
     }
 
     #[test]

@@ -165,6 +165,7 @@ impl TaskBucket for NodeBucket {
     async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, NoAnswer> {
         let deadline = match action {
             BucketAction::Load { .. }
+            | BucketAction::Replay { .. }
             | BucketAction::Delete { .. }
             | BucketAction::Expire { .. } => BUCKET_DEADLINE,
             _ => SMALL_DEADLINE,

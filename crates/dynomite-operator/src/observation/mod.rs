@@ -73,7 +73,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let backups = of(&watches.backups, &key);
     let restores = of(&watches.restores, &key);
     let backup = cluster.spec.backup.as_ref();
-    let being_restored = if backup.is_some_and(|backup| backup.retention.is_some()) {
+    let being_restored = if backup.is_some_and(|it| it.retention.is_some() || it.log.is_some()) {
         watches.being_restored()
     } else {
         Seen::Known(BTreeSet::new())

@@ -56,6 +56,8 @@ pub enum EventReason {
     DatacentersLevel,
     /// Warning: this ring had writes that a datacenter lacked when it was promoted by force.
     WritesUndelivered,
+    /// Warning: the archive has a break. Later times can be restored from the next backup on.
+    RestoreWindowEnded,
     /// `spec.paused` was set.
     Paused,
     /// `spec.paused` was unset.
@@ -79,6 +81,7 @@ impl EventReason {
                 | Self::Stalled
                 | Self::DatacentersApart
                 | Self::WritesUndelivered
+                | Self::RestoreWindowEnded
                 | Self::RemoteUnanswered
         )
     }
@@ -146,6 +149,9 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     for (reason, message) in datacenters(old, new) {
         tell(reason, message);
     }
+    if let Some(message) = ended_window(old, new) {
+        tell(EventReason::RestoreWindowEnded, message);
+    }
     // A ring that has never served cannot lose availability, and a hibernation is no outage.
     if new.served_since.is_some() && !new.hibernates() && has_been(old, ConditionType::Available) {
         // `Unknown` raises no alarm, and an outage that follows it does.
@@ -167,6 +173,23 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
         }
     }
     events
+}
+
+/// The message for a window of restorable times that no longer grows.
+fn ended_window(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Option<String> {
+    condition(&new.conditions, ConditionType::LogArchived)?;
+    let was = old.backup.as_ref()?.windows.iter().find(|it| it.open)?;
+    // Retention moves the start of a window, so a window is recognised by its overlap.
+    let mut windows = new.backup.as_ref()?.windows.iter();
+    let what = match windows.rfind(|it| it.from <= was.until && it.until >= was.from) {
+        Some(is) if is.open => return None,
+        Some(is) => format!("has ended at {}", is.until.0),
+        None => "is gone, because its backup or its log is missing or damaged".to_owned(),
+    };
+    Some(format!(
+        "the window of restorable times from {} {what}: the condition LogArchived shows when the next window opens",
+        was.from.0
+    ))
 }
 
 /// The Events of a ring with a home.
@@ -352,6 +375,29 @@ mod tests {
         };
         let status = with(status, ConditionType::Available, true);
         with(status, ConditionType::Ready, true)
+    }
+
+    #[test]
+    fn the_end_of_a_window_is_told_once() {
+        let with = |from: u8, until: u8, open: bool| {
+            let time = |hour| format!("2026-01-01T0{hour}:00:00Z");
+            let status = serde_json::json!({
+                "conditions": [{
+                    "type": "LogArchived", "status": "True", "reason": "r", "message": "m",
+                    "lastTransitionTime": time(0),
+                }],
+                "backup": {"windows": [{"from": time(from), "until": time(until), "open": open}]},
+            });
+            serde_json::from_value::<DynomiteClusterStatus>(status).expect("a status")
+        };
+        let (open, closed) = (with(1, 3, true), with(1, 4, false));
+        assert_eq!(changes(&open, &with(2, 4, true)), []);
+        assert!(
+            changes(&open, &closed)[0]
+                .message
+                .contains("ended at 2026-01-01T04")
+        );
+        assert_eq!(changes(&closed, &closed), []);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! One entry of the log, and the answers in it.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, LogIndex};
 
@@ -13,10 +14,14 @@ use crate::wire::{Field, fields};
 const TALLY: (u64, u64) = (u64::MAX, 0);
 /// The same for the attachment of the [extension](crate::extension), which is the only other answer of its entry.
 const ATTACHMENT: (u64, u64) = (u64::MAX - 1, 0);
-/// The same for the keys of its requests, which are its last answer.
+/// The same for the keys of its requests, which follow the requests' answers.
 const REQUEST_KEYS: (u64, u64) = (u64::MAX - 2, 0);
 /// The same for the mark of a repair entry, which stands in place of the tally.
 const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
+/// The same for its stamp, which comes last, so that earlier releases find the other marks in their places.
+const STAMP: (u64, u64) = (u64::MAX - 4, 0);
+/// Room for a tally or a stamp.
+const MARK_BYTES: usize = 64;
 
 /// The effects and answers of the leader's store for some requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,16 +62,42 @@ impl Entry {
 
     /// The keys of those requests whose effects may lack a key.
     pub(crate) fn request_keys(&self) -> Vec<Bytes> {
-        let found = answers_in(&self.answers).find(|it| (it.0, it.1) == REQUEST_KEYS);
-        found
-            .and_then(|(.., mut keys)| Field::take(&mut keys))
-            .unwrap_or_default()
+        self.answer(REQUEST_KEYS).unwrap_or_default()
     }
 
     pub(crate) fn set_request_keys(&mut self, keys: &Vec<Bytes>) {
-        self.answers = [&self.answers[..], &as_answer(REQUEST_KEYS, keys)]
-            .concat()
-            .into();
+        self.append(REQUEST_KEYS, keys);
+    }
+
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        self.answer(STAMP)
+    }
+
+    pub(crate) fn set_stamp(&mut self, stamp: Stamp) {
+        self.append(STAMP, &stamp);
+    }
+
+    pub(crate) fn into_archived(self) -> ArchivedEntry {
+        ArchivedEntry {
+            id: self.id,
+            stamp: self.stamp(),
+            repairs: self.repairs().map(|it| it.last.since(it.after)),
+            effects: self.effects,
+        }
+    }
+
+    fn answer<T: Field>(&self, name: (u64, u64)) -> Option<T> {
+        let (.., mut content) = answers_in(&self.answers).find(|it| (it.0, it.1) == name)?;
+        T::take(&mut content)
+    }
+
+    /// A new entry is the only owner of its answers, so their buffer can grow in place.
+    fn append(&mut self, name: (u64, u64), content: &impl Field) {
+        let answer = as_answer(name, content);
+        let mut answers = Vec::from(std::mem::take(&mut self.answers));
+        answers.reserve_exact(answer.len());
+        answers.extend_from_slice(&answer);
+        self.answers = answers.into();
     }
 
     fn first_answer<T: Field>(&self, (origin, _): (u64, u64)) -> Option<T> {
@@ -114,7 +145,7 @@ impl Entry {
 }
 
 fn as_answer((origin, id): (u64, u64), content: &impl Field) -> BytesMut {
-    let (mut encoded, mut answer) = (BytesMut::new(), BytesMut::new());
+    let [mut encoded, mut answer] = [MARK_BYTES; 2].map(BytesMut::with_capacity);
     content.put(&mut encoded);
     put_answer(&mut answer, origin, id, &encoded);
     answer
@@ -137,4 +168,5 @@ pub(crate) fn answers_in(answers: &Bytes) -> impl Iterator<Item = (u64, u64, Byt
 
 fields! {
     Entry { id ends effects answers }
+    Stamp { unix_millis layout }
 }

@@ -5,30 +5,12 @@
 //! replica of the group.
 
 use bytes::Bytes;
-use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition};
+pub use dynomite_protocol::cursor::Cursor;
+use dynomite_protocol::order::LogIndex;
 
 use super::Log;
 use super::entry::Entry;
 use crate::wire::fields;
-
-/// The last entry that a reader has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cursor {
-    /// See [`OrderPosition::history`].
-    pub history: u64,
-    pub entry: EntryId,
-}
-
-/// The cursor of a reader that begins with a copy of a store. The copy may have uncommitted entries:
-/// it is final once [`LogReader::after`] accepts this cursor.
-impl From<OrderPosition> for Cursor {
-    fn from(position: OrderPosition) -> Self {
-        Self {
-            history: position.history,
-            entry: position.entry(),
-        }
-    }
-}
 
 /// Why a reader cannot go on from its cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -93,6 +75,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    pub(crate) fn empty(after: Cursor) -> Self {
+        let entries = Vec::new();
+        Self { after, entries }
+    }
+
     pub(crate) fn end(&self) -> Cursor {
         let entry = self.entries.last().map_or(self.after.entry, |it| it.id);
         Cursor {
@@ -123,6 +110,8 @@ fields! {
 mod tests {
 
     use std::time::Duration;
+
+    use dynomite_protocol::order::EntryId;
 
     use super::*;
     use crate::limits::{ENTRY_KEPT, LOG_BYTES};

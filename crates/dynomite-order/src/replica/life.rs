@@ -137,6 +137,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     pub(super) fn drop_log(&mut self) -> Option<Log> {
         self.resume.interrupt();
         let log = self.life.take_log()?;
+        // No other replica may know yet that the last entries have committed.
+        if self.config.desired.is_some_and(|it| it.archives)
+            && let Some(volume) = &mut self.volume
+        {
+            volume.archive(&log, true, &mut self.out);
+        }
         self.admission.suspend(log.position());
         self.observations.note_dropped_log(OrderPosition {
             unconfirmed: log.unconfirmed(),

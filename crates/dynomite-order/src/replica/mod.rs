@@ -8,6 +8,7 @@ mod rejection;
 mod replication;
 mod restart;
 mod roles;
+mod stamps;
 
 use std::time::Duration;
 
@@ -89,6 +90,9 @@ pub struct Replica<S, E> {
     ticks: u32,
     config: Config,
     is_leader_pinned: bool,
+    map_epoch: Option<u64>,
+    /// When an entry without effects is stamped again.
+    next_stamp: Duration,
     group: Group,
     remotes: Remotes,
     observations: Observations,
@@ -126,6 +130,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             now: Now::default(),
             ticks: 0,
             is_leader_pinned: false,
+            map_epoch: Some(0),
+            next_stamp: Duration::ZERO,
             config: Config {
                 timeout,
                 ..Config::default()

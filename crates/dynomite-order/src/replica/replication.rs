@@ -97,6 +97,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 leader.execute(log, &mut self.driver, self.protections);
             }
             self.driver.end_batch();
+            if may_execute {
+                self.stamp_idle_log();
+            }
         } else if driver.store().is_idle() {
             let end = Entry {
                 ends: true,
@@ -177,6 +180,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(tally) = tally {
             entry.set_tally(tally);
         }
+        self.stamp(&mut entry);
         let Some(log) = self.life.log_mut().filter(|log| !log.has_ended()) else {
             return;
         };

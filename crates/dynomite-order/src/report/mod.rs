@@ -58,6 +58,7 @@ pub(crate) fn facts(
         conflicts: driver.conflicts(),
         knows_homes: true,
         knows_databases: true,
+        knows_archive: true,
         rescale: None,
         resumable: view.lineage() == Some(view.saved_lineage()),
         lineage: Some(view.saved_lineage()),

@@ -21,6 +21,11 @@ pub trait EffectFormat {
         false
     }
 
+    /// Whether these effects would be wrong in a store that has loaded a backup from before them.
+    fn changes_layout(&self, _effects: &[u8]) -> bool {
+        false
+    }
+
     /// Whether a faulty store could leave a key of this write out of its effects.
     fn may_lose_keys(&self, _payload: &[u8]) -> bool {
         false

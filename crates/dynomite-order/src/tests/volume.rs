@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::archive::{ArchivedEntry, Stamp};
+use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, LogIndex, Term};
 
 use crate::backlog::{Finding, Job};
@@ -11,7 +13,10 @@ use crate::interface::{NodeId, Recipient};
 use crate::log::{Entry, Run, Span};
 use crate::output::Outbox;
 use crate::volume::{Debt, HardState, PeerSerial, Volume};
-use crate::{Backlog, BacklogJob, BacklogPiece, Cursor, Files, Output, VolumeJob, record};
+use crate::{
+    Backlog, BacklogJob, BacklogPiece, BacklogReader, Continuation, Cursor, Files, Output,
+    VolumeJob, record, sample_file,
+};
 
 const BALLOT: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
@@ -253,4 +258,95 @@ fn the_backlog_gives_way_as_the_volume_fills() {
         backlog.trim(&mut volume);
     }
     assert_eq!(volume.list(), []);
+}
+
+const STAMP: Stamp = Stamp {
+    unix_millis: 1_795_194_192_345,
+    layout: 7,
+};
+
+#[test]
+fn the_recorded_stamp_opens_and_hides_no_other_mark() {
+    let mut entry = Entry::default();
+    entry.set_attachment(&5_u64);
+    entry.set_request_keys(&vec!["xx".into()]);
+    entry.set_tally(Tally::default());
+    assert_eq!(entry.stamp(), None);
+    let recorded = [&entry.answers[..], include_bytes!("recorded/stamp")].concat();
+    entry.set_stamp(STAMP);
+    assert_eq!(entry.answers, recorded);
+    assert_eq!(
+        (entry.stamp(), entry.tally(), entry.attachment()),
+        (Some(STAMP), Some(Tally::default()), Some(5_u64))
+    );
+    assert_eq!(entry.request_keys(), ["xx"]);
+}
+
+fn reader(files: &impl Files) -> BacklogReader<impl Fn(&str) -> Result<Bytes, ()>> {
+    BacklogReader::new(files.list(), move |name: &str| Ok(files.read(name)))
+}
+
+fn archived(number: u64, effects: &'static str, stamp: Option<Stamp>) -> ArchivedEntry {
+    ArchivedEntry {
+        id: cursor(number).entry,
+        stamp,
+        repairs: stamp.map(|_| 1),
+        effects: effects.into(),
+    }
+}
+
+#[test]
+fn the_archive_tells_the_end_of_a_backlog_from_a_gap_and_a_fork() {
+    use Continuation::{Behind, Broken, End, Entries};
+    let entries = [3, 4, 7, 8].map(|it| archived(it, "effect", Some(STAMP)));
+    let mut files = BTreeMap::from([
+        sample_file(0, cursor(2), &entries[..2]),
+        sample_file(1, cursor(6), &entries[2..3]),
+    ]);
+    let of_earlier_term = |number| {
+        let mut other = cursor(number);
+        other.entry.term.counter -= 1;
+        other
+    };
+    for (after, expected) in [
+        (cursor(1), Broken),
+        (cursor(3), Entries(entries[1..2].into())),
+        (cursor(4), Broken),
+        (cursor(6), Entries(entries[2..3].into())),
+        (cursor(7), End),
+        (cursor(8), Behind),
+        (of_earlier_term(3), Broken),
+        (of_earlier_term(8), Broken),
+        (
+            Cursor {
+                history: 1,
+                ..cursor(3)
+            },
+            Broken,
+        ),
+    ] {
+        assert_eq!(reader(&files).after(after), Ok(expected), "{after}");
+    }
+    let unreadable = BacklogReader::new(files.list(), |_: &str| Err(()));
+    assert_eq!(unreadable.after(cursor(3)), Err(()));
+    // The engine is in the middle of a record.
+    let (name, next) = sample_file(2, cursor(7), &entries[3..]);
+    for content in damaged(&next) {
+        files.insert(name.clone(), content);
+        assert_eq!(reader(&files).after(cursor(7)), Ok(End));
+    }
+}
+
+#[test]
+fn the_newest_stamp_counts_only_while_empty_entries_continue_it() {
+    for (after, effects, counts) in [(3, "", true), (3, "effect", false), (4, "", false)] {
+        let files = BTreeMap::from([
+            sample_file(0, cursor(2), &[archived(3, "", Some(STAMP))]),
+            sample_file(1, cursor(after), &[archived(after + 1, effects, None)]),
+        ]);
+        assert_eq!(
+            reader(&files).newest_stamp(),
+            Ok(counts.then_some((cursor(3), STAMP)))
+        );
+    }
 }

@@ -277,7 +277,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
             ..said.clone()
         }),
         "restore": life.restore, "snapshot": life.snapshot, "credentials": life.credentials,
-        "calls": life.calls,
+        "calls": life.calls, "archive": life.archive,
         "warmUp": life.warming.then(|| json!({
             "donor": life.donor, "stage": "Copying", "startedAt": "2026-01-01T00:02:00Z",
             "attempt": 1, "bytesDone": 0,

@@ -1,4 +1,4 @@
-//! The pod that loads backups to prove them: a sidecar and a store, which belong to no ring.
+//! The pod that verifies and derives backups: a sidecar and a store, which belong to no ring.
 //!
 //! The ring's Services and disruption budgets do not select it. Other Services and budgets may, by
 //! `spec.pod.labels`, so it never becomes Ready. Kubernetes removes it with its backup.
@@ -24,12 +24,14 @@ use crate::spec::{CLAIM, Cluster};
 
 /// The longest life of the pod, in seconds. It matters only if the operator is gone.
 const LIFE: i64 = 24 * 3600;
+/// The same for a derived backup, which may replay the writes of many days.
+const REPLAY_LIFE: i64 = 7 * LIFE;
 /// The grace period in seconds. The pod has no data to keep.
 const GRACE: i64 = 5;
 /// Bytes of the volume beside the staged object.
 const SPARE: u64 = 128 << 20;
 
-/// The scratch pod. `bytes` is the unpacked size of the backup's largest object.
+/// The scratch pod. `bytes` is the unpacked size of the largest object that it loads.
 pub(crate) fn scratch(
     cluster: &Cluster,
     images: &Images,
@@ -61,7 +63,10 @@ pub(crate) fn scratch(
             }]),
             ..ObjectMeta::default()
         },
-        spec: Some(spec(cluster, images, bytes)),
+        spec: Some(PodSpec {
+            active_deadline_seconds: Some(backup.spec.time.as_ref().map_or(LIFE, |_| REPLAY_LIFE)),
+            ..spec(cluster, images, bytes)
+        }),
         ..Pod::default()
     }
 }
@@ -93,7 +98,6 @@ fn spec(cluster: &Cluster, images: &Images, bytes: u64) -> PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
         containers: vec![store(cluster)],
         volumes: Some(with_scratch(volumes(cluster), bytes)),
-        active_deadline_seconds: Some(LIFE),
         // Nothing ever sets this condition.
         readiness_gates: Some(vec![PodReadinessGate {
             condition_type: format!("{GROUP}/serves-clients"),

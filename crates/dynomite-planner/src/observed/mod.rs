@@ -103,9 +103,9 @@ pub struct Observed {
     /// The backups of the cluster, by name.
     pub backups: BTreeMap<String, DynomiteBackup>,
     /// The key prefixes of the backups that any ring restores now. Gathered only for rings with a
-    /// retention.
+    /// retention or an archive.
     pub being_restored: Seen<BTreeSet<String>>,
-    /// By store: the id of its credentials. Read only while a backup or a restore needs them.
+    /// By store: the id of its credentials. Read only while a backup, a restore or the archive needs them.
     pub store_credentials: BTreeMap<String, Seen<String>>,
     /// The ids of all encryption keys in the Secret of `spec.backup.encryption`. Read together with
     /// the credentials.

@@ -5,6 +5,8 @@
 pub(crate) const ABILITY_MISSING: &str = "AbilityMissing";
 /// A person gave the restore up.
 pub(crate) const ABORTED: &str = "Aborted";
+/// The work waits until the archive has the ring's last writes.
+pub(crate) const AWAITS_UPLOAD: &str = "AwaitsUpload";
 /// The backup's manifest is no longer in the bucket.
 pub(crate) const BACKUP_GONE: &str = "BackupGone";
 /// The named backup is not completed, so it cannot be restored.
@@ -95,13 +97,15 @@ pub(crate) const PLACEMENT_UNKNOWN: &str = "PlacementUnknown";
 pub(crate) const QUEUED: &str = "Queued";
 /// The verification reads the manifest.
 pub(crate) const READING: &str = "Reading";
+/// The restore waits for its derived backup, which replays the archived log.
+pub(crate) const REPLAYING: &str = "Replaying";
 /// An earlier restore runs first.
 pub(crate) const RESTORE_RUNS: &str = "RestoreRuns";
 /// The operator does not work on the ring, for example because it is paused.
 pub(crate) const RING_BLOCKED: &str = "RingBlocked";
 /// The work waits until the ring's pods have rolled.
 pub(crate) const RING_MOVING: &str = "RingMoving";
-/// The pod that verifies the backup is starting.
+/// The pod that verifies or derives the backup is starting.
 pub(crate) const SCRATCH_STARTS: &str = "ScratchStarts";
 /// A node's sidecar is too old for an option of the restore.
 pub(crate) const SIDECAR_TOO_OLD: &str = "SidecarTooOld";
@@ -113,6 +117,8 @@ pub(crate) const STORE_REFUSES: &str = "StoreRefuses";
 pub(crate) const STORE_UNAVAILABLE: &str = "StoreUnavailable";
 /// A new ring restarts its engines with the hash tag of its backup.
 pub(crate) const TAKING_HASH_TAG: &str = "TakingHashTag";
+/// The archive cannot restore the time. The message names the nearest possible times.
+pub(crate) const TIME_NOT_ARCHIVED: &str = "TimeNotArchived";
 /// The verification of a token reached its time limit.
 pub(crate) const TOOK_TOO_LONG: &str = "TookTooLong";
 /// A node gave an answer that does not fit the request.

@@ -40,7 +40,7 @@ pub(crate) const CLASSICAL: &str = "Classical";
 pub(crate) const SINGLE_RACK: &str = "SingleRack";
 /// `OneOrder`: the ring is changing to one leader for each token.
 pub(crate) const BEGINNING: &str = "Beginning";
-/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader. For `Durable` and
+/// `OneOrder`: the engine or the sidecar of a node cannot follow a leader. For `Durable`, `LogArchived` and
 /// `Databases`, it does not know that feature.
 pub(crate) const ENGINE_UNAWARE: &str = "EngineUnaware";
 /// `OneOrder`: a node cannot begin to follow a leader. The message says why.
@@ -49,7 +49,8 @@ pub(crate) const OBSTACLE: &str = "Obstacle";
 pub(crate) const SYNCED: &str = "Synced";
 /// `Durable`: a voter may lose a write that it confirms. The message names the node and the cause.
 pub(crate) const NOT_SYNCING: &str = "NotSyncing";
-/// `Durable`: the ring follows a home, which decides what a write survives.
+/// `Durable`: the ring follows a home, which decides what a write survives. For `LogArchived`, only
+/// the home archives.
 pub(crate) const FOLLOWS_HOME: &str = "FollowsHome";
 /// `Databases`: clients have the databases 0 to 15.
 pub(crate) const ALL_DATABASES: &str = "AllDatabases";
@@ -89,6 +90,16 @@ pub(crate) const VERIFICATION_FAILED: &str = "VerificationFailed";
 pub(crate) const BACKUP_WAITS: &str = "BackupWaits";
 /// `BackupHealthy`: a schedule is invalid.
 pub(crate) const SCHEDULE_INVALID: &str = "ScheduleInvalid";
+/// `LogArchived`: a window is open, and its end is recent.
+pub(crate) const ARCHIVING: &str = "Archiving";
+/// `LogArchived`: the uploads of a token are late, or fail.
+pub(crate) const ARCHIVE_LAGS: &str = "ArchiveLags";
+/// `LogArchived`: the nodes of a token have yet to begin their archive, or to report it.
+pub(crate) const AWAITING_ARCHIVE: &str = "AwaitingArchive";
+/// `LogArchived`: the log is archived, but no backup opens a window yet.
+pub(crate) const AWAITING_BASE: &str = "AwaitingBase";
+/// `LogArchived`: the operator cannot list the archive, so the windows may be outdated.
+pub(crate) const ARCHIVE_UNREAD: &str = "ArchiveUnread";
 /// `Paused`: `spec.paused` is not set.
 pub(crate) const NOT_PAUSED: &str = "NotPaused";
 /// `DatacentersLevel`: the following side has the writes of the home.

@@ -4,7 +4,7 @@ use dynomite_api::contract::{
     BackupPlace, DIR_IDENTITY, Provider, RestorePart, RestoredDatabases, ServiceUrl, TokenRange,
     WebIdentity,
 };
-use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
+use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore, SourceCluster};
 use k8s_openapi::api::core::v1::Volume;
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,6 @@ pub(crate) fn place(
 ) -> Result<BackupPlace, NoPlace> {
     let place = place_with(cluster, store, String::new())?;
     let backup = cluster.spec.backup.as_ref();
-    let encrypts = backup.is_some_and(|backup| backup.encryption.is_some());
     let found = backup.and_then(|backup| backup.store(Some(store)));
     let proxy = found.and_then(|found| found.proxy.as_ref());
     if proxy.is_some()
@@ -52,9 +51,7 @@ pub(crate) fn place(
             "the sidecar of {node} is too old for a proxy: renew the pods with the annotation dynomite.io/update-images"
         )));
     }
-    let has_secret = found.is_some_and(|found| found.credentials_secret.is_some())
-        || proxy.is_some_and(|proxy| proxy.credentials_secret.is_some());
-    if !encrypts && !has_secret {
+    if !needs_secrets(cluster, store) {
         return Ok(place);
     }
     let credentials = match observed.store_credentials.get(store) {
@@ -66,6 +63,16 @@ pub(crate) fn place(
         credentials,
         ..place
     })
+}
+
+/// Whether the nodes need the content of a Secret to use a store.
+pub(crate) fn needs_secrets(cluster: &Cluster, store: &str) -> bool {
+    let backup = cluster.spec.backup.as_ref();
+    let found = backup.and_then(|backup| backup.store(Some(store)));
+    let proxy = found.and_then(|found| found.proxy.as_ref());
+    backup.is_some_and(|backup| backup.encryption.is_some())
+        || found.is_some_and(|found| found.credentials_secret.is_some())
+        || proxy.is_some_and(|proxy| proxy.credentials_secret.is_some())
 }
 
 /// Whether a node's pod has the volume, the token or the service account that a store needs.
@@ -272,7 +279,22 @@ pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<
     })
 }
 
-/// The store in which a restore looks: the store that it names, else that of its backup, else the first.
+/// The prefix of the backups of a source cluster, or else of all rings with this ring's name.
+pub(crate) fn source_prefix(
+    cluster: &Cluster,
+    place: &BackupPlace,
+    source: Option<&SourceCluster>,
+) -> String {
+    let namespace = source.and_then(|source| source.namespace.as_ref());
+    let name = source.map_or(&cluster.id.name, |source| &source.name);
+    let rings = rings_prefix(place, namespace.unwrap_or(&cluster.id.namespace), name);
+    match source.and_then(|source| source.uid.as_ref()) {
+        Some(uid) => format!("{rings}{uid}/"),
+        None => rings,
+    }
+}
+
+/// The store in which a restore looks: the store that it names, else that of its backup or log, else the first.
 pub(crate) fn store_of(
     cluster: &Cluster,
     observed: &Observed,
@@ -288,6 +310,9 @@ pub(crate) fn store_of(
         return Ok(status.store.clone());
     }
     let backup = cluster.spec.backup.as_ref();
+    if let Some(store) = spec.from.time.as_ref().and(cluster.spec.backup_log_store()) {
+        return Ok(store.to_owned());
+    }
     let first = backup.and_then(|backup| backup.store(None));
     Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }

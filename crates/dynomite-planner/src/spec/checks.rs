@@ -2,7 +2,9 @@
 
 use dynomite_api::Token;
 use dynomite_api::contract::ClusterRef;
-use dynomite_api::crd::{DynomiteCluster, DynomiteClusterSpec, MAX_STATEFULSET_NAME, WriteOrder};
+use dynomite_api::crd::{
+    DynomiteCluster, DynomiteClusterSpec, MAX_STATEFULSET_NAME, WriteOrder, period,
+};
 
 use super::cluster::{Violation, push};
 
@@ -163,6 +165,19 @@ pub(crate) fn check_home(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>)
         return;
     };
     push(found, "spec.home", message);
+}
+
+pub(super) fn check_backup_log(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {
+    for message in spec.backup_log_conflicts() {
+        push(found, "spec.backup.log", message);
+    }
+    if spec
+        .backup_log()
+        .is_some_and(|it| period(&it.retention).is_none())
+    {
+        let message = "give a whole number of hours, days or weeks, such as 12h, 30d or 8w";
+        push(found, "spec.backup.log.retention", message);
+    }
 }
 
 pub(crate) fn check_abilities(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {

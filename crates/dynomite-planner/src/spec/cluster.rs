@@ -16,7 +16,7 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::{
     AccessStatus, Afterwards, DynomiteCluster, DynomiteClusterSpec, HomeStatus, RackSpec,
-    RefreshStatus, StorageMedium, StorageSpec,
+    RefreshStatus, RestoreWindow, StorageMedium, StorageSpec,
 };
 use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
@@ -87,6 +87,7 @@ pub struct Cluster {
     pub status_tokens: BTreeMap<String, Token>,
     pub status_access: Option<AccessStatus>,
     pub(crate) status_home: Option<HomeStatus>,
+    pub(crate) status_windows: Vec<RestoreWindow>,
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
     /// with it.
@@ -196,6 +197,7 @@ impl Cluster {
         check_consistency(spec, found);
         checks::check_abilities(spec, found);
         checks::check_home(spec, found);
+        checks::check_backup_log(spec, found);
         let mut left_out = Vec::new();
         check_refresh(&id, spec, &mut left_out);
         let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
@@ -235,6 +237,7 @@ impl Cluster {
             // Without its other datacenters, a new ring would begin empty instead of copying them.
             found.append(&mut left_out);
         }
+        let backup = || status.iter().flat_map(|s| &s.backup);
         let nodes = || status.iter().flat_map(|s| &s.racks).flat_map(|r| &r.nodes);
         let annotation = |key: &str| resource.annotations().get(key).cloned();
         let request = |key| annotation(key).filter(|_| spec.store.kind.has(Ability::Backups));
@@ -260,9 +263,7 @@ impl Cluster {
             annotation_keys: resource.annotations().keys().cloned().collect(),
             annotations_digest: digest(&meta.annotations),
             status_access: status.and_then(|s| s.access.clone()),
-            schedules_heeded: status
-                .and_then(|s| s.backup.as_ref())
-                .into_iter()
+            schedules_heeded: backup()
                 .flat_map(|backup| &backup.schedules)
                 .map(|schedule| (schedule.name.clone(), schedule.last.0))
                 .collect(),
@@ -271,6 +272,7 @@ impl Cluster {
             status_quorum_racks: status.map(|s| s.quorum_racks.clone()).unwrap_or_default(),
             status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
             status_home: status.and_then(|s| s.home.clone()),
+            status_windows: backup().flat_map(|it| it.windows.clone()).collect(),
             status_hash_tag: status.and_then(|s| s.hash_tag.clone()),
             status_held: nodes()
                 .filter(|n| n.phase == Some(NodePhase::Held))

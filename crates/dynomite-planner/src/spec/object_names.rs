@@ -132,6 +132,11 @@ impl Cluster {
         format!("{}-scratch", self.id.name)
     }
 
+    /// The derived backup of a restore, by the digest of the restore's UID.
+    pub(crate) fn derived_backup(&self, digest: &str) -> String {
+        format!("{}.replay-{digest:.12}", self.id.name)
+    }
+
     /// The backup that a REST call asks for without a name.
     pub(crate) fn rest_backup(&self, at: Timestamp) -> String {
         format!("{}-rest-{}", self.id.name, at.strftime("%Y%m%d-%H%M%S"))

@@ -1,5 +1,6 @@
 //! Builds the status of a cluster from the observed state, the plan and its outcome.
 
+mod backups;
 mod conditions;
 mod forwarding;
 pub(crate) mod grace;
@@ -19,7 +20,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::capabilities::provisioning::volume_size;
-use crate::capabilities::{access, backup, hibernation, restore};
+use crate::capabilities::{access, hibernation, restore};
 use crate::observed::Observed;
 use crate::plan::{Plan, StepName, Waiting};
 use crate::ring::{Node, Ring, home, remotes};
@@ -63,17 +64,18 @@ pub fn status(
     let complete = |rack: &&DeclaredRack| ring.of_rack(&rack.name).all(|node| view.serves(node));
     let racks_ready = cluster.racks.iter().filter(complete).count();
     let mut conditions = previous.map(|p| p.conditions.clone()).unwrap_or_default();
-    if cluster.spec.home.is_none() {
-        conditions.retain(|c| c.type_ != ConditionType::DatacentersLevel.name());
-    }
-    if !cluster.is_durable() {
-        conditions.retain(|c| c.type_ != ConditionType::Durable.name());
-    }
-    if cluster.spec.backup.is_none() {
-        conditions.retain(|c| c.type_ != ConditionType::BackupHealthy.name());
-    }
-    if cluster.spec.remote_datacenters.is_empty() {
-        conditions.retain(|c| c.type_ != ConditionType::RemotesKnown.name());
+    let spec = &cluster.spec;
+    for (of, applies) in [
+        (ConditionType::DatacentersLevel, spec.home.is_some()),
+        (ConditionType::Durable, cluster.is_durable()),
+        (ConditionType::BackupHealthy, spec.backup.is_some()),
+        (ConditionType::LogArchived, spec.backup_log().is_some()),
+        (
+            ConditionType::RemotesKnown,
+            !spec.remote_datacenters.is_empty(),
+        ),
+    ] {
+        conditions.retain(|c| applies || c.type_ != of.name());
     }
     for (of, value) in view.conditions() {
         value.set(of, &mut conditions, Some(cluster.generation), now);
@@ -116,7 +118,7 @@ pub fn status(
             now,
         ),
         remote_datacenters: remotes::statuses(cluster, observed),
-        backup: backup::cluster_status(cluster, observed, now),
+        backup: view.backups(),
         missed_writes,
         refresh: restore::refresh_status(cluster, observed, now),
         plan: view.plan_entries(),

@@ -48,6 +48,17 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     step
 }
 
+/// The part of this step that goes on while a restore exchanges the ring's data.
+pub(super) fn derivations(view: &BackupView<'_>, step: &mut Step) {
+    let all = view.observed.backups.values();
+    for backup in all.filter(|it| backups::is_being_derived(it)) {
+        step.poll(view.now);
+        advance_one(view, backup, &mut Busy::default(), step);
+        set_finalizer(backup, step);
+    }
+    backup::release_scratch(view.observed, step);
+}
+
 /// Updates a status that an older operator wrote: it may lack the condition Finished, or have a secret.
 fn update_status(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();

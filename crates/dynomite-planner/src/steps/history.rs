@@ -64,6 +64,9 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
     if backups::is_taken(object) {
         return run(RunStatus::Pending, None, &object.metadata);
     }
+    if backups::is_derived(object) {
+        return None;
+    }
     let status = object.status.as_ref()?;
     let is_own = status.cluster_uid == cluster.id.uid;
     // A backup that failed before it began names no cluster. A failed import is no backup.

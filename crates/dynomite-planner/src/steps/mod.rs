@@ -24,7 +24,7 @@ mod write_conflicts;
 
 use jiff::Timestamp;
 
-use crate::capabilities::backup::BackupView;
+use crate::capabilities::backup::{BackupView, archive};
 use crate::capabilities::provisioning::{self, credential_owners, deletion, volume_claims};
 use crate::capabilities::repair::{renewal, schedule};
 use crate::capabilities::replacement::{self, dead_container};
@@ -70,7 +70,7 @@ const STEPS: &[(StepName, StepFn)] = &[
 /// Decides what to do now.
 ///
 /// The same input gives the same plan. A settled cluster gives an empty plan. While `spec.paused`
-/// is set, only deletions of the resource and of its backups continue.
+/// is set, only the archive, and deletions of the resource and of its backups continue.
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
     let underway = &Underway::new(cluster, observed, &ring, now);
@@ -81,6 +81,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
         StepName::Snapshot,
         suspension::deletions(&backups),
     );
+    record(&mut plan, StepName::Snapshot, archive::attend(&backups));
     if is_left_alone(cluster) {
         plan.waits.push(Waiting {
             step: StepName::Provision,

@@ -6,7 +6,7 @@ use dynomite_api::settings::{EffectiveSettings, shown_name};
 use super::overridden_settings::override_notice;
 use super::{comparison, write_conflicts};
 use crate::capabilities::access::links;
-use crate::capabilities::backup::snapshot;
+use crate::capabilities::backup::{archive, snapshot};
 use crate::capabilities::repair::renewal;
 use crate::capabilities::restore::{self, Terms};
 use crate::capabilities::roll::pod_resources;
@@ -249,6 +249,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         log: write_order::desired_log(cluster, pass.ring, node),
         rescale: pass.ring.rescale.wish().cloned(),
         save_copy: rescale::save_copy(pass.ring, node),
+        archive: archive::order(cluster, pass.ring, node),
         access: pass.ring.access.for_node(report),
         history: pass.history,
         engine: hash_tag::engine_settings(cluster, pass.ring),

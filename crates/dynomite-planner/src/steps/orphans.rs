@@ -26,7 +26,7 @@ pub enum Orphaned<Status> {
 
 /// Decides about a backup without a cluster. An object that only shows a stored backup stays.
 pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<DynomiteBackupStatus> {
-    if !backups::is_taken(object) {
+    if !backups::is_being_made(object) {
         return Orphaned::Stays;
     }
     let (cluster, is_new) = (&object.spec.cluster, object.status.is_none());

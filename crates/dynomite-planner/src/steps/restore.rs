@@ -18,6 +18,7 @@ use crate::wait::Wait;
 pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for settled in pass.observed.restores.values() {
+        restore::cancel_derivation(pass.cluster, pass.observed, settled, &mut step);
         if let Some(status) = restore::close(pass.cluster, settled, pass.now) {
             let why = "it has ended, and its status is outdated";
             write(&mut step, settled, status, why);

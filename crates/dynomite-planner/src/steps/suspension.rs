@@ -87,14 +87,17 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
     let (observed, now) = (view.observed, view.now);
     let name = active.metadata.name.as_deref().unwrap_or_default();
     let status = active.status.as_ref();
+    let taken = observed.backups.values().filter(|it| backups::is_taken(it));
     if status.is_some_and(|status| restore::waits_for_person(status, now)) {
         let why = format!("DynomiteRestore {name} needs a person: see its status");
-        let mut step = block(observed.backups.values(), std::iter::empty(), &why, now);
+        let mut step = block(taken, std::iter::empty(), &why, now);
         backup::triggers(view, &mut step);
+        super::backup::derivations(view, &mut step);
         return step;
     }
     let mut step = Step::default();
-    for backup in observed.backups.values().filter(|b| backups::is_new(b)) {
+    super::backup::derivations(view, &mut step);
+    for backup in taken.filter(|b| backups::is_new(b)) {
         let status = backup::queued_behind(backup, name, now);
         super::backup::write(backup, status, &mut step);
     }

@@ -85,6 +85,7 @@ const TABLE: &[(&str, Comes)] = &[
     ("access", Live),
     ("health.probePeriodSeconds", ToPods),
     ("health", Live),
+    ("backup.log", Live),
     ("backup.serviceAccountName", ToPods),
     ("backup.stores[].name", ToPods),
     ("backup.stores[].local.claimName", ToPods),

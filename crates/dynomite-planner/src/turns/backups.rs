@@ -19,14 +19,28 @@ pub(crate) fn is_active(backup: &DynomiteBackup) -> bool {
         && !phase(backup).is_some_and(BackupPhase::is_final)
 }
 
-/// Whether the ring is taking the backup or will take it. An import is not taken.
-pub(crate) fn is_taken(backup: &DynomiteBackup) -> bool {
+/// Whether a backup's data comes from the archived log. It says nothing about the ring's present data.
+pub(crate) fn is_derived(backup: &DynomiteBackup) -> bool {
+    backup.spec.time.is_some() || backup.status.as_ref().is_some_and(|it| !it.time.is_empty())
+}
+
+/// Whether the backup is being stored or will be. An import stores nothing.
+pub(crate) fn is_being_made(backup: &DynomiteBackup) -> bool {
     is_active(backup) && imported_directory(backup).is_none()
 }
 
-/// Whether the ring is to take a backup that has not begun.
+pub(crate) fn is_being_derived(backup: &DynomiteBackup) -> bool {
+    is_being_made(backup) && is_derived(backup)
+}
+
+/// Whether the ring's nodes are taking the backup or will take it.
+pub(crate) fn is_taken(backup: &DynomiteBackup) -> bool {
+    is_being_made(backup) && !is_derived(backup)
+}
+
+/// Whether a backup is to be made and has not begun.
 pub(crate) fn is_new(backup: &DynomiteBackup) -> bool {
-    is_taken(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
+    is_being_made(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
 }
 
 /// A backup that has begun and has not ended.
@@ -36,7 +50,8 @@ pub(super) fn running(observed: &Observed) -> Option<&DynomiteBackup> {
 }
 
 pub(super) fn running_snapshots(observed: &Observed) -> impl Iterator<Item = Token> {
-    let statuses = observed.backups.values().flat_map(|backup| &backup.status);
+    let of_nodes = observed.backups.values().filter(|it| !is_derived(it));
+    let statuses = of_nodes.flat_map(|backup| &backup.status);
     let tokens = statuses.flat_map(|status| &status.tokens);
     tokens.filter_map(|it| (it.phase == BackupTokenPhase::Running).then_some(it.token))
 }

@@ -17,6 +17,7 @@
 //!
 //! Of a backup and a restore, the earlier request goes first: see [`restores::goes_before`] and
 //! [`restores::earlier_backup`]. `Pass::is_moving` adds what earlier steps of the same pass have decided.
+//! A derived backup needs no node, so it takes no part in these turns.
 
 pub(crate) mod backups;
 pub(crate) mod maintenance;

@@ -42,7 +42,7 @@ pub(crate) fn goes_before<'a>(underway: &Underway<'a>, backup: &DynomiteBackup) 
     let begun = backups::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
     let restore = underway
         .restore()
-        .filter(|restore| is_older(restore, backup) && !begun);
+        .filter(|restore| is_older(restore, backup) && !begun && !backups::is_derived(backup));
     restore?.metadata.name.as_deref()
 }
 
@@ -57,7 +57,10 @@ pub(crate) fn earlier_backup<'a>(
     restore: &DynomiteRestore,
 ) -> Option<&'a DynomiteBackup> {
     let runs = |phase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
-    let mut backups = observed.backups.values();
+    let mut backups = observed
+        .backups
+        .values()
+        .filter(|it| !backups::is_derived(it));
     // An earlier pending backup must get the data from before the restore.
     let served = ring.served_since.is_some();
     let goes_first = |backup: &&DynomiteBackup| {

@@ -19,11 +19,16 @@ fn path(sockets: &Path, name: &str) -> PathBuf {
     sockets.join(format!("{name}.memory"))
 }
 
+/// The limit of this process's container, bytes; `None` if unlimited or unknown.
+pub(crate) fn own() -> Option<u64> {
+    LIMITS
+        .iter()
+        .find_map(|file| parse(&fs::read_to_string(file).ok()?))
+}
+
 /// Writes the limit to a file for the sidecar. The limit can change while the container runs.
 pub(super) fn publish(sockets: &Path, name: &str) {
-    let found = LIMITS
-        .iter()
-        .find_map(|file| parse(&fs::read_to_string(file).ok()?));
+    let found = own();
     let path = path(sockets, name);
     if read(sockets, name) == found {
         return;

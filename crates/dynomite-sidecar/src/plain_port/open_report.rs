@@ -13,7 +13,8 @@ const ALL: &str = "*";
 const FIELDS: &[(&str, &str)] = &[
     ("", "node podUid version features at desired phase since reason message ready proof unproven \
         awaiting store engine storeProcess engineProcess warmUp copies restartRequired findings \
-        remedies lastWarmUp snapshot restore compare credentials calls linkErrors rescale savedCopy"),
+        remedies lastWarmUp snapshot restore compare credentials calls linkErrors rescale savedCopy \
+        archive"),
     ("/desired", "clusterUid podUid clusterGeneration generation digest quorumRacks order log access \
         history"),
     ("/desired/history", ALL),
@@ -29,7 +30,7 @@ const FIELDS: &[(&str, &str)] = &[
         storeConnected unreached forwarding access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
-        resumable resumption knowsHomes knowsDatabases home rescale lineage isDurable"),
+        resumable resumption knowsHomes knowsDatabases knowsArchive home rescale lineage isDurable"),
     ("/engine/order/resumption", "kind done left why"),
     ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
         localWrites"),
@@ -54,6 +55,9 @@ const FIELDS: &[(&str, &str)] = &[
     ("/snapshot/state", "kind reason message retry entry"),
     // The backup's own status has this entry of its manifest too.
     ("/snapshot/state/entry", ALL),
+    ("/archive", "chain isDrained failure"),
+    ("/archive/chain", "name last until"),
+    ("/archive/failure", "reason message"),
     ("/restore", "restore attempt startedAt bytes bytesTotal expired state"),
     ("/restore/state", "kind reason message keys expiring elsewhere retry touched"),
     ("/compare", "ordered last left repairedHere canMerge merge outvoted"),

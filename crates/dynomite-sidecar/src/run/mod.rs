@@ -29,7 +29,7 @@ mod unreadable_record;
 mod volume_task;
 
 use std::ffi::{OsStr, OsString};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -54,12 +54,6 @@ pub(crate) struct Arguments {
     /// changes, for a node without an operator
     #[arg(long)]
     desired: Option<PathBuf>,
-    /// The address for clients, peers, the operator and probes; all addresses by default
-    #[arg(long)]
-    listen: Option<IpAddr>,
-    /// The loopback address for traffic between this node's processes
-    #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
-    local: IpAddr,
     #[command(flatten)]
     ports: Ports,
     /// Set by the launcher: standard input is the plain port's listener, and standard output takes
@@ -87,12 +81,9 @@ pub(crate) fn plain_port(args: &[OsString]) -> anyhow::Result<SocketAddr> {
 
 impl Arguments {
     fn site(&self) -> Site {
-        let site = self.pod.site();
         Site {
-            listen: self.listen.unwrap_or(site.listen),
-            local: self.local,
             ports: self.ports,
-            ..site
+            ..self.pod.site()
         }
     }
 }
@@ -123,6 +114,8 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let driver = driver::Driver::new(Arc::clone(&site), received_inputs, &inputs, reach, services);
     let view = driver.view();
     tokio::spawn(snapshot::attend(Arc::clone(&snapshots), view.clone()));
+    let last_upload = snapshot::archive(&snapshots, view.clone());
+    snapshots.serve_key_tools(view.clone());
     tokio::spawn(Arc::clone(&comparer).attend(view.clone()));
     tokio::spawn(pass_on_signals(EndSignals::listen()?, inputs.clone()));
     if let Some(path) = arguments.desired {
@@ -162,7 +155,10 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     );
     let tunnel = tunnel::serve(&site, credentials, view, inputs, traffic, gate);
     tokio::select! {
-        () = driver.run() => Ok(ExitCode::SUCCESS),
+        () = driver.run() => {
+            last_upload.await;
+            Ok(ExitCode::SUCCESS)
+        }
         () = plain.run(listener) => anyhow::bail!("the plain port ended"),
         ended = secure => ended_early("the mutual-TLS port", ended),
         ended = tunnel => ended_early("the replication tunnel", ended),

@@ -8,11 +8,12 @@ use dynomite_api::contract::{
     BackupPlace, BucketAction, BucketAnswer, BucketRequest, MAX_LISTED, MAX_SMALL_OBJECT,
 };
 
-use super::SnapshotService;
 use super::failure::JobFailure;
 use super::file_head::inspect;
+use super::replay::Replay;
+use super::{Scratch, SnapshotService};
 
-/// Timeout for a request other than a load.
+/// Timeout for a request that needs no scratch store.
 const PATIENCE: Duration = Duration::from_secs(50);
 
 /// Timeout for a load: enough for some hundred gigabytes.
@@ -24,6 +25,8 @@ pub(super) const SMALL_REQUESTS: usize = 4;
 async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
     let patience = match &request.action {
         BucketAction::Load { .. } => PATIENCE_LOAD,
+        // A replay ends itself when it stalls.
+        BucketAction::Replay { .. } => Duration::MAX,
         _ => PATIENCE,
     };
     let done = act(snapshots, request.place, request.action);
@@ -91,16 +94,30 @@ async fn act(
             part,
             bytes_per_second,
         } => {
-            let scratch = snapshots.scratch.get();
-            let Some(scratch) = scratch.filter(|_| pod_uid == snapshots.site.pod_uid) else {
-                let message = "the request is not for a scratch store in this pod";
-                return Err(JobFailure::permanent("NoScratchStore", message));
-            };
+            let scratch = scratch_of(snapshots, &pod_uid)?;
             scratch
                 .load(snapshots, place, *part, bytes_per_second)
                 .await
         }
+        BucketAction::Replay { order } => {
+            let scratch = scratch_of(snapshots, &order.pod_uid)?;
+            Replay::new(scratch, snapshots, place, *order)
+                .answer()
+                .await
+        }
     })
+}
+
+fn scratch_of<'a>(
+    snapshots: &'a SnapshotService,
+    pod_uid: &str,
+) -> Result<&'a Scratch, JobFailure> {
+    let message = "the request is not for a scratch store in this pod";
+    let scratch = snapshots
+        .scratch
+        .get()
+        .filter(|_| pod_uid == snapshots.site.pod_uid);
+    scratch.ok_or_else(|| JobFailure::permanent("NoScratchStore", message))
 }
 
 impl SnapshotService {
@@ -108,9 +125,9 @@ impl SnapshotService {
     pub(crate) async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
         let snapshots = Arc::clone(&self);
         let done = self.worker.spawn(async move {
-            // The semaphore is never closed. A load takes long and has its own lock.
+            // The semaphore is never closed. The scratch store takes long and has its own lock.
             let _turn = match request.action {
-                BucketAction::Load { .. } => None,
+                BucketAction::Load { .. } | BucketAction::Replay { .. } => None,
                 _ => snapshots.small.acquire().await.ok(),
             };
             answer(&snapshots, request).await

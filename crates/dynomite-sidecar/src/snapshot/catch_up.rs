@@ -33,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(50);
 const AGAIN: Duration = Duration::from_secs(1);
 /// Attempts that fail if their node lags. The next attempt proceeds and records the doubt, because
 /// a ring that has lost its majority needs its backups most.
-const INSISTS: u32 = 2;
+pub(super) const INSISTS: u32 = 2;
 
 pub(super) struct CatchUp<'a> {
     /// The client of the other replicas; `None` outside a ring.

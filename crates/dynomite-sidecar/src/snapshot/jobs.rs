@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 
 use super::failure::JobFailure;
+use super::snapshot_job::SnapshotJob;
 use super::staging::{self, Staging};
-use super::upload::SnapshotJob;
 use super::{SnapshotService, backups_of, restore_files};
 use crate::driver_channels::SidecarView;
 

@@ -2,9 +2,11 @@
 //! thread.
 //!
 //! - [`jobs`] follows the orders in the desired document.
-//! - [`upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
+//! - [`snapshot_job`] takes an ordered snapshot, and [`upload`] sends it: store, verify, compress, encrypt, bucket.
 //!   [`StoreBackups`] gets it from the store, and [`orphaned_uploads`] cleans up.
 //! - [`catch_up`] delays it until the node has the writes of its replicas.
+//! - [`log_position`] finds its place in the log.
+//! - [`archiver`] archives that log: [`chain_writer`] uploads the entries of the [`backlog`].
 //! - [`secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
@@ -12,6 +14,8 @@
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`verification`] verifies a backup: stage, load, compare.
+//! - [`replay`] derives a backup: stage, load, replay the log, upload.
+//! - [`key_tools`] lists archived writes and brings back single keys, which [`raw_snapshot`] reads.
 //! - [`failure`], [`file_writer`] and [`file_head`] serve these jobs.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
@@ -19,16 +23,24 @@
 //! signing and sending. A result is kept as long as its order exists. Credentials are kept only in
 //! memory.
 
+mod archiver;
+mod backlog;
 mod bucket_requests;
 mod catch_up;
+mod chain_writer;
 mod failure;
 mod file_head;
 mod file_writer;
 mod jobs;
+mod key_tools;
+mod log_position;
 mod orphaned_uploads;
+mod raw_snapshot;
+mod replay;
 mod restore_files;
 mod rollback_file;
 mod secrets;
+mod snapshot_job;
 mod staging;
 #[cfg(test)]
 mod tests;
@@ -40,7 +52,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use dynomite_api::contract::{
-    Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState, SnapshotReport, StoreKind,
+    ArchiveReport, Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState,
+    SnapshotReport, StoreKind,
 };
 use dynomite_bucket::RetryPolicy;
 use dynomite_lifecycle::DataObservation;
@@ -54,8 +67,10 @@ use crate::store::{self, StoreBackups};
 
 pub(crate) use file_head::APPEND_ONLY_ADVICE;
 
+pub(crate) use archiver::archive;
 pub(crate) use failure::{JobFailure, unwritable};
 pub(crate) use jobs::attend;
+pub(crate) use raw_snapshot::RawSnapshot;
 pub(crate) use restore_files::remove_data;
 pub(crate) use verification::{Scratch, ScratchProcess};
 pub(crate) use volume_room::{bytes_below, make_room};
@@ -83,6 +98,7 @@ pub(crate) struct SnapshotService {
 #[derive(Debug, Default)]
 struct Results {
     snapshot: Option<SnapshotReport>,
+    archive: Option<ArchiveReport>,
     restore: Option<RestoreReport>,
     /// The order that is loaded without staging, and its size in bytes.
     direct: Option<(RestoreOrder, u64)>,
@@ -138,6 +154,7 @@ impl SnapshotService {
     pub(crate) fn add_to(&self, report: &mut NodeReport) {
         let results = self.results();
         report.snapshot.clone_from(&results.snapshot);
+        report.archive.clone_from(&results.archive);
         // Once the store loads the data, the lifecycle's report has priority.
         match (&mut report.restore, &results.restore) {
             (None, staged) => report.restore.clone_from(staged),

@@ -48,7 +48,9 @@ impl SnapshotService {
     pub(super) fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {
-            let what = format!("the key of encryption `{id}` is not at hand");
+            let what = format!(
+                "the key of encryption `{id}` is not at hand: it must be in the Secret that spec.backup.encryption names"
+            );
             return Err(JobFailure::retryable("EncryptionKeyMissing", what));
         };
         let bytes = STANDARD.decode(text.trim()).ok();

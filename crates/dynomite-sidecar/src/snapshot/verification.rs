@@ -21,18 +21,18 @@ use redis::ConnectionAddr;
 use tokio::sync::{Mutex, watch};
 
 use super::failure::{JobFailure, unwritable};
-use super::staging::{self, Staging};
+use super::staging::{self, StagedFile, Staging};
 use super::{SnapshotService, backups_of, restore_files};
 use crate::launch;
 use crate::site::Site;
 use crate::store::{StoreBackups, connect};
-use crate::tunnel::{Gate, fresh_history};
+use crate::tunnel::{Gate, Primary, fresh_history};
 
 /// The name of the staged file. A pod loads one object at a time.
 const NAME: &str = "scratch";
 
 /// How often the store is polled.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 
 /// How long a store without data may take to start, or to end.
 const STORE_PATIENCE: Duration = Duration::from_mins(1);
@@ -52,7 +52,7 @@ pub(crate) struct ScratchProcess {
     pub(crate) last_exit: String,
 }
 
-/// A store that only loads backups to verify them.
+/// A store that only verifies and derives backups.
 #[derive(Debug)]
 pub(crate) struct Scratch {
     pub(crate) site: Arc<Site>,
@@ -73,7 +73,30 @@ impl Scratch {
         part: RestorePart,
         bytes_per_second: Option<u64>,
     ) -> BucketAnswer {
-        let order = RestoreOrder {
+        let expected = entry_of(&part);
+        let order = self.staging_order(place, part, bytes_per_second);
+        let question = staging::digest(&order);
+        let load = async {
+            let expected = expected?;
+            let store = backups_of(expected.store_kind())?;
+            let (file, _) = self.stage(snapshots, order).await?;
+            self.begin_store(store, &expected).await?;
+            // A backup that this store is too old for is not damaged.
+            store.check_release(&self.site, &expected).await?;
+            self.copy(store, file).await?;
+            let keys = store.check_loaded(&self.site, &expected).await?;
+            Ok(BucketAnswer::Loaded { keys })
+        };
+        self.once(question, Box::pin(load)).await
+    }
+
+    pub(super) fn staging_order(
+        &self,
+        place: BackupPlace,
+        part: RestorePart,
+        bytes_per_second: Option<u64>,
+    ) -> RestoreOrder {
+        RestoreOrder {
             pod_uid: self.site.pod_uid.clone(),
             restore: NAME.to_owned(),
             attempt: 0,
@@ -86,39 +109,38 @@ impl Scratch {
             direct: false,
             remove_expiry: false,
             databases: None,
-        };
-        let question = staging::digest(&order);
+        }
+    }
+
+    /// Gives the store to `work` and cleans up, unless the `question` has its answer already.
+    pub(super) async fn once(
+        &self,
+        question: String,
+        work: impl Future<Output = Result<BucketAnswer, JobFailure>>,
+    ) -> BucketAnswer {
         let mut done = self.done.lock().await;
         if let Some(answer) = done.get(&question) {
             return answer.clone();
         }
-        let loaded = self.try_load(snapshots, order).await;
+        let answer = work.await.unwrap_or_else(JobFailure::into_answer);
         self.gate.plays(None);
         self.launcher.stop(GRACE);
         restore_files::tidy(&self.site.restore_dir(), "");
-        let answer = match loaded {
-            Ok(keys) => BucketAnswer::Loaded { keys },
-            Err(broken) => broken.into_answer(),
-        };
-        tracing::info!(?answer, "an object of a backup was loaded");
+        tracing::info!(
+            ?answer,
+            "the scratch store has ended its work on a snapshot"
+        );
         if !matches!(answer, BucketAnswer::Failed { retry: true, .. }) {
             done.insert(question, answer.clone());
         }
         answer
     }
 
-    async fn try_load(
+    pub(super) async fn stage(
         &self,
         snapshots: &Arc<SnapshotService>,
         order: RestoreOrder,
-    ) -> Result<u64, JobFailure> {
-        let entry = order.parts.first().and_then(|part| part.entry.as_ref());
-        let Some(entry) = entry else {
-            let message = "an object cannot be verified without its manifest entry";
-            return Err(JobFailure::permanent("Invalid", message));
-        };
-        let expected = staging::read_entry(entry)?;
-        let store = backups_of(expected.store_kind())?;
+    ) -> Result<(PathBuf, StagedFile), JobFailure> {
         restore_files::tidy(&self.site.restore_dir(), "");
         let staging = Staging {
             snapshots: Arc::clone(snapshots),
@@ -129,16 +151,11 @@ impl Scratch {
         staging.look()?;
         // The files of the previous object must not take the room of this object.
         restore_files::tidy(&self.site.store_dir(), "");
-        staging.stage().await?;
-        self.begin_store(store, &expected).await?;
-        // A backup that this store is too old for is not damaged.
-        store.check_release(&self.site, &expected).await?;
-        self.copy(store, staging.file()).await?;
-        store.check_loaded(&self.site, &expected).await
+        Ok((staging.file(), staging.stage().await?))
     }
 
     /// Starts the store without any data.
-    async fn begin_store(
+    pub(super) async fn begin_store(
         &self,
         store: &dyn StoreBackups,
         expected: &Entry,
@@ -186,13 +203,12 @@ impl Scratch {
         })
     }
 
-    /// Makes the store copy the file, and waits until it reports the complete copy.
-    async fn copy(&self, store: &dyn StoreBackups, file: PathBuf) -> Result<(), JobFailure> {
-        let once = format!("{} {}", self.site.pod_uid, Timestamp::now());
-        let (primary, _) = store
-            .primary(&self.site, file, fresh_history(&once))
-            .map_err(unwritable)?;
-        let copies_before = self.gate.copied().begun;
+    pub(super) fn new_history(&self) -> String {
+        fresh_history(&format!("{} {}", self.site.pod_uid, Timestamp::now()))
+    }
+
+    /// Makes the store a replica of `primary`.
+    pub(super) async fn follow(&self, primary: Arc<dyn Primary>) -> Result<(), JobFailure> {
         self.gate.plays(Some(primary));
         let tunnel = self.site.replication();
         let mut command = redis::cmd("REPLICAOF");
@@ -204,14 +220,31 @@ impl Scratch {
                 crate::store::describe(&why)
             ))
         })?;
+        Ok(())
+    }
+
+    /// Waits until the store does not run.
+    pub(super) async fn store_ended(&self) -> JobFailure {
+        // An error means that the sidecar is shutting down.
+        let _ = self.process.clone().wait_for(|it| !it.running).await;
+        let exit = self.process.borrow().last_exit.clone();
+        let message = format!(
+            "the store ended while it loaded: {exit}; its log says why, and where it was \
+             killed for its memory, raise spec.store.resources"
+        );
+        JobFailure::permanent("StoreEnded", message)
+    }
+
+    /// Makes the store copy the file, and waits until it reports the complete copy.
+    async fn copy(&self, store: &dyn StoreBackups, file: PathBuf) -> Result<(), JobFailure> {
+        let (primary, _) = store
+            .primary(&self.site, file, self.new_history())
+            .map_err(unwritable)?;
+        let copies_before = self.gate.copied().begun;
+        self.follow(primary).await?;
         loop {
             if !self.process.borrow().running {
-                let exit = self.process.borrow().last_exit.clone();
-                let message = format!(
-                    "the store ended while it loaded: {exit}; its log says why, and where it was \
-                     killed for its memory, raise spec.store.resources"
-                );
-                return Err(JobFailure::permanent("StoreEnded", message));
+                return Err(self.store_ended().await);
             }
             // A store that loads may not answer for a while.
             if let Ok(text) = self.ask(&redis::cmd("INFO")).await
@@ -230,11 +263,17 @@ impl Scratch {
         }
     }
 
-    async fn ask(&self, command: &redis::Cmd) -> Result<String, redis::RedisError> {
+    pub(super) async fn ask(&self, command: &redis::Cmd) -> Result<String, redis::RedisError> {
         let socket = self.site.store_private_socket();
         let mut connection = connect(ConnectionAddr::Unix(socket)).await?;
         command.query_async(&mut connection).await
     }
+}
+
+pub(super) fn entry_of(part: &RestorePart) -> Result<Entry, JobFailure> {
+    let message = "a scratch store loads no object without its manifest entry";
+    let missing = || JobFailure::permanent("Invalid", message);
+    staging::read_entry(part.entry.as_ref().ok_or_else(missing)?)
 }
 
 fn away(message: impl Into<String>) -> JobFailure {

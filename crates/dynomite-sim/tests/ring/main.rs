@@ -6,10 +6,12 @@
 //! | `testbed`, `clients`, `load` | the ring with its documents, and its clients |
 //! | `races`, `failures`, `heavy_requests`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
+//! | `archive` | the stamped entries in the backlogs |
 //! | `chaos` | random faults in one order |
 //! | `cut/` | random faults around the exact cut of the classical mode |
 //! | `rescale/` | faults around the move of a range |
 
+mod archive;
 mod chaos;
 mod clients;
 mod cut;

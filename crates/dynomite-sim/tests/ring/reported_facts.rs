@@ -48,6 +48,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
         local_writes: None,
         is_durable: false,
         first_group: None,
+        archives: false,
     });
     let mut world = Testbed::new(Plan {
         wish,

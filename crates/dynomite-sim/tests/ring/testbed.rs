@@ -116,6 +116,7 @@ impl Plan {
             "donors": others().filter(is_replica).map(member).collect::<Vec<_>>(),
             "consistency": {"read": level, "write": level},
             "order": self.order(), "rescale": self.rescale,
+            "archive": self.wish.is_some_and(|it| it.archives).then(crate::archive::order),
             "engine": {"timeoutMs": self.timeout.as_millis(), "settings": {"share_clients": "false"}},
             "store": {"kind": "redis", "persistence": if self.lasting { "aof" } else { "none" }, "maxMemoryBytes": 0},
             "log": {"backlogBytes": self.lasting.then_some(1 << 20), "firstGroup": first_group},

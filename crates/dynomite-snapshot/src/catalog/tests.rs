@@ -122,7 +122,7 @@ fn retention_keeps_what_any_rule_wants() {
     let now = at(BEGIN + 5 * HOUR);
     let deleted = |count, hours: Option<i64>| {
         let age = hours.map(SignedDuration::from_hours);
-        match catalog.retention("u", Policy { count, age }, now) {
+        match catalog.retention("u", Policy { count, age }, None, now) {
             RetentionDecision::Delete(deleted) => deleted.len(),
             wait @ RetentionDecision::Wait { .. } => panic!("{wait:?}"),
         }
@@ -134,14 +134,14 @@ fn retention_keeps_what_any_rule_wants() {
     assert_eq!(deleted(Some(4), Some(3)), 1);
     // The last one stays whatever the rules say.
     assert_eq!(deleted(Some(0), Some(0)), 4);
-    let oldest_first = catalog.retention("u", keep(3), now);
+    let oldest_first = catalog.retention("u", keep(3), None, now);
     assert_eq!(
         oldest_first,
         RetentionDecision::Delete(directories[..2].to_vec())
     );
     // A backup may still be running after its manifest is written.
     facts.running.insert(directories[0].clone());
-    let waits = Catalog::new("p", &facts).retention("u", keep(3), now);
+    let waits = Catalog::new("p", &facts).retention("u", keep(3), None, now);
     assert_eq!(waits, RetentionDecision::Delete(directories[1..2].to_vec()));
 }
 
@@ -168,7 +168,7 @@ fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
     }
     let retention = |facts: &BucketFacts| {
         let catalog = Catalog::new("p", facts);
-        catalog.retention("u", keep(1), at(BEGIN + 9 * HOUR))
+        catalog.retention("u", keep(1), None, at(BEGIN + 9 * HOUR))
     };
     let expired = RetentionDecision::Delete(vec![older.clone(), empty.clone()]);
     assert_eq!(retention(&facts), expired);
@@ -194,7 +194,7 @@ fn unread_backups_count_towards_the_retention_count() {
     let catalog = Catalog::new("p", &facts);
     for (count, gone) in [(1, 4), (6, 3), (8, 2), (10, 0)] {
         let RetentionDecision::Delete(expired) =
-            catalog.retention("u", keep(count), at(BEGIN + 9000 * HOUR))
+            catalog.retention("u", keep(count), None, at(BEGIN + 9000 * HOUR))
         else {
             panic!("the newest is good");
         };
@@ -217,7 +217,7 @@ fn retention_waits_beside_a_newest_one_that_is_not_good() {
     let newest = directory("u", BEGIN + 4 * HOUR, "a");
     let retention = |facts: &BucketFacts| {
         let catalog = Catalog::new("p", facts);
-        catalog.retention("u", keep(1), at(BEGIN + 9 * HOUR))
+        catalog.retention("u", keep(1), None, at(BEGIN + 9 * HOUR))
     };
     let mut failed = whole.clone();
     add_failed(&mut failed, &newest);
@@ -405,7 +405,7 @@ proptest! {
         let now = at(BEGIN + (100 + later) * HOUR);
         let catalog = Catalog::new("p", &facts);
         let newest = catalog.of("u").find(|entry| entry.manifest().is_some()).cloned();
-        match catalog.retention("u", policy, now) {
+        match catalog.retention("u", policy, None, now) {
             RetentionDecision::Wait { newest, .. } => {
                 let kind = all.iter().find(|(directory, _)| *directory == newest);
                 prop_assert!(!matches!(kind, Some((_, Kind::Good | Kind::InUse | Kind::Running))));
@@ -429,7 +429,7 @@ proptest! {
                 let catalog = Catalog::new("p", &after);
                 let still = catalog.of("u").find(|entry| entry.manifest().is_some());
                 prop_assert_eq!(still, newest.as_ref());
-                prop_assert_eq!(catalog.retention("u", policy, now), RetentionDecision::Delete(Vec::new()));
+                prop_assert_eq!(catalog.retention("u", policy, None, now), RetentionDecision::Delete(Vec::new()));
             }
         }
     }
@@ -457,7 +457,7 @@ fn backups_that_are_dated_in_the_future_push_no_backup_out() {
         add(&mut facts, directory);
     }
     assert_eq!(
-        Catalog::new("p", &facts).retention("u", keep(1), at(BEGIN + 2 * HOUR)),
+        Catalog::new("p", &facts).retention("u", keep(1), None, at(BEGIN + 2 * HOUR)),
         RetentionDecision::Delete(directories[..1].to_vec())
     );
 }

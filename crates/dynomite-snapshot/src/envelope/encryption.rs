@@ -29,6 +29,7 @@ const TAG: usize = MAX_TAG_LEN;
 /// Bytes before the first piece, and with each.
 pub const OVERHEAD: (usize, usize) = (MAGIC.len() + SALT, TAG);
 
+#[derive(Clone)]
 pub struct EncryptionKey([u8; 32]);
 
 impl EncryptionKey {
@@ -136,7 +137,7 @@ pub(super) struct Open {
 impl Open {
     pub(super) fn new(key: &EncryptionKey, context: &[u8]) -> Self {
         Self {
-            key: EncryptionKey(key.0),
+            key: key.clone(),
             context: context.to_vec(),
             pieces: None,
             held: Vec::with_capacity(PIECE + TAG),

@@ -20,6 +20,7 @@ pub(crate) fn manifest(tokens: &[u32]) -> Manifest {
             started_at: at(begin),
             finished_at: at(begin + 42),
             operator_version: "0.1.0".to_owned(),
+            time: None,
         },
         ring: RingShape {
             cluster: "ring".to_owned(),
@@ -51,6 +52,7 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
         checksum: Some(Checksum::Right),
         rdb: Some(Version::Redis(10)),
         archive: None,
+        log: None,
         keys: BTreeMap::from([(
             0,
             Counts {
@@ -139,9 +141,9 @@ fn documented_example_is_a_manifest() {
 
 #[test]
 fn newer_formats_are_refused_whatever_else_they_hold() {
-    let newer = br#"{"formatVersion": 3, "something": "new"}"#;
+    let newer = br#"{"formatVersion": 4, "something": "new"}"#;
     let error = Manifest::read(newer).expect_err("newer");
-    assert_eq!(error, ManifestError::Newer(3));
+    assert_eq!(error, ManifestError::Newer(4));
     assert!(error.to_string().contains("update the operator"));
     assert!(matches!(
         Manifest::read(br#"{"formatVersion": 0}"#),

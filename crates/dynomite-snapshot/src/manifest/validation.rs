@@ -38,11 +38,17 @@ pub(super) fn flaws(manifest: &Manifest) -> Vec<Flaw> {
         snapshots,
     } = manifest;
     check(
-        snapshots
-            .iter()
-            .all(|it| it.format().manifest_version() == *format_version),
+        Manifest::version_for(backup, snapshots) == *format_version
+            && snapshots.is_sorted_by(|a, b| a.format() == b.format()),
         "formatVersion",
         "is not the format of the snapshots",
+    );
+    let mut groups = BTreeSet::new();
+    let mut positions = snapshots.iter().filter_map(|it| it.log);
+    check(
+        positions.all(|it| backup.time.is_none() && groups.insert(it.group)),
+        "snapshots",
+        "must have positions in different groups, and no position in a derived backup",
     );
     let id = BackupId::parse(&backup.id);
     check(id.is_some(), "backup.id", "names no backup");
@@ -130,6 +136,9 @@ fn of_snapshot(snapshot: &Snapshot) -> Vec<(&'static str, &'static str)> {
         .is_some_and(|it| it.store_kind != StoreKind::Kvrocks)
     {
         flaws.push(("archive.storeKind", "this kind of store writes no archives"));
+    }
+    if snapshot.archive.is_some() && snapshot.log.is_some() {
+        flaws.push(("log", "only an RDB has a position in the log"));
     }
     if !compressed && !encrypted && snapshot.stored != snapshot.raw {
         flaws.push((

@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::catalog::{BackupState, Catalog, CatalogEntry};
 use crate::future_times::is_ahead;
 use crate::layout::Directory;
+use crate::log::LogRetention;
 use crate::manifest::Manifest;
 
 /// A backup is kept while any rule wants it. Without rules it is kept forever.
@@ -28,15 +29,22 @@ pub enum RetentionDecision {
 impl Catalog {
     /// Decides which backups of a ring may be deleted. Whatever the rules say, it keeps the newest
     /// good backup, the newest backup with keys, and backups in use. Backups that are not good stay
-    /// for a person to examine.
-    pub fn retention(&self, uid: &str, policy: Policy, now: Timestamp) -> RetentionDecision {
+    /// for a person to examine. Derived backups, and those taken only for the log, do not use up the count.
+    pub fn retention(
+        &self,
+        uid: &str,
+        policy: Policy,
+        log: Option<&LogRetention>,
+        now: Timestamp,
+    ) -> RetentionDecision {
         // Backups that are dated in the future would use up the count, and push every new backup out.
         let dated = || {
             self.of(uid)
                 .filter(|entry| !is_ahead(entry.directory.id.started(), now))
         };
         // A running backup is no reason to wait: it ends as good or bad.
-        let has_ended = |entry: &&CatalogEntry| entry.state != BackupState::Running;
+        let has_ended =
+            |entry: &&CatalogEntry| entry.state != BackupState::Running && !entry.is_derived;
         let newest = [self.of(uid).find(has_ended), dated().find(has_ended)];
         if let Some((entry, why)) = newest
             .into_iter()
@@ -48,18 +56,26 @@ impl Catalog {
             };
         }
         // A ring that has lost its data takes good but empty backups.
-        let full = dated().find(|entry| entry.has_keys());
-        let (mut newer, mut expired) = (0, Vec::new());
+        let full = dated().find(|entry| entry.has_keys() && !entry.is_derived);
+        let (mut newer, mut has_newer, mut expired) = (0, false, Vec::new());
         for entry in dated() {
             let good = entry.manifest().is_some();
-            let last = newer == 0 || full == Some(entry);
+            let last = !has_newer || full == Some(entry);
             let free = good && !last && !entry.in_use && !entry.running;
-            if free && policy.expires(newer, entry, now) {
+            let is_automatic = entry.directory.is_automatic();
+            let age = now.duration_since(entry.directory.id.started());
+            let is_expired = match log.filter(|_| is_automatic || entry.is_derived) {
+                Some(log) => age > log.period,
+                None => policy.expires(newer, entry, now),
+            };
+            if free && is_expired {
                 expired.push(entry.directory.clone());
             }
             // With many backups, only the newest and oldest manifests are read. The unread backups
             // must count too, or a count above the number read would keep everything.
-            newer += usize::from(good || entry.state == BackupState::Unread);
+            let counts = (good || entry.state == BackupState::Unread) && !entry.is_derived;
+            has_newer |= counts;
+            newer += usize::from(counts && !is_automatic);
         }
         expired.reverse();
         RetentionDecision::Delete(expired)

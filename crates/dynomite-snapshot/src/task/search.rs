@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::{PAGES, TaskBucket, TaskError, backups, list, manifest_text};
+use super::{PAGES, TaskBucket, TaskError, backups, list, manifest_text, readable_manifest};
 use crate::catalog::lacks;
 use crate::layout::{BackupId, Directory};
 use crate::manifest::Manifest;
@@ -60,12 +60,19 @@ impl BackupSearch {
         let objects = list(bucket, &self.under, None, PAGES).await?;
         let mut directories = backups(&self.prefix, &objects);
         directories.retain(|directory| self.selector.matches(&directory.id));
-        keep_one_ring(&mut directories, &self.own_uid)?;
+        let is_named = matches!(self.selector, BackupChoice::Id(_));
+        if !is_named {
+            drop_derived_rings(bucket, &mut directories).await?;
+        }
+        keep_one_ring(
+            &mut directories,
+            &self.own_uid,
+            self.selector == BackupChoice::Latest,
+        )?;
         let sizes = objects
             .iter()
             .map(|object| (object.key.as_str(), object.bytes));
         let sizes: BTreeMap<&str, u64> = sizes.collect();
-        let is_named = matches!(self.selector, BackupChoice::Id(_));
         let is_sound =
             |directory: &Directory| is_named || !self.damaged.contains(&directory.to_string());
         let (mut skipped, mut empty, mut incomplete) = (Vec::new(), None, None);
@@ -79,6 +86,9 @@ impl BackupSearch {
                 skipped.push(directory.id.to_string());
                 continue;
             };
+            if manifest.is_derived() && !is_named {
+                continue;
+            }
             if matches!(self.selector, BackupChoice::AsOf(at) if manifest.backup.finished_at > at) {
                 continue;
             }
@@ -91,7 +101,9 @@ impl BackupSearch {
             } else {
                 let older = directories[index + 1..]
                     .iter()
-                    .find(|older| is_sound(older));
+                    .filter(|it| is_sound(it))
+                    .collect();
+                let older = first_taken(bucket, older).await?;
                 return Ok(Choice {
                     directory: directory.to_string(),
                     manifest,
@@ -129,21 +141,60 @@ fn no_backup(incomplete: Option<String>, damaged: Option<&String>) -> TaskError 
     TaskError::content("NoSuchBackup", why)
 }
 
+/// The first of these backups that is not known to be derived.
+async fn first_taken<'a>(
+    bucket: &mut impl TaskBucket,
+    directories: Vec<&'a Directory>,
+) -> Result<Option<&'a Directory>, TaskError> {
+    for directory in directories {
+        match readable_manifest(bucket, directory).await {
+            Ok(Some(manifest)) if manifest.is_derived() => {}
+            Err(error) if error.is_transient() => return Err(error),
+            _ => return Ok(Some(directory)),
+        }
+    }
+    Ok(None)
+}
+
+/// Leaves rings with only derived backups out of a choice. A new ring derives a backup before it has any data.
+pub(crate) async fn drop_derived_rings(
+    bucket: &mut impl TaskBucket,
+    directories: &mut Vec<Directory>,
+) -> Result<(), TaskError> {
+    let rings: BTreeSet<_> = directories.iter().map(|it| it.place.clone()).collect();
+    if rings.len() > 1 {
+        for ring in rings {
+            let of_ring = directories.iter().filter(|it| it.place == ring).collect();
+            if first_taken(bucket, of_ring).await?.is_none() {
+                directories.retain(|it| it.place != ring);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Several rings may have had the same name. The own ring comes first; among others a person chooses.
-fn keep_one_ring(newest_first: &mut Vec<Directory>, own: &str) -> Result<(), TaskError> {
+///
+/// A ring that was created again without its data takes a base at once. So bases alone do not decide the latest data.
+pub(crate) fn keep_one_ring(
+    newest_first: &mut Vec<Directory>,
+    own: &str,
+    wants_latest: bool,
+) -> Result<(), TaskError> {
     let mut newest: BTreeMap<String, Timestamp> = BTreeMap::new();
     for directory in newest_first.iter() {
         let uid = directory.place.uid().to_owned();
         newest.entry(uid).or_insert(directory.id.started());
     }
-    if newest.contains_key(own) {
+    let decides = |it: &Directory| it.place.uid() == own && !(wants_latest && it.is_automatic());
+    if newest_first.iter().any(decides) {
         newest_first.retain(|directory| directory.place.uid() == own);
     } else if newest.len() > 1 {
         let rings = newest
             .iter()
             .map(|(uid, at)| format!("{uid} (newest backup: {at})"));
         let why = format!(
-            "the store has backups of {} other rings with that name: choose a ring in sourceCluster.uid: {}",
+            "the store has backups of {} rings with that name: choose a ring in sourceCluster.uid: {}",
             newest.len(),
             rings.collect::<Vec<_>>().join(", ")
         );

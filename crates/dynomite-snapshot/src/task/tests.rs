@@ -13,10 +13,11 @@ use crate::retention::Policy;
 const DATA: &str = "1-0.rdb";
 
 #[derive(Clone, Default)]
-struct MemoryBucket {
-    objects: BTreeMap<String, String>,
+pub(crate) struct MemoryBucket {
+    pub(crate) objects: BTreeMap<String, String>,
     /// Objects in a page of a listing; all when absent.
-    page: Option<usize>,
+    pub(crate) page: Option<usize>,
+    pub(crate) written_at: Option<Timestamp>,
     calls: usize,
     /// The number of the call that gets no answer, and whether that call still takes effect.
     cut: Option<(usize, bool)>,
@@ -45,7 +46,7 @@ impl MemoryBucket {
                 let mut objects = keys.map(|key| ObjectFacts {
                     key: key.clone(),
                     bytes: 400,
-                    modified: Timestamp::UNIX_EPOCH,
+                    modified: self.written_at.unwrap_or_default(),
                 });
                 let page = objects.by_ref().take(self.page.unwrap_or(usize::MAX));
                 BucketAnswer::Listed {
@@ -110,7 +111,7 @@ impl MemoryBucket {
         bucket
     }
 
-    fn run(&mut self, task: &BucketTask) -> Result<TaskOutput, TaskError> {
+    pub(crate) fn run(&mut self, task: &BucketTask) -> Result<TaskOutput, TaskError> {
         let mut context = Context::from_waker(Waker::noop());
         match std::pin::pin!(task.run(self)).poll(&mut context) {
             Poll::Ready(result) => result,
@@ -155,6 +156,7 @@ fn retention(backups: i64) -> BucketTask {
         refuted: BTreeSet::new(),
         recorded: (0..backups).map(directory).collect(),
         can_expire: false,
+        log: None,
     }))
 }
 

@@ -1,24 +1,20 @@
-//! `backup`, `backups` and `restore`, which create and read the resources of the same names.
+//! `backup` and `backups`, which create and read the resources of that name.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::crd::{
-    BackupPhase, BackupTokenPhase, DynomiteBackup, DynomiteBackupSpec, DynomiteRestore,
-    DynomiteRestoreSpec, DynomiteRestoreStatus, RestoreFrom, RestorePhase,
+    BackupPhase, BackupTokenPhase, ConditionType, DynomiteBackup, DynomiteBackupSpec,
+    DynomiteClusterStatus, condition,
 };
-use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::arguments::{Consent, Waiting};
+use crate::arguments::Waiting;
 use crate::kubernetes::{OURS, if_missing};
 use crate::output::{self, Format};
 use crate::progress::{self, Progress};
 use crate::ring::Ring;
 use crate::text::{self, or_gap, table};
-use crate::view::View;
-
-/// How long a good restore may wait for nodes that do not copy.
-const USUAL_WAIT: SignedDuration = SignedDuration::from_mins(1);
+use crate::view::{period, windows};
 
 pub(super) async fn take(
     ring: &Ring,
@@ -79,16 +75,33 @@ pub(super) async fn list(ring: &Ring, format: Format) -> Result<()> {
             .or(it.creation_timestamp())
     });
     output::print(&format.render(&backups, |backups| {
+        let times = ring.status().map(restorable_times).unwrap_or_default();
         if backups.is_empty() {
-            return "The ring has no backups: `kubectl dynomite backup` takes one.".to_owned();
+            return "The ring has no backups: `kubectl dynomite backup` takes one.".to_owned()
+                + &times;
         }
         table(
             [
                 "NAME", "PHASE", "TAKEN", "KEYS", "SIZE", "VERIFIED", "MESSAGE",
             ],
             backups.iter().map(row),
-        )
+        ) + &times
     })?)
+}
+
+/// The lines below the table; none for a ring without an archive.
+fn restorable_times(status: &DynomiteClusterStatus) -> String {
+    let mut lines: Vec<_> = windows(status).iter().map(period).collect();
+    let archive = condition(&status.conditions, ConditionType::LogArchived);
+    let fault = archive.filter(|it| it.status != "True");
+    lines.extend(fault.map(|it| text::plain(&format!("{}: {}", it.reason, it.message))));
+    if lines.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\n\nTimes that `kubectl dynomite restore --time` can restore:\n  {}",
+        lines.join("\n  ")
+    )
 }
 
 fn row(backup: &DynomiteBackup) -> [String; 7] {
@@ -106,98 +119,7 @@ fn row(backup: &DynomiteBackup) -> [String; 7] {
     ]
 }
 
-pub(super) async fn restore(
-    ring: &Ring,
-    backup: &str,
-    consent: Consent,
-    waiting: Waiting,
-) -> Result<()> {
-    ensure_store(ring, None)?;
-    let elsewhere = super::links::stake_of_restore(ring)?;
-    let source = read(ring, backup).await?;
-    let status = source.status.unwrap_or_default();
-    ensure!(
-        status.phase == Some(BackupPhase::Completed),
-        "backup {backup} is not complete: choose another from `kubectl dynomite backups`"
-    );
-    let stake = format!(
-        "In ring {}/{}, all {} are replaced by the {} of backup {backup}, taken of ring {} {}. All later writes are lost, and clients are not served while the data is exchanged.{elsewhere}",
-        ring.api().namespace(),
-        ring.name(),
-        text::keys(View::gather(ring).await.keys()),
-        text::keys(status.keys),
-        source.spec.cluster,
-        or_gap(status.started_at.map(|at| text::ago(at.0))),
-    );
-    output::confirm(&stake, consent.yes)?;
-    let name = format!("{}-{}", ring.name(), text::time_suffix());
-    let from = RestoreFrom {
-        backup: Some(backup.to_owned()),
-        ..RestoreFrom::default()
-    };
-    let spec = DynomiteRestoreSpec {
-        cluster: ring.name(),
-        from,
-        ..DynomiteRestoreSpec::default()
-    };
-    ring.api()
-        .create(
-            OURS,
-            "dynomiterestores",
-            &json!(DynomiteRestore::new(&name, spec)),
-        )
-        .await?;
-    progress::follow(&format!("restore {name}"), waiting, async || {
-        let restore: DynomiteRestore = ring
-            .api()
-            .get(OURS, &format!("dynomiterestores/{name}"))
-            .await?;
-        restore_progress(&name, &restore.status.unwrap_or_default())
-    })
-    .await
-}
-
-/// The download, the load and the copies to the other racks count as a third each.
-fn restore_progress(name: &str, status: &DynomiteRestoreStatus) -> Result<Progress> {
-    let sizes = status
-        .tokens
-        .iter()
-        .filter_map(|it| Some((it.bytes, it.bytes_total?)));
-    let (done, all) = sizes.fold((0, 0), |sum, (done, all)| {
-        (sum.0 + done.min(all), sum.1 + all)
-    });
-    let within = u32::try_from(done * 33 / all.max(1))?;
-    let phase = status.phase.unwrap_or(RestorePhase::Pending);
-    let percent = match phase {
-        RestorePhase::Completed => {
-            return Ok(Progress::Done(format!(
-                "Restore {name} is complete: {}",
-                status.message
-            )));
-        }
-        _ if phase.is_final() => bail!("restore {name} has ended as {phase:?}: {}", status.message),
-        RestorePhase::Staging => within,
-        RestorePhase::Holding => 33,
-        RestorePhase::Loading => 33 + within,
-        RestorePhase::Leveling => 66,
-        _ => 0,
-    };
-    let waiting_since = status.waiting_since.as_ref();
-    let is_late =
-        waiting_since.is_some_and(|it| Timestamp::now().duration_since(it.0) > USUAL_WAIT);
-    // The status quotes the errors with which nodes refuse clients until they have copied.
-    let message = if phase == RestorePhase::Leveling && status.reason.is_empty() && !is_late {
-        "The replicas copy the restored data."
-    } else {
-        &status.message
-    };
-    Ok(Progress::Going {
-        percent,
-        message: format!("{phase:?}. {message}"),
-    })
-}
-
-async fn read(ring: &Ring, name: &str) -> Result<DynomiteBackup> {
+pub(super) async fn read(ring: &Ring, name: &str) -> Result<DynomiteBackup> {
     let backup = ring
         .api()
         .get(OURS, &format!("dynomitebackups/{name}"))
@@ -210,7 +132,7 @@ async fn read(ring: &Ring, name: &str) -> Result<DynomiteBackup> {
     })
 }
 
-fn ensure_store(ring: &Ring, wanted: Option<&str>) -> Result<()> {
+pub(super) fn ensure_store(ring: &Ring, wanted: Option<&str>) -> Result<()> {
     ring.ensure_active()?;
     let stores: Vec<&str> = ring
         .spec()

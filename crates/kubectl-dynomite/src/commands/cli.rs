@@ -24,21 +24,7 @@ pub(super) async fn run(
         let (name, namespace) = (ring.name(), ring.api().namespace());
         anyhow!("{why}: run `kubectl port-forward --namespace {namespace} service/{name} {PORT_CLIENT}`, and connect your own")
     })?;
-    let node = if let Some(name) = node {
-        ring.node(name)?
-    } else {
-        // The status takes a while to show that a machine is down.
-        let scrapes = scrape::all(ring).await;
-        ring.nodes()
-            .filter(|node| node.ready)
-            .min_by_key(|node| {
-                (
-                    scrapes.get(&node.name).is_none_or(Result::is_err),
-                    node.findings.len(),
-                )
-            })
-            .context("no node is ready: `kubectl dynomite status` says why")?
-    };
+    let node = scrape::choose_node(ring, node).await?;
     let flags: &[&str] = match words {
         [] if stdin().is_terminal() && stdout().is_terminal() => &["--stdin", "--tty"],
         [] => &["--stdin"],

@@ -4,6 +4,7 @@ mod backups;
 mod cli;
 mod detachment;
 mod key;
+mod key_recovery;
 mod leaders;
 mod links;
 mod logs;
@@ -11,10 +12,12 @@ mod obstacles;
 mod pods;
 mod promotion;
 mod report;
+mod restore;
 mod size;
 mod status;
 mod suspension;
 mod top;
+mod writes;
 
 use std::process::ExitCode;
 
@@ -76,12 +79,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             ..
         } => backups::take(ring, name, store, waiting).await,
         Command::Backups { format, .. } => backups::list(ring, format).await,
-        Command::Restore {
-            backup,
-            consent,
-            waiting,
-            ..
-        } => backups::restore(ring, &backup, consent, waiting).await,
+        Command::Writes(asked) => writes::list(ring, &asked).await,
+        Command::Restore(asked) => match &asked.keys {
+            Some(pattern) => Box::pin(key_recovery::recover(ring, &asked, pattern)).await,
+            None => restore::restore(ring, &asked).await,
+        },
         Command::Scale {
             nodes,
             allow_separate_keys,
@@ -139,9 +141,10 @@ async fn find_ring(api: Kubernetes, command: &Command) -> Result<Ring> {
 
 fn needed_ability(command: &Command) -> Option<Ability> {
     match command {
-        Command::Backup { .. } | Command::Backups { .. } | Command::Restore { .. } => {
-            Some(Ability::Backups)
-        }
+        Command::Backup { .. }
+        | Command::Backups { .. }
+        | Command::Writes(_)
+        | Command::Restore(_) => Some(Ability::Backups),
         Command::Join {
             local_writes: true, ..
         } => Some(Ability::LocalWrites),

@@ -31,6 +31,11 @@ pub(super) async fn scale(
             "WARNING: a detached ring cannot join a home that has shrunk. You must delete such a ring with its volumes, and add its region again.",
         );
     }
+    if is_change && ring.spec().backup_log().is_some() {
+        output::note(
+            "The archive pauses while keys move, so the moments until the next backup cannot be restored.",
+        );
+    }
     let mut spec = json!({"nodesPerRack": nodes});
     if allow_separate_keys {
         spec["rescale"] = json!({"allowSeparateKeys": true});

@@ -22,6 +22,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::connection::Connection;
+use crate::text::shell_word;
 
 pub(crate) const CORE: &str = "api/v1";
 pub(crate) const OURS: &str = "apis/dynomite.io/v1alpha1";
@@ -123,6 +124,24 @@ impl Kubernetes {
 
     pub(crate) fn namespace(&self) -> &str {
         &self.namespace
+    }
+
+    /// The flags that keep a suggested command from reaching a ring of the same name elsewhere.
+    pub(crate) fn location_flags(&self) -> String {
+        let Connection {
+            context,
+            kubeconfig,
+            ..
+        } = &*self.connection;
+        let file = kubeconfig.as_ref().map(|it| it.to_string_lossy());
+        let mut flags = vec![format!("--namespace {}", self.namespace)];
+        flags.extend(
+            context
+                .as_ref()
+                .map(|it| format!("--context {}", shell_word(it))),
+        );
+        flags.extend(file.map(|it| format!("--kubeconfig {}", shell_word(&it))));
+        flags.join(" ")
     }
 
     pub(crate) fn in_namespace(&self, namespace: &str) -> Self {

@@ -151,6 +151,26 @@ function nodeCard(node) {
   );
 }
 
+// The times that can be restored, from the oldest to the present. Gaps stay grey.
+function timeline(windows, now) {
+  if (!windows.length) return [];
+  const [start, end] = [windows[0].from, now].map(Date.parse);
+  const percent = (at) => Math.min(100, (100 * (Date.parse(at) - start)) / Math.max(1, end - start));
+  const tone = (open) => (open ? 'Healthy' : 'first');
+  const bars = windows.map(({ from, until, open }) => {
+    const bar = html('div', `period ${tone(open)}`);
+    const right = open ? 100 : percent(until);
+    Object.assign(bar.style, { right: `${(100 - right).toFixed(1)}%`, width: `${(right - percent(from)).toFixed(1)}%` });
+    return bar;
+  });
+  return [
+    html('h2', '', 'Times that can be restored'),
+    html('div', 'track', ...bars),
+    html('div', 'title', html('small', '', windows[0].from), html('small', '', 'now')),
+    ...windows.map(({ from, until, open }) => html('p', tone(open), `${from} to ${open ? 'now' : until}`)),
+  ];
+}
+
 function details(view) {
   const sections = {
     Nodes: view.troubles.nodes,
@@ -184,6 +204,7 @@ function draw({ view, history }) {
   fill('latency', ...chart(history, { medianSeconds: 'median', p99Seconds: 'p99' }, time));
   const cards = (rack) => view.nodes.filter((node) => node.rack === rack).map(nodeCard);
   fill('racks', ...view.racks.map((rack) => html('section', '', html('h2', '', `Rack ${rack}`), ...cards(rack))));
+  fill('timeline', ...timeline(view.windows, history.at(-1)[0]));
   fill('details', ...details(view));
   headline(view.headline);
 }

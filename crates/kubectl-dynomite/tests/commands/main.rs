@@ -5,6 +5,7 @@ mod changes;
 mod connection;
 mod kubelet;
 mod links;
+mod point_in_time;
 mod server;
 mod tls;
 mod views;

@@ -98,6 +98,7 @@ const TABLE: &[Allowed] = &[
         &[
             "dynomite-api",
             "dynomite-bucket",
+            "dynomite-engine",
             "dynomite-lifecycle",
             "dynomite-protocol",
             "dynomite-snapshot",

@@ -13,7 +13,7 @@ const CRATES: [&str; 6] = [
 
 /// By what they convert, the files or folders as `crate/path below src`.
 #[rustfmt::skip]
-const ALLOWED: [&str; 5] = [
+const ALLOWED: [&str; 6] = [
     // A request or an answer, for the client that it belongs to.
     "engine/answer/ engine/command/ engine/error_text.rs engine/feature/blocking/attempt.rs \
      engine/feature/client_list/ engine/feature/connection.rs engine/feature/description.rs \
@@ -21,6 +21,8 @@ const ALLOWED: [&str; 5] = [
      engine/store/kvrocks/scripts.rs",
     // A request, for a monitor whose user may read all keys.
     "engine/feature/pubsub/monitor.rs",
+    // Keys, for the person who has asked for them through `kubectl exec`.
+    "sidecar/snapshot/key_tools/",
     // A store's statistics and settings, and numbers in its answers.
     "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
      engine/store/kvrocks/order/replies.rs engine/store/redis/order/replica_buffer.rs \

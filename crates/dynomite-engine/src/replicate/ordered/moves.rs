@@ -27,6 +27,10 @@ impl MoveSupport<'_> {
         self.replica.pin_leader(is_pinned);
     }
 
+    pub(crate) fn set_map_epoch(&mut self, epoch: Option<u64>) {
+        self.replica.set_map_epoch(epoch);
+    }
+
     pub(crate) fn tap_effects(&mut self, is_on: bool) {
         self.replica.store_mut().moves_mut().tap(is_on);
     }

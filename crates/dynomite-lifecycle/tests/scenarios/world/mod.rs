@@ -260,6 +260,7 @@ pub fn desired() -> NodeDesired {
         majority_elsewhere: false,
         rescale: None,
         save_copy: None,
+        archive: None,
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),

@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use super::extension::Inert;
 use super::store::ListStore;
+use crate::backlog::runs_in;
+use crate::log::Entry;
 use crate::{Backlog, Replica, VolumeEvent, VolumeJob};
 
 #[derive(Clone, Default)]
@@ -23,6 +25,14 @@ impl Disk {
         (self.backlog, self.jobs) = (None, Vec::new());
         *replica.store_mut() = self.store.clone();
         replica.open_volume(self.hard_state.clone());
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
+        let runs = self
+            .files
+            .values()
+            .flat_map(|it| runs_in(it.clone().into()));
+        runs.flat_map(|it| it.entries)
     }
 
     pub(super) fn give(&mut self, job: VolumeJob) {

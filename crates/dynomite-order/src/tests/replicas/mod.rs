@@ -6,6 +6,7 @@ mod extension;
 mod judge;
 mod rejections;
 mod slowness;
+mod stamps;
 mod store;
 mod world;
 

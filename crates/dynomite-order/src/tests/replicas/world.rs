@@ -12,6 +12,7 @@ use super::judge::{Judge, Violation, is_settled, require};
 use super::store::{ListStore, Lists};
 use crate::interface::millis;
 use crate::limits::{SECOND, TICK};
+use crate::log::Entry;
 use crate::{
     Beginning, CallerId, Config, Member, Membership, Message, Now, Output, PeerId, Protection,
     Replica, Reply, Store as _, Waiter,
@@ -31,6 +32,7 @@ const CONFIG: Config = Config {
         local_writes: None,
         is_durable: false,
         first_group: None,
+        archives: false,
     }),
     is_opposed: false,
     timeout: Duration::from_secs(5),
@@ -85,6 +87,7 @@ struct Node {
     disk: Option<Disk>,
     old_disk: Option<Disk>,
     home: Option<HomeWish>,
+    archives: bool,
 }
 
 #[derive(Clone)]
@@ -109,6 +112,7 @@ impl Node {
         if !self.replica.config().leaves {
             let desired = config.desired.map(|it| OrderWish {
                 home: self.home,
+                archives: self.archives,
                 ..it
             });
             self.replica.configure(Config { desired, ..config });
@@ -167,6 +171,7 @@ impl World {
                 disk,
                 old_disk: None,
                 home: None,
+                archives: false,
                 is_frozen: false,
                 incoming: vec![Connection::default(); size],
             });
@@ -232,6 +237,20 @@ impl World {
         let node = &mut self.nodes[index];
         node.home = home;
         node.configure(node.replica.config());
+    }
+
+    pub(super) fn begin_archive(&mut self) {
+        for node in &mut self.nodes {
+            node.archives = true;
+            node.configure(node.replica.config());
+        }
+    }
+
+    pub(super) fn saved_entries(&self) -> impl Iterator<Item = Entry> {
+        self.nodes
+            .iter()
+            .flat_map(|it| &it.disk)
+            .flat_map(Disk::entries)
     }
 
     pub(super) fn take_remote_outputs(&mut self) -> Vec<Output> {

@@ -22,7 +22,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::limits::SHORT;
-use super::progress::{set_phase, size};
+use super::progress::{set_phase, size, summary};
 use super::{BackupView, new_backup, status_of};
 use crate::objects::{Pairs, pairs};
 use crate::plan::bucket_tasks::{TaskProgress, read_manifest};
@@ -111,9 +111,8 @@ fn read_into_status(
     fill(status, &place, &directory, &manifest);
     status.manifest_digest = Sha256::of(text.as_bytes()).to_string();
     Ok(format!(
-        "{} tokens, {} stored; it was found in the store",
-        manifest.snapshots.len(),
-        status.size
+        "{}; it was found in the store",
+        summary(status, &manifest)
     ))
 }
 
@@ -139,6 +138,11 @@ fn fill(
     status.stored_bytes = Some(stored);
     status.size = size(stored);
     status.keys = manifest.keys();
+    status.time = manifest
+        .backup
+        .time
+        .map(|it| it.to_string())
+        .unwrap_or_default();
     // Retention runs only after a backup that the ring has taken.
     status.retention_done = true;
 }

@@ -6,14 +6,15 @@ use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::layout::BackupObject;
-use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, Snapshot};
+use dynomite_snapshot::manifest::{Backup, Manifest, RingShape, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
 use dynomite_snapshot::task::{BucketTask, TaskError, TaskOutput};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::progress::{fail, set_phase};
+use super::derivation_base::Replay;
+use super::progress::{fail, set_phase, summary};
 use super::{BackupView, status_of};
 use crate::plan::bucket_tasks::TaskProgress;
 use crate::plan::{Action, Step};
@@ -63,7 +64,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
             status.completed_at = Some(Time(now));
             status.keys = manifest.keys();
             status.cleaning = status.tokens.iter().any(|token| token.attempt > 0);
-            let mut message = format!("{} tokens, {} stored", status.tokens.len(), status.size);
+            let mut message = summary(status, &manifest);
             for snapshot in &manifest.snapshots {
                 if let Some(doubt) = &snapshot.source.doubt {
                     // Writing to a string does not fail.
@@ -117,17 +118,28 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     let started = status.started_at.as_ref().map(|at| at.0);
     let first = begins.chain(started).min();
     let tokens: Vec<_> = snapshots.iter().map(|snapshot| snapshot.token).collect();
+    // The keys of a derived backup lie where the ring of its base has put them.
+    let (time, hash, hash_tag) = if status.time.is_empty() {
+        (
+            None,
+            hash_tag::hash(cluster).to_owned(),
+            view.ring.tokens.hash_tag.clone(),
+        )
+    } else {
+        let Replay { time, base, .. } = Replay::of(status).ok_or("status.replay cannot be read")?;
+        (Some(time), base.ring.hash, base.ring.hash_tag)
+    };
+    let backup = Backup {
+        id: status.id.clone(),
+        // A node's clock may be behind the operator's.
+        started_at: started.or(first).unwrap_or(view.now),
+        finished_at: ends.chain(started).max().unwrap_or(view.now),
+        operator_version: env!("CARGO_PKG_VERSION").to_owned(),
+        time,
+    };
     Ok(Manifest {
-        format_version: snapshots
-            .first()
-            .map_or(FORMAT_VERSION, |it| it.format().manifest_version()),
-        backup: Backup {
-            id: status.id.clone(),
-            // A node's clock may be behind the operator's.
-            started_at: started.or(first).unwrap_or(view.now),
-            finished_at: ends.chain(started).max().unwrap_or(view.now),
-            operator_version: env!("CARGO_PKG_VERSION").to_owned(),
-        },
+        format_version: Manifest::version_for(&backup, &snapshots),
+        backup,
         ring: RingShape {
             cluster: cluster.id.name.clone(),
             namespace: cluster.id.namespace.clone(),
@@ -136,8 +148,8 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
             racks: cluster.racks.iter().map(|rack| rack.name.clone()).collect(),
             nodes_per_rack: u32::try_from(tokens.len()).unwrap_or(u32::MAX),
             tokens,
-            hash: hash_tag::hash(cluster).to_owned(),
-            hash_tag: view.ring.tokens.hash_tag.clone(),
+            hash,
+            hash_tag,
         },
         snapshots,
     })
@@ -169,6 +181,7 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
 pub(crate) fn settle(status: &mut DynomiteBackupStatus) {
     if status.phase.is_some_and(BackupPhase::is_final) && !status.cleaning {
         status.place.clear();
+        status.replay.clear();
     }
 }
 

@@ -15,7 +15,7 @@ use crate::observed::{Observed, Seen};
 use crate::reason;
 use crate::spec::Cluster;
 use crate::spec::cron::for_status;
-use crate::turns::backups::{imported_directory, is_taken, phase};
+use crate::turns::backups::{imported_directory, is_derived, is_taken, phase};
 
 /// How long a backup may make no progress before the condition reports it. Its schedule is blocked
 /// meanwhile.
@@ -30,7 +30,7 @@ pub(crate) fn cluster_status(
     let spec = cluster.spec.backup.as_ref()?;
     let last = in_order(observed)
         .into_iter()
-        .filter(|backup| is_own(cluster, backup))
+        .filter(|backup| is_own(cluster, backup) && !is_derived(backup))
         .filter_map(|backup| Some((completed(backup)?, backup)))
         .filter(|(at, _)| !is_ahead(*at, now))
         .max_by_key(|(at, _)| *at);
@@ -52,6 +52,7 @@ pub(crate) fn cluster_status(
         last_verified: proven.map(ResourceExt::name_any).unwrap_or_default(),
         last_verified_at: proven.and_then(|backup| backup.status.as_ref()?.verified_at.clone()),
         schedules: schedules.collect(),
+        windows: Vec::new(),
     })
 }
 
@@ -102,10 +103,13 @@ fn completed(backup: &DynomiteBackup) -> Option<Timestamp> {
 
 /// The backup that passed its verification last.
 pub(super) fn last_verified<'a>(backups: &[&'a DynomiteBackup]) -> Option<&'a DynomiteBackup> {
-    let right = backups.iter().filter_map(|backup| {
-        let (at, verification) = verified(backup)?;
-        (verification.phase == VerificationPhase::Verified).then_some((at, *backup))
-    });
+    let right = backups
+        .iter()
+        .filter(|it| !is_derived(it))
+        .filter_map(|backup| {
+            let (at, verification) = verified(backup)?;
+            (verification.phase == VerificationPhase::Verified).then_some((at, *backup))
+        });
     let last = right.max_by_key(|(at, _)| *at);
     last.map(|(_, backup)| backup)
 }
@@ -137,7 +141,7 @@ pub(crate) fn health(
     }
     let mut ended = in_order(observed)
         .into_iter()
-        .filter(|backup| imported_directory(backup).is_none())
+        .filter(|backup| imported_directory(backup).is_none() && !is_derived(backup))
         .filter(|backup| !completed(backup).is_some_and(|at| is_ahead(at, now)))
         .filter(|backup| phase(backup).is_some_and(BackupPhase::is_final));
     if let Some(newest) = ended.next_back()
@@ -151,7 +155,7 @@ pub(crate) fn health(
             format!("backup {name}: {why}"),
         ));
     }
-    let found_out = in_order(observed).into_iter();
+    let found_out = in_order(observed).into_iter().filter(|it| !is_derived(it));
     let found_out = found_out.filter_map(|backup| Some((verified(backup)?, backup)));
     if let Some(((_, verification), backup)) = found_out.max_by_key(|((at, _), _)| *at)
         && verification.phase == VerificationPhase::Failed

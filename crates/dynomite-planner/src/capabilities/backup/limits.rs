@@ -16,7 +16,7 @@ use crate::plan::bucket_tasks::Carrier;
 use crate::plan::{Step, wait_start};
 use crate::reason;
 use crate::ring::Node;
-use crate::turns::backups::imported_directory;
+use crate::turns::backups::{imported_directory, is_taken};
 
 /// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
 pub(super) const SHORT: SignedDuration = SignedDuration::from_mins(5);
@@ -110,7 +110,7 @@ fn limit(
     if imported_directory(backup).is_some() || BUSY.contains(&reason) {
         return Some(LONG);
     }
-    if view.underway.restore_waits_with(reason::BACKUP_RUNS) {
+    if view.underway.restore_waits_with(reason::BACKUP_RUNS) && is_taken(backup) {
         return Some(SHORT);
     }
     if status.phase == Some(BackupPhase::Writing) {

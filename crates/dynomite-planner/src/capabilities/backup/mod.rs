@@ -15,17 +15,22 @@
 //! attempt, so a restarted or a second operator gives the same order.
 //!
 //! Read a backup's life in this order: `annotation` or `schedule`, `start`,
-//! `snapshot`, `completion`, then `verification` and `retention`.
+//! `snapshot`, `completion`, then `verification` and `retention`. A backup with `spec.time` has
+//! `derivation_base` and `derivation` in place of `start` and `snapshot`.
 
 pub(crate) mod annotation;
+pub(crate) mod archive;
 mod catalog;
 pub(crate) mod completion;
 pub(crate) mod damaged_backups;
+mod derivation;
+mod derivation_base;
 mod health;
 mod limits;
 mod progress;
 mod retention;
 mod schedule;
+mod scratch;
 pub(crate) mod snapshot;
 mod start;
 pub(crate) mod url_secrets;
@@ -66,8 +71,9 @@ pub(crate) use limits::enforce as enforce_limits;
 pub(crate) use progress::{fail, postpone, set_phase};
 pub(crate) use retention::retain;
 pub(crate) use schedule::tell_reset;
+pub(crate) use scratch::{end as end_scratch, release as release_scratch};
 pub(crate) use start::queued_behind;
-pub(crate) use verification::{end as end_scratch, verification_of, verify};
+pub(crate) use verification::{verification_of, verify};
 
 pub(crate) struct BackupView<'a> {
     pub(crate) cluster: &'a Cluster,
@@ -158,7 +164,9 @@ pub(crate) fn advance(
 ) -> DynomiteBackupStatus {
     let mut status = status_of(backup);
     if matches!(status.phase, None | Some(BackupPhase::Pending)) {
-        if let Err((reason, why)) = begin(view, backup, &mut status) {
+        if backup.spec.time.is_some() {
+            derivation_base::choose(view, backup, &mut status, step);
+        } else if let Err((reason, why)) = begin(view, backup, &mut status) {
             postpone(&mut status, reason, &why, view.now);
         }
         // The status records the choice before any node acts on it.
@@ -174,7 +182,11 @@ pub(crate) fn advance(
         return status;
     }
     if status.phase == Some(BackupPhase::Running) {
-        run(view, &mut status, busy, step);
+        if backup.spec.time.is_some() {
+            derivation::run(view, backup, &mut status, step);
+        } else {
+            run(view, &mut status, busy, step);
+        }
     }
     if status.phase == Some(BackupPhase::Writing) {
         finish(view, &mut status, step);
@@ -223,12 +235,13 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     }
 }
 
-/// Makes the backups that the annotation and the schedules ask for.
+/// Makes the backups that the annotation, the schedules and the archive ask for.
 pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
     if let Some(name) = &view.cluster.backup_asked {
         on_annotation(view, name, step);
     }
     on_schedules(view, step);
+    archive::take_base(view, step);
 }
 
 pub(crate) fn new_backup(cluster: &Cluster, name: &str) -> DynomiteBackup {

@@ -3,6 +3,7 @@
 use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackupStatus, set_outcome,
 };
+use dynomite_snapshot::manifest::Manifest;
 use jiff::Timestamp;
 
 pub(crate) fn set_phase(
@@ -47,6 +48,19 @@ pub(super) fn count(status: &mut DynomiteBackupStatus) {
     let stored = sum(|token| token.stored_bytes);
     status.stored_bytes = Some(stored);
     status.size = size(stored);
+}
+
+/// The beginning of a completed backup's message.
+pub(super) fn summary(status: &DynomiteBackupStatus, manifest: &Manifest) -> String {
+    let stored = format!(
+        "{} tokens, {} stored",
+        manifest.snapshots.len(),
+        status.size
+    );
+    match manifest.backup.time {
+        Some(time) => format!("{stored}; derived from the log, with the data of {time}"),
+        None => stored,
+    }
 }
 
 /// Bytes for people, such as `1.5Gi`.

@@ -1,7 +1,7 @@
 //! Orders retention after each completed backup, and deletes the `DynomiteBackup`s of backups that are gone.
 //!
 //! [`dynomite_snapshot::retention`] decides which backups go, and deletes them from the bucket.
-//! Of the failed scheduled backups, the last few stay.
+//! Of the failed scheduled backups, the last few stay. An archive is also trimmed once an hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use dynomite_api::crd::{
     BackupPhase, DynomiteBackup, DynomiteBackupStatus, RetentionNotice, period,
 };
 use dynomite_snapshot::layout::{BackupId, Directory, Place};
+use dynomite_snapshot::log::LogRetention;
 use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use dynomite_snapshot::task::{BucketTask, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
@@ -19,14 +20,14 @@ use kube::ResourceExt;
 use super::damaged_backups::is_doubtful;
 use super::health::last_verified;
 use super::verification::is_verified_now;
-use super::{BackupView, status_of};
+use super::{BackupView, archive, status_of};
 use crate::observed::Seen;
 use crate::plan::bucket_tasks::TaskProgress;
 use crate::plan::{Action, Step};
 use crate::reason;
 use crate::ring::backup_store::{place, sidecar_without, url};
 use crate::spec::ObjectKind;
-use crate::turns::backups::{imported_directory, is_active};
+use crate::turns::backups::{imported_directory, is_active, is_derived};
 
 /// How many failed scheduled backups stay, so that people can read why they failed.
 const FAILED: usize = 3;
@@ -41,9 +42,10 @@ fn wanted<'a>(backups: &[&'a DynomiteBackup]) -> Vec<&'a DynomiteBackup> {
     for backup in backups {
         let completed =
             |status: &&DynomiteBackupStatus| status.phase == Some(BackupPhase::Completed);
-        // An import does not start retention.
+        // Neither an import nor a derived backup starts retention.
         if let Some(status) = backup.status.as_ref().filter(completed)
             && imported_directory(backup).is_none()
+            && !is_derived(backup)
         {
             newest.insert(&status.store, (*backup, status.retention_done));
         }
@@ -70,6 +72,30 @@ pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &
         }
         if backup.status.as_ref() != Some(&status) {
             step.write_backup(backup, status, "retention went on for this backup");
+        }
+    }
+    trim_log(view, backups, step);
+}
+
+/// The archive ages between backups too. Failures are reported by the retention after the next backup.
+fn trim_log(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &mut Step) {
+    let Some(store) = view.cluster.spec.backup_log_store() else {
+        return;
+    };
+    let is_busy = is_wanted(backups) || backups.iter().any(|it| is_active(it));
+    if is_busy || view.underway.restore().is_some() || view.ring.served_since.is_none() {
+        return;
+    }
+    if let Some(newest) = backups.last().filter(|it| archive::is_base(it)) {
+        forget_failed(backups, newest, step);
+    }
+    if let Ok(place) = place(view.cluster, view.observed, store)
+        && let Some(order) = order(view, backups, &place, None, archive::hour(view))
+        && let TaskProgress::Done(TaskOutput::Retained(report)) =
+            view.order(&place, BucketTask::Retain(Box::new(order)), step)
+    {
+        for directory in &report.gone {
+            forget(backups, directory, step);
         }
     }
 }
@@ -152,9 +178,21 @@ fn order(
     });
     let under = ring.to_string();
     let restored = view.observed.being_restored.known()?.iter();
-    in_use.extend(
-        restored.filter_map(|text| directory(text.strip_prefix(&under)?.trim_end_matches('/'))),
-    );
+    let replayed: BTreeSet<_> = restored
+        .filter_map(|text| directory(text.strip_prefix(&under)?.trim_end_matches('/')))
+        .collect();
+    in_use.extend(replayed.iter().cloned());
+    let spec = &view.cluster.spec;
+    let log = spec
+        .backup_log()
+        .filter(|_| spec.backup_log_store() == Some(place.store.as_str()));
+    let log = match log {
+        Some(log) => Some(LogRetention {
+            period: period(&log.retention)?,
+            replayed,
+        }),
+        None => None,
+    };
     // A backup in another bucket is missing here, and is not gone. The location has no endpoint, so
     // two stores may share it.
     let location = url(place, &under);
@@ -165,6 +203,7 @@ fn order(
     };
     Some(RetentionOrder {
         policy,
+        log,
         now: since,
         in_use,
         running: select(&is_active),
@@ -235,12 +274,12 @@ fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
     step.act_once(delete, why);
 }
 
-/// Deletes failed scheduled backups that are older than `completed`, except the last few. They have no
+/// Deletes failed scheduled backups that are older than `newer`, except the last few. They have no
 /// objects in the store, so the task never finds them.
-fn forget_failed(backups: &[&DynomiteBackup], completed: &DynomiteBackup, step: &mut Step) {
+fn forget_failed(backups: &[&DynomiteBackup], newer: &DynomiteBackup, step: &mut Step) {
     let before = backups
         .iter()
-        .take_while(|backup| backup.metadata.uid != completed.metadata.uid);
+        .take_while(|backup| backup.metadata.uid != newer.metadata.uid);
     let failed: Vec<_> = before.filter(|backup| has_failed(backup)).collect();
     let surplus = failed.len().saturating_sub(FAILED);
     for backup in &failed[..surplus] {
@@ -248,9 +287,9 @@ fn forget_failed(backups: &[&DynomiteBackup], completed: &DynomiteBackup, step: 
     }
 }
 
-/// Whether a scheduled backup has failed and is cleaned up.
+/// Whether a scheduled backup or a base has failed and is cleaned up.
 fn has_failed(backup: &DynomiteBackup) -> bool {
-    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE) || archive::is_base(backup);
     let status = backup.status.as_ref();
     let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
     scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()

@@ -16,8 +16,8 @@ use crate::helpers::quantity;
 use crate::observed::Observed;
 use crate::plan::{bucket_tasks, wait_start};
 use crate::reason;
-use crate::ring::Node;
 use crate::ring::backup_store::{begun_in, place_with};
+use crate::ring::{Node, write_order};
 use crate::spec::Cluster;
 use crate::turns::backups::is_active;
 
@@ -153,7 +153,10 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
 }
 
 /// Parses the manifest entry, and checks that it belongs to this token and attempt.
-fn checked_entry(token: &BackupTokenStatus, entry: &serde_json::Value) -> Result<Snapshot, String> {
+pub(super) fn checked_entry(
+    token: &BackupTokenStatus,
+    entry: &serde_json::Value,
+) -> Result<Snapshot, String> {
     let entry: Snapshot = serde_json::from_value(entry.clone())
         .map_err(|error| format!("the node's entry for the manifest cannot be read: {error}"))?;
     let is_ours = |object: BackupObject| {
@@ -170,7 +173,7 @@ fn checked_entry(token: &BackupTokenStatus, entry: &serde_json::Value) -> Result
     ))
 }
 
-fn done(token: &mut BackupTokenStatus, entry: Snapshot) {
+pub(super) fn done(token: &mut BackupTokenStatus, entry: Snapshot) {
     token.phase = BackupTokenPhase::Done;
     wait(token, "", "");
     (token.bytes, token.stored_bytes) = (entry.raw.bytes, entry.stored.bytes);
@@ -189,7 +192,7 @@ fn rate(bytes: u64, took: SignedDuration) -> Option<u64> {
 }
 
 /// Records the node's progress, at most once per [`PROGRESS_PAUSE`].
-fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, now: Timestamp) {
+pub(super) fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, now: Timestamp) {
     let (before, at) = match &token.updated_at {
         Some(at) => (token.bytes, at.0),
         None => (0, report.started_at),
@@ -223,7 +226,7 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
 }
 
 /// Ends an attempt. The next attempt writes its own object.
-fn again(
+pub(super) fn again(
     token: &mut BackupTokenStatus,
     reason: &str,
     message: &str,
@@ -269,8 +272,11 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
         // During a roll of the store, only an older store writes what the whole ring can restore.
         let is_too_new = (node.release())
             .is_some_and(|own| view.ring.releases().any(|it| it.reads(own).is_err()));
+        // Only a follower's snapshot has a position in the log, which a replay needs.
+        let lacks_position = view.cluster.spec.backup_log().is_some() && write_order::leads(node);
         (
             cut_off,
+            lacks_position,
             is_too_new,
             preferred != Some(node.rack.name.as_str()),
             rack,
@@ -278,6 +284,10 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     };
     let whole = |node: &&Node<'_>| node.ready() && sync.behind(&node.name).is_none();
     let mut nodes: Vec<&Node<'_>> = of_token().filter(whole).collect();
+    if view.cluster.spec.backup_log().is_some() {
+        // A poor donor may have other data than its leader at the same position in the log.
+        nodes.retain(|node| node.follows_home() || !sync.is_poor_donor(&node.name));
+    }
     nodes.sort_by_key(rank);
     // Each failed attempt moves on to the next node.
     let turn = token.failures as usize % nodes.len().max(1);

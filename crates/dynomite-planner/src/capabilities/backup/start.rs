@@ -1,6 +1,7 @@
 //! A backup begins once its pods can open its store and its ring has served.
 //! It queues behind a restore.
 
+use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::layout::{BackupId, Directory, Place};
@@ -41,10 +42,22 @@ pub(super) fn begin(
                        change of size go on, see status.rescale of the ring";
         return Err((reason::RESCALING, message.to_owned()));
     }
+    let tokens = view.ring.rescale.ends(&view.ring.tokens);
+    record(view, backup, &place, tokens, status)
+}
+
+/// Writes the directory and the tokens of a backup into its status. The backup then runs.
+pub(super) fn record(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    place: &BackupPlace,
+    tokens: impl IntoIterator<Item = Token>,
+    status: &mut DynomiteBackupStatus,
+) -> Result<(), (&'static str, String)> {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let unnameable =
         |why: dynomite_snapshot::layout::LayoutError| (reason::UNNAMEABLE, why.to_string());
-    let id = &cluster.id;
+    let id = &view.cluster.id;
     let directory = Directory {
         place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).map_err(unnameable)?,
         id: BackupId::new(view.now, suffix_of(backup), name).map_err(unnameable)?,
@@ -54,7 +67,7 @@ pub(super) fn begin(
     status.credentials.clone_from(&place.credentials);
     status.id = directory.id.to_string();
     status.directory = directory.to_string();
-    status.location = url(&place, &status.directory);
+    status.location = url(place, &status.directory);
     let place = BackupPlace {
         credentials: String::new(),
         ..place.public()
@@ -62,7 +75,6 @@ pub(super) fn begin(
     // Structs and strings always serialise.
     status.place = serde_json::to_string(&place).unwrap_or_default();
     status.started_at = Some(Time(view.now));
-    let tokens = view.ring.rescale.ends(&view.ring.tokens);
     status.tokens = tokens.into_iter().map(snapshot::waiting).collect();
     count(status);
     set_phase(status, BackupPhase::Running, "", "", view.now);

@@ -6,14 +6,11 @@
 //!                +--------------------------------------------> Failed(why)
 //! ```
 //!
-//! A cluster has one scratch pod, so one backup is verified at a time. The pod is deleted unless a
-//! status needs it, so a crashed operator leaves no pod behind.
+//! A cluster has one scratch pod, so one backup is verified at a time, and none while a backup is derived.
 
 use std::collections::BTreeMap;
 
-use dynomite_api::contract::{
-    BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_NO_SUCH_OBJECT, RestorePart, TokenRange,
-};
+use dynomite_api::contract::{BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_NO_SUCH_OBJECT};
 use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
@@ -25,14 +22,11 @@ use dynomite_snapshot::sha256::Sha256;
 use dynomite_snapshot::task::{BucketTask, FailureOrigin, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt;
 
 use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::snapshot::order_limit;
-use super::{BackupView, status_of};
-use crate::objects::{Images, scratch};
-use crate::observed::{Scratch, Seen, pod_blockers, pod_status};
-use crate::plan::bucket_tasks::{Carrier, TaskProgress, order, read_manifest};
+use super::{BackupView, scratch, status_of};
+use crate::plan::bucket_tasks::{TaskProgress, order, read_manifest};
 use crate::plan::{Action, Step, wait_start};
 use crate::reason;
 use crate::ring::backup_store::{NoPlace, place};
@@ -96,7 +90,8 @@ fn wanted<'a>(
     // For each store: its newest backup, and the time of its last verification.
     let mut newest: BTreeMap<&str, &'a DynomiteBackup> = BTreeMap::new();
     let mut last: BTreeMap<&str, Timestamp> = BTreeMap::new();
-    for backup in all.iter().copied().filter(|backup| is_completed(backup)) {
+    let counts = |backup: &&DynomiteBackup| is_completed(backup) && !backups::is_derived(backup);
+    for backup in all.iter().copied().filter(counts) {
         let store = backup.status.as_ref().map_or("", |status| &status.store);
         newest.insert(store, backup);
         if let Some((at, _)) = verified(backup).filter(|(at, _)| !is_ahead(*at, now)) {
@@ -119,7 +114,7 @@ fn wanted<'a>(
 /// Advances the running verification, or begins the next.
 pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut Step) {
     let current = all.iter().copied().find(|backup| is_verified_now(backup));
-    end_scratch(view, current, step);
+    scratch::release(view.observed, step);
     for backup in all.iter().copied() {
         if backup.spec.verify == Some(false) && verification_of(backup).is_some() {
             let mut status = status_of(backup);
@@ -182,33 +177,6 @@ fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step)
     true
 }
 
-/// Deletes the scratch pod, unless it belongs to the running verification.
-fn end_scratch(view: &BackupView<'_>, current: Option<&DynomiteBackup>, step: &mut Step) {
-    let Some(Scratch { pod, .. }) = &view.observed.scratch else {
-        return;
-    };
-    let is_of = |backup: &DynomiteBackup| {
-        let mut owners = pod.owner_references().iter();
-        owners.any(|owner| Some(&owner.uid) == backup.metadata.uid.as_ref())
-    };
-    let ended = pod_status::has_ended(pod);
-    if current.is_some_and(is_of) && !ended && pod.metadata.deletion_timestamp.is_none() {
-        return;
-    }
-    end(pod, step);
-}
-
-pub(crate) fn end(pod: &k8s_openapi::api::core::v1::Pod, step: &mut Step) {
-    if pod.metadata.deletion_grace_period_seconds == Some(0) {
-        return;
-    }
-    let end = Action::EndScratch {
-        name: pod.metadata.name.clone().unwrap_or_default(),
-        uid: pod.metadata.uid.clone().unwrap_or_default(),
-    };
-    step.act(end, "its work is over");
-}
-
 /// One pass of a verification. It succeeds when all tokens are loaded.
 fn advance_one(
     view: &BackupView<'_>,
@@ -217,6 +185,14 @@ fn advance_one(
     verification: &mut BackupVerification,
     step: &mut Step,
 ) -> Result<(), Rejection> {
+    if let Some(message) = scratch::queued(view.observed, backup) {
+        waits(verification, reason::QUEUED, message);
+        return Ok(());
+    }
+    if verification.reason == reason::QUEUED {
+        // The time in the queue counts for no limit.
+        (verification.updated_at, verification.missing_since) = (Time(view.now), None);
+    }
     let place = match place(view.cluster, view.observed, &status.store) {
         Ok(place) => place,
         Err(why @ NoPlace::Credentials(_)) => {
@@ -228,8 +204,12 @@ fn advance_one(
         }
         Err(why) => return Err(Rejection(why.reason().to_owned(), why.message())),
     };
-    let Some(scratch) = ready_scratch(view, backup, status, verification, step) else {
-        return missing(verification, view.now);
+    let scratch = match scratch::ready(view, backup, largest(status), step) {
+        Ok(scratch) => scratch,
+        Err((reason, message)) => {
+            waits(verification, reason, message);
+            return missing(verification, view.now);
+        }
     };
     verification.missing_since = None;
     if view.now.duration_since(verification.updated_at.0) > LOADING {
@@ -256,7 +236,16 @@ fn advance_one(
         verification.phase = VerificationPhase::Verified;
         return Ok(());
     };
-    let load = load(view, &scratch, status, &manifest, next);
+    // Earlier sidecars reject an entry with a position in the log.
+    let entry = Snapshot {
+        log: None,
+        ..next.clone()
+    };
+    let load = BucketAction::Load {
+        pod_uid: scratch.pod_uid.to_owned(),
+        part: Box::new(scratch::part(&status.directory, &manifest, &entry)),
+        bytes_per_second: order_limit(view.cluster),
+    };
     let mut progress = run(BucketTask::Request(load));
     match &mut progress {
         TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Loaded { keys })) => {
@@ -326,31 +315,6 @@ fn patience(reason: &str) -> SignedDuration {
     }
 }
 
-fn load(
-    view: &BackupView<'_>,
-    scratch: &Carrier<'_>,
-    status: &DynomiteBackupStatus,
-    manifest: &Manifest,
-    snapshot: &Snapshot,
-) -> BucketAction {
-    let tokens = manifest.ring.tokens.iter();
-    BucketAction::Load {
-        pod_uid: scratch.pod_uid.to_owned(),
-        part: Box::new(RestorePart {
-            key: format!("{}{}", status.directory, snapshot.object),
-            // A parsed entry always serialises.
-            entry: serde_json::to_value(snapshot).ok(),
-            context: format!("{}/{}", manifest.ring.uid, manifest.backup.id),
-            owned: Some(TokenRange {
-                tokens: tokens.map(|token| dynomite_api::Token(token.0)).collect(),
-                own: dynomite_api::Token(snapshot.token.0),
-            }),
-            untagged: false,
-        }),
-        bytes_per_second: order_limit(view.cluster),
-    }
-}
-
 fn read(text: &str, digest: &str) -> Result<Manifest, Rejection> {
     let found = Sha256::of(text.as_bytes()).to_string();
     if found != digest {
@@ -382,59 +346,6 @@ fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), 
         limit.as_mins()
     );
     Err(Rejection(reason.clone(), message))
-}
-
-/// The scratch pod, if it answers. Creates the pod if it is missing.
-fn ready_scratch<'a>(
-    view: &BackupView<'a>,
-    backup: &DynomiteBackup,
-    status: &DynomiteBackupStatus,
-    verification: &mut BackupVerification,
-    step: &mut Step,
-) -> Option<Carrier<'a>> {
-    let Some(Scratch { pod, report }) = &view.observed.scratch else {
-        let rack = view.cluster.racks.last().map_or("", |rack| &rack.name);
-        let images = Images::of_rack(view.cluster, view.observed, rack);
-        let pod = scratch(view.cluster, &images, backup, largest(status));
-        step.act(
-            Action::MakeScratch(Box::new(pod)),
-            "a backup is to be verified",
-        );
-        let message = match &view.observed.replies.refused_pod {
-            Some((name, why)) if *name == view.cluster.scratch_pod() => {
-                format!("its pod was refused: {why}")
-            }
-            _ => "its pod is being made".to_owned(),
-        };
-        waits(verification, reason::SCRATCH_STARTS, message);
-        return None;
-    };
-    let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
-    let leaves = pod.metadata.deletion_timestamp.is_some();
-    match (report, address, pod.metadata.uid.as_deref()) {
-        (Seen::Known(report), Some(address), Some(pod_uid)) if !leaves => Some(Carrier {
-            name: pod.metadata.name.as_deref().unwrap_or_default(),
-            pod_uid,
-            address,
-            report,
-        }),
-        (report, ..) => {
-            let rack = view.cluster.racks.last();
-            let blocker =
-                rack.and_then(|rack| pod_blockers::of_pod(rack, pod, None, view.observed));
-            let blocker = blocker.or_else(|| pod_blockers::of_events(pod, None, view.observed));
-            let (reason, message) = match (blocker, report) {
-                (Some(blocker), _) => (blocker.reason, blocker.message),
-                (None, Seen::Unknown(why)) => (reason::SCRATCH_STARTS, format!("its pod: {why}")),
-                (None, Seen::Known(_)) => (
-                    reason::SCRATCH_STARTS,
-                    "its pod starts or leaves".to_owned(),
-                ),
-            };
-            waits(verification, reason, message);
-            None
-        }
-    }
 }
 
 /// The unpacked bytes of a backup's largest object, or of all objects if only their sum is known.

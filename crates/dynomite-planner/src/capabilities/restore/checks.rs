@@ -171,6 +171,15 @@ fn found(
         Err(NoSource::TakesHashTag(why)) => {
             wait_or_fail(view, status, reason::TAKING_HASH_TAG, &why);
         }
+        Err(NoSource::Replays(progress)) => {
+            status.waiting_since = None;
+            status.set_phase(
+                RestorePhase::Checking,
+                reason::REPLAYING,
+                &progress,
+                view.now,
+            );
+        }
         Err(NoSource::Never(reason, message)) => status.fail(&reason, &message, view.now),
     }
     None

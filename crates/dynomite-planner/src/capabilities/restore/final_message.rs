@@ -3,7 +3,7 @@
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
-use super::{Phases, RestoreView};
+use super::{Phases, RestoreView, undo};
 use crate::capabilities::backup::damaged_backups::{damaged_token, may_be_wrong_key};
 
 /// Completes the status of a restore that has ended in this pass.
@@ -24,6 +24,7 @@ pub(super) fn explain(
                  back, restore with removeExpiry: true"
             ));
         }
+        sentences.extend(undo::advice(restore, status));
     } else if let Some(token) = damaged_token(status) {
         sentences.push(advice(view, restore, status, token));
     } else if !status.backup.is_empty() {

@@ -7,8 +7,8 @@ use jiff::SignedDuration;
 use super::node_data::{Data, data, proof_now};
 use super::scope::concerned;
 use super::token_state::{Stateful, TokenState};
-use super::{Phases, RestoreView, rollback, staging};
-use crate::plan::wait_start;
+use super::{Phases, RestoreView, rollback, staging, undo};
+use crate::plan::{Step, wait_start};
 use crate::reason;
 use crate::ring::Node;
 
@@ -20,8 +20,10 @@ pub(super) fn hold(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,
+    step: &mut Step,
 ) {
     if !staging::still_staged(view, restore, status) {
+        undo::forget(status);
         return status.set_phase(
             RestorePhase::Staging,
             reason::NODE_LOST,
@@ -31,6 +33,16 @@ pub(super) fn hold(
     }
     let active_nodes = active_nodes(view, restore, status);
     if active_nodes.is_empty() {
+        if undo::awaits_archive(view, restore, status, step) {
+            let message =
+                "waits until the archive has the last writes, so that the restore can be undone";
+            return status.set_phase(
+                RestorePhase::Holding,
+                reason::AWAITS_UPLOAD,
+                message,
+                view.now,
+            );
+        }
         for token in &mut status.tokens {
             // Failures while staging do not count for the load.
             token.failures = 0;

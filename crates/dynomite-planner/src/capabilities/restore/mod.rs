@@ -20,6 +20,7 @@ mod bootstrap;
 mod checks;
 mod copies;
 mod databases;
+mod derived_backup;
 mod files;
 mod final_message;
 mod hold;
@@ -36,6 +37,7 @@ mod source;
 mod staging;
 mod terms;
 mod token_state;
+mod undo;
 
 use dynomite_api::Token;
 use dynomite_api::crd::{
@@ -61,6 +63,7 @@ use token_state::{Stateful, TokenState};
 
 pub(crate) use annotation::on_annotation;
 pub(crate) use bootstrap::first;
+pub(crate) use derived_backup::cancel as cancel_derivation;
 pub(crate) use interruption::{abort, close, left_behind};
 pub(crate) use limits::waits_for_person;
 pub(crate) use phases::Phases;
@@ -116,7 +119,7 @@ pub(crate) fn advance(
         RestorePhase::Pending => begin(view, restore, &mut status, step),
         RestorePhase::Checking => check(view, restore, &mut status, step),
         RestorePhase::Staging => staging::stage(view, restore, &mut status),
-        RestorePhase::Holding => hold::hold(view, restore, &mut status),
+        RestorePhase::Holding => hold::hold(view, restore, &mut status, step),
         RestorePhase::Loading if effect == Some(AbortEffect::RollsBack) => {
             let why = "a person has given it up";
             loading::begin_roll_back(&mut status, reason::ABORTED, why, view.now);

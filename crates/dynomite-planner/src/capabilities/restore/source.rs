@@ -16,12 +16,12 @@ use super::bootstrap::take_hash_tag;
 use super::checks::named;
 use super::limits::DENIED;
 use super::scope::wish;
-use super::{RestoreView, files};
+use super::{RestoreView, derived_backup, files};
 use crate::capabilities::backup::damaged_backups::known_damage;
 use crate::plan::Step;
 use crate::plan::bucket_tasks::{TaskProgress, carriers, order};
 use crate::reason;
-use crate::ring::backup_store::{NoPlace, Pinned, place, rings_prefix, store_of};
+use crate::ring::backup_store::{NoPlace, Pinned, place, source_prefix, store_of};
 use crate::turns::maintenance;
 
 /// How many skipped backups the status names.
@@ -78,6 +78,8 @@ pub(crate) enum NoSource {
     TakesHashTag(String),
     /// Some stores cannot read the data, and a roll will replace them.
     AwaitsRoll(String),
+    /// The derived backup is under way. It has its own time limits.
+    Replays(String),
     /// The search has failed, with this reason and message.
     Never(String, String),
 }
@@ -109,16 +111,20 @@ pub(crate) fn source(
     step: &mut Step,
 ) -> Result<Source, NoSource> {
     let store = store_of(view.cluster, view.observed, restore)?;
+    let backup = match &restore.spec.from.time {
+        Some(_) => Some(derived_backup::completed(view, restore, &store, step)?),
+        None => restore.spec.from.backup.clone(),
+    };
     let place = place(view.cluster, view.observed, &store)?;
     if let Some(named) = files::FileSource::of(&restore.spec.from) {
         return files::source(view, restore, place, &named, step);
     }
     let Choice {
         directory,
-        manifest,
+        mut manifest,
         mut skipped,
         older,
-    } = match &restore.spec.from.backup {
+    } = match &backup {
         Some(name) => named(view, &place, name, step)?,
         None => search(view, restore, &place, step)?,
     };
@@ -129,6 +135,10 @@ pub(crate) fn source(
     take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
     let wish = wish(view, restore)?;
     let plan = fits(&manifest, &wish).map_err(|misfits| does_not_fit(view, &misfits))?;
+    // Earlier sidecars reject an entry with a position in the log.
+    for snapshot in &mut manifest.snapshots {
+        snapshot.log = None;
+    }
     let context = format!("{}/{}", manifest.ring.uid, manifest.backup.id);
     let part = |part: &Part| {
         let of = |snapshot: &&dynomite_snapshot::manifest::Snapshot| snapshot.object == part.object;
@@ -145,7 +155,7 @@ pub(crate) fn source(
     Ok(Source {
         place,
         id: manifest.backup.id.clone(),
-        as_of: Some(manifest.backup.finished_at),
+        as_of: manifest.backup.time.or(Some(manifest.backup.finished_at)),
         loads: loads.map(|load| token_load(load, &wish, part)).collect(),
         directory,
         files: Vec::new(),
@@ -204,13 +214,7 @@ fn search(
     step: &mut Step,
 ) -> Result<Choice, NoSource> {
     let (id, from) = (&view.cluster.id, &restore.spec.from);
-    let source = restore.spec.source_cluster.as_ref();
-    let namespace = source.and_then(|source| source.namespace.as_ref());
-    let name = source.map_or(&id.name, |source| &source.name);
-    let mut under = rings_prefix(place, namespace.unwrap_or(&id.namespace), name);
-    if let Some(uid) = source.and_then(|source| source.uid.as_ref()) {
-        under = format!("{under}{uid}/");
-    }
+    let under = source_prefix(view.cluster, place, restore.spec.source_cluster.as_ref());
     let damaged = known_damage(view.observed).into_iter();
     let search = BackupSearch {
         prefix: place.prefix.clone(),

@@ -19,6 +19,7 @@ mod scope;
 mod staging;
 mod store_kinds;
 mod store_upgrade;
+mod time;
 mod trouble;
 
 use std::collections::BTreeSet;

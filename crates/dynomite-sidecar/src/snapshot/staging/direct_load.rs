@@ -57,6 +57,7 @@ impl Staging {
             expiring: counts.expiring,
             elsewhere: Counts::from_database(&entry.keys, self.share().first_unreachable()),
             expired: None,
+            is_first_group: false,
         }
     }
 }

@@ -25,6 +25,7 @@ use dynomite_api::contract::{RestoreOrder, RestorePart, RestoreReport, RestoreSt
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::contents::SnapshotFormat;
+use dynomite_snapshot::databases::FIRST_GROUP_FIELD;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::filter::Duplicates;
 use dynomite_snapshot::manifest::Snapshot;
@@ -69,6 +70,9 @@ pub(super) struct StagedFile {
     elsewhere: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expired: Option<u64>,
+    /// Whether a downloaded object has the mark of the group that holds databases 1 to 15.
+    #[serde(default)]
+    pub(super) is_first_group: bool,
 }
 
 /// One object of the order, with its manifest entry and encryption key.
@@ -86,6 +90,7 @@ struct Written {
     elsewhere: u64,
     /// No store loads an output that has any of these.
     duplicates: Duplicates,
+    is_first_group: bool,
 }
 
 pub(super) struct StagingInputs<'a> {
@@ -174,6 +179,7 @@ impl Staging {
             expiring: written.counts.expiring,
             elsewhere: written.elsewhere,
             expired: Some(written.counts.expired),
+            is_first_group: written.is_first_group,
         };
         let text = serde_json::to_vec(&note).unwrap_or_default();
         fs::write(self.note_file(), text)
@@ -347,6 +353,8 @@ impl Staging {
                 }
             };
             if let Some(summary) = contents.rdb {
+                let mut fields = summary.aux.keys();
+                written.is_first_group |= fields.any(|it| it.as_bytes() == FIRST_GROUP_FIELD);
                 written.counts.extend(&summary.counts());
                 written.elsewhere +=
                     Counts::from_database(&summary.databases, self.share().first_unreachable());

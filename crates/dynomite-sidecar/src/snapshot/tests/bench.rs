@@ -51,7 +51,7 @@ const IMPATIENT: RetryPolicy = RetryPolicy {
 pub(super) struct Bench {
     pub(super) server: fake::S3,
     pub(super) snapshots: Arc<SnapshotService>,
-    view: watch::Sender<SidecarView>,
+    pub(super) view: watch::Sender<SidecarView>,
     store: Store,
     site: Arc<Site>,
     /// The task that follows the orders while a sidecar runs.

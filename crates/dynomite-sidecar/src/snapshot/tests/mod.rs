@@ -1,13 +1,16 @@
 //! Snapshots of a real store into an S3 server with faults. Without a `redis-server` or
 //! `valkey-server` on the machine they say so and check nothing.
 
+mod archiver;
 mod bench;
 mod databases;
+mod key_tools;
 mod kvrocks;
 mod lagging_node;
 mod large;
 mod matrix;
 mod measure;
+mod replay;
 mod rotated_credentials;
 mod scratch_load;
 mod staging;

@@ -74,7 +74,7 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
 
 /// A pod with a scratch store, as its sidecar has it.
 pub(super) struct ScratchPod {
-    snapshots: Arc<SnapshotService>,
+    pub(super) snapshots: Arc<SnapshotService>,
     _directory: tempfile::TempDir,
     _view: watch::Sender<crate::driver_channels::SidecarView>,
 }
@@ -134,14 +134,17 @@ impl ScratchPod {
         pod_uid: &str,
         part: &RestorePart,
     ) -> BucketAnswer {
-        let request = BucketRequest {
-            place: bench.server.place(),
-            action: BucketAction::Load {
-                pod_uid: pod_uid.to_owned(),
-                part: Box::new(part.clone()),
-                bytes_per_second: None,
-            },
+        let load = BucketAction::Load {
+            pod_uid: pod_uid.to_owned(),
+            part: Box::new(part.clone()),
+            bytes_per_second: None,
         };
+        self.ask(bench, load).await
+    }
+
+    pub(super) async fn ask(&self, bench: &Bench, action: BucketAction) -> BucketAnswer {
+        let place = bench.server.place();
+        let request = BucketRequest { place, action };
         let asked = Arc::clone(&self.snapshots).answer_request(request);
         let answered = tokio::time::timeout(PATIENCE, asked).await;
         answered.expect("it ends")

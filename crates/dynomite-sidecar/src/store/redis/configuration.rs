@@ -32,7 +32,7 @@ pub(crate) fn store_conf(desired: &NodeDesired, site: &Site) -> Result<String, S
     Ok(text(&store_directives(desired, site)?))
 }
 
-/// The configuration of a scratch store, which only loads a copy.
+/// The configuration of a scratch store, which saves nothing and has no `maxmemory`.
 pub(crate) fn scratch_conf(site: &Site, databases: u32) -> String {
     let mut directives = place(site);
     directives.extend(replication(0, Persistence::None));

@@ -4,6 +4,7 @@ mod faults;
 mod mover;
 mod rules;
 
+use dynomite_engine::archive::writes;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_sim::history::{Checker, check, judge_writes};
 use dynomite_sim::random::Random;
@@ -220,4 +221,38 @@ fn a_move_leaves_the_other_databases_on_its_source() {
 #[test]
 fn two_faults_in_a_move_lose_nothing() {
     expect_safe(seeds(5, 1000).map(plan), two_faults);
+}
+
+#[test]
+fn a_move_has_no_stamps_and_gives_all_groups_a_new_layout() {
+    expect_safe(seeds(1, 20).map(crate::archive::plan), |mover| {
+        let (start, before) = mover.world.newest_stamp(TARGET).ok_or("no stamp")?;
+        no_fault(mover)?;
+        let entries = mover.world.archived(TARGET, start);
+        let copies = || {
+            entries.iter().filter(|it| {
+                writes(&it.effects)
+                    .flat_map(|it| it.keys)
+                    .any(|key| key.starts_with(b"old"))
+            })
+        };
+        // Between the move and its sweep the operator names no task, so later entries may have the new layout.
+        let mut later = entries
+            .iter()
+            .skip_while(|it| it.stamp.is_some() || it.effects.is_empty())
+            .filter_map(|it| it.stamp);
+        check(
+            copies().count() > 0 && copies().all(|it| it.stamp.is_none()),
+            || "the copy has stamps".to_owned(),
+        )?;
+        check(later.all(|it| it.layout != before.layout), || {
+            "the old layout goes on".to_owned()
+        })?;
+        mover.decides = false;
+        mover.order(None);
+        mover.until("all groups stamp with one new layout", |it| {
+            let layout = |node| Some(it.world.newest_stamp(node)?.1.layout);
+            layout(0) > Some(before.layout) && it.world.all().all(|node| layout(node) == layout(0))
+        })
+    });
 }

@@ -30,19 +30,24 @@ pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut W
             return;
         }
     }
-    let places = key_places(effect);
-    let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
-    let changed = match &places[..] {
-        // Neither command changes the counts that it reads.
-        _ if effect.arg_is(0, "pfcount") => &[][..],
-        [first, _, ..] if effect.arg_is(0, "pfmerge") => &[*first],
-        [] | [_] => &places,
-        // Of several `STORE` options, a store executes the last.
-        [.., last] if is_any(effect, &["georadius", "georadiusbymember", "sort"]) => &[*last],
-        all => command::without_sources(name(), all),
-    };
-    for at in changed {
+    for at in changed_places(effect, &key_places(effect)) {
         written.add_in(database, effect.arg(*at));
+    }
+}
+
+/// Out of the `places` of all keys of an effect.
+pub(super) fn changed_places<'a>(effect: &Request, places: &'a [usize]) -> &'a [usize] {
+    let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
+    match places {
+        // Neither command changes the counts that it reads.
+        _ if effect.arg_is(0, "pfcount") => &[],
+        [] | [_] => places,
+        _ if effect.arg_is(0, "pfmerge") => &places[..1],
+        // Of several `STORE` options, a store executes the last.
+        _ if is_any(effect, &["georadius", "georadiusbymember", "sort"]) => {
+            &places[places.len() - 1..]
+        }
+        all => command::without_sources(name(), all),
     }
 }
 

@@ -8,14 +8,14 @@ use dynomite_protocol::resp::Request;
 
 use super::bookmark::{EXEC, MULTI};
 use super::databases::{located, select, target_of, within};
-use super::rejection;
+use super::{rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
 
 /// A repair treats the libraries of functions as the value of this key.
 pub(super) const LIBRARIES: &[u8] = b"\0dynomite:libraries";
 
-const FLUSHES: &[&str] = &["flushall", "flushdb"];
+pub(super) const FLUSHES: &[&str] = &["flushall", "flushdb"];
 
 /// The commands of Redis and Valkey.
 #[derive(Debug)]
@@ -78,6 +78,10 @@ impl EffectFormat for Commands {
 
     fn is_repairable(&self, effects: &[u8]) -> bool {
         rejection::is_repairable(effects)
+    }
+
+    fn changes_layout(&self, effects: &[u8]) -> bool {
+        strays::are_moved_by(effects)
     }
 
     fn may_lose_keys(&self, payload: &[u8]) -> bool {
@@ -223,6 +227,8 @@ pub(super) mod tests {
                 .map(|key| Commands.survives_flush(&unit, &key))
                 .collect();
             assert!(unit.unbounded && unit.keys.is_empty(), "{flush}");
+            let moves_strays = Commands.changes_layout(&effects(flush));
+            assert_eq!(moves_strays, !flush.contains("FLUSH"), "{flush}");
             assert_eq!(survive, expected, "{flush}");
         }
     }
@@ -232,6 +238,7 @@ pub(super) mod tests {
         let all = effects(
             "SELECT 16; MOVE a 0; MULTI; COPY b c DB 4 DB 17; SELECT 3; DEL d; EXEC; SELECT 0; DEL e",
         );
+        assert!(!Commands.changes_layout(&all));
         let shown = |key: &Bytes| {
             let (database, key) = Database::split(key);
             format!("{database}{}", key.escape_ascii())

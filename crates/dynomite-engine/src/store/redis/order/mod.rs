@@ -18,6 +18,7 @@ mod role;
 mod strays;
 mod stream_claims;
 mod syncs;
+pub(in crate::store) mod writes;
 
 use std::collections::VecDeque;
 use std::time::Duration;

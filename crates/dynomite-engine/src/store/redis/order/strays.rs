@@ -3,16 +3,34 @@
 //!
 //! Each leader looks again, because that entry may be dropped, and an earlier release may have led since.
 
+use std::sync::LazyLock;
+
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DELIVERY_KEYS, DRAFT_DATABASE};
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
+use memchr::memmem::Finder;
 
 use super::Redis;
+use super::databases::located;
+use super::effects::keys_of;
 use super::replies::Expected;
+use crate::store::is_any;
 use crate::store::own::{StoreLinks, Strays};
 
 const SCRIPT: &str = include_str!("strays.lua");
+
+/// The commands with which the script moves strays, as it spells them.
+const MOVES: [&str; 2] = ["\nSWAPDB\r", "\nMOVE\r"];
+
+/// A backup has the strays in the clients' databases already, so no replay may move them again.
+pub(super) fn are_moved_by(effects: &[u8]) -> bool {
+    static FINDERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| MOVES.map(Finder::new));
+    FINDERS.iter().any(|it| it.find(effects).is_some())
+        && located(effects).any(|(database, effect)| {
+            is_any(&effect, &["swapdb", "move"]) && keys_of(database, &effect).is_none()
+        })
+}
 
 impl Redis {
     /// `INFO` cannot tell strays from the engine's keys.

@@ -1,5 +1,6 @@
 //! Backups in the made-up world: tables of what goes well and what does not.
 
+mod archive;
 mod catalog;
 mod history;
 mod limits;

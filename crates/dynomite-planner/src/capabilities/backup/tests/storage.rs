@@ -5,8 +5,8 @@ use std::task::{Context, Poll, Waker};
 
 use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{
-    BucketAction, BucketAnswer, ObjectFacts, SnapshotOrder, SnapshotReport, SnapshotState,
-    StoreKind,
+    BucketAction, BucketAnswer, ObjectFacts, ReplayOrder, SnapshotOrder, SnapshotReport,
+    SnapshotState, StoreKind,
 };
 use dynomite_snapshot::task::{NoAnswer, TaskBucket};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -61,6 +61,13 @@ impl TaskBucket for Through<'_> {
         let Self(node, storage) = self;
         if storage.denied.contains(*node) {
             return Ok(failed("Forbidden", false));
+        }
+        let loads = matches!(
+            action,
+            BucketAction::Load { .. } | BucketAction::Replay { .. }
+        );
+        if loads && storage.slow_loads.contains(*node) {
+            return Err(NoAnswer("it takes longer".to_owned()));
         }
         Ok(answer(storage, &action))
     }
@@ -233,6 +240,7 @@ fn answer(storage: &mut Storage, action: &BucketAction) -> BucketAnswer {
                 retry: false,
             },
         },
+        BucketAction::Replay { order } => replay(storage, order),
         BucketAction::Inspect { key } => match storage.objects.get(key) {
             // The made-up file is its header.
             Some(text) if text.starts_with("REDIS") => BucketAnswer::Inspected {
@@ -252,10 +260,28 @@ fn answer(storage: &mut Storage, action: &BucketAction) -> BucketAnswer {
     }
 }
 
+/// The log has no writes, so the result is a copy of the base.
+fn replay(storage: &mut Storage, order: &ReplayOrder) -> BucketAnswer {
+    if let Some(reason) = storage.damaged {
+        return failed(reason, false);
+    }
+    let mut entry = order.base.entry.clone().expect("a base has one");
+    assert!(entry["log"].take().is_object() && storage.objects.contains_key(&order.head));
+    let object = format!("{}-{}.rdb.zst", entry["token"], order.attempt);
+    let key = format!(
+        "team/data/ring/{}/{}/{object}",
+        order.cluster.uid, order.backup
+    );
+    storage.objects.insert(key, "data".to_owned());
+    entry["object"] = json!(object);
+    BucketAnswer::Replayed { entry }
+}
+
 /// A node obeys its order: it runs for a tick, and is done or fails with the next.
 pub(crate) fn live(world: &mut FakeCluster, name: &str) {
     let now = world.now;
     let uid = world.pod_uid(name);
+    let position = world.log_position(name);
     let life = world.lives.entry(name.to_owned()).or_default();
     let order = life.desired.as_ref().and_then(|d| d.snapshot.clone());
     let Some(order) = order.filter(|order| order.pod_uid == uid) else {
@@ -281,9 +307,11 @@ pub(crate) fn live(world: &mut FakeCluster, name: &str) {
             message: "the upload broke".to_owned(),
             retry,
         },
-        None => SnapshotState::Done {
-            entry: entry(&order, range_end(life), name, kind),
-        },
+        None => {
+            let mut entry = entry(&order, range_end(life), name, kind);
+            entry["log"] = json!(position);
+            SnapshotState::Done { entry }
+        }
     };
     if begun && failing.is_none() {
         let directory = directory(&world.cluster().id.uid, &order);

@@ -1,7 +1,8 @@
 //! Backups of Redis: an RDB comes from [`psync`] or [`bgsave`], and goes back through the
-//! [`primary`].
+//! [`primary`], or through the [`feed`] if writes follow it.
 
 mod bgsave;
+pub(crate) mod feed;
 pub(crate) mod primary;
 pub(crate) mod psync;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use dynomite_api::contract::{Persistence, SnapshotSource};
 use dynomite_lifecycle::room_for_copy;
+use dynomite_protocol::database::ENGINE_DATABASES;
 use dynomite_protocol::store::Info;
 use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::manifest::Snapshot;
@@ -61,15 +63,7 @@ impl StoreBackups for Redis {
                 "make it larger, or take backups with source: Replication, which need no room";
             volume_room::for_save(site, memory, advice)?;
         }
-        Ok(StoreBefore {
-            version: info.version().to_owned(),
-            bytes: memory,
-            memory: Some(memory),
-            history: (
-                info.text("master_replid").to_owned(),
-                info.number("master_repl_offset"),
-            ),
-        })
+        Ok(state_before(&info))
     }
 
     async fn snapshot(
@@ -121,7 +115,9 @@ impl StoreBackups for Redis {
 
     fn scratch_configuration(&self, site: &Site, entry: &Snapshot) -> io::Result<String> {
         let highest = entry.keys.keys().max().map_or(0, |last| last + 1);
-        Ok(configuration::scratch_conf(site, highest.max(DATABASES)))
+        // A replay uses the store's numbers of databases.
+        let databases = highest.max(DATABASES).saturating_add(ENGINE_DATABASES);
+        Ok(configuration::scratch_conf(site, databases))
     }
 
     async fn check_release(&self, site: &Site, entry: &Snapshot) -> Result<(), JobFailure> {
@@ -147,6 +143,19 @@ impl StoreBackups for Redis {
             verifier.update(&piece).map_err(damaged)?;
         }
         check_against_manifest(entry, &verifier.finish().map_err(damaged)?)
+    }
+}
+
+pub(crate) fn state_before(info: &Info<'_>) -> StoreBefore {
+    let memory = info.number("used_memory");
+    StoreBefore {
+        version: info.version().to_owned(),
+        bytes: memory,
+        memory: Some(memory),
+        history: (
+            info.text("master_replid").to_owned(),
+            info.number("master_repl_offset"),
+        ),
     }
 }
 

@@ -89,7 +89,7 @@ async fn play_with_pings(
 }
 
 /// Answers a replica's requests until it asks for the copy.
-async fn handshake(
+pub(super) async fn handshake(
     store: &mut (impl AsyncRead + Unpin),
     answers: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<()> {
@@ -124,6 +124,19 @@ async fn give(
     passage: &Passage<'_>,
     ping_period: Duration,
 ) -> Result<(), Ended> {
+    send_copy(store, history, opened, passage).await?;
+    loop {
+        tokio::time::sleep(ping_period).await;
+        to(store, PING).await?;
+    }
+}
+
+pub(super) async fn send_copy(
+    store: &mut (impl AsyncWrite + Unpin),
+    history: &str,
+    opened: &mut Opened,
+    passage: &Passage<'_>,
+) -> Result<(), Ended> {
     let begins = passage.begins(history, 0).map_err(io::Error::other);
     begins.map_err(Ended::Store)?;
     passage.copy_has(Some(opened.length));
@@ -144,14 +157,10 @@ async fn give(
         passage.copied(length as u64);
         left -= length as u64;
     }
-    drop(buffer);
-    loop {
-        tokio::time::sleep(ping_period).await;
-        to(store, PING).await?;
-    }
+    Ok(())
 }
 
-async fn to(store: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), Ended> {
+pub(super) async fn to(store: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), Ended> {
     store.write_all(bytes).await.map_err(Ended::Store)?;
     store.flush().await.map_err(Ended::Store)
 }

@@ -1,7 +1,9 @@
 //! A segmented log of the last committed entries: a row of files of which the oldest is removed.
 //!
-//! Nothing depends on it but speed, so it is never synced, and may have gaps. Each record names the
-//! entry that it follows, and a reader gets only records that continue its own last entry.
+//! It is never synced, and may have gaps: a gap costs a replica a copy, and the archive a new backup. Each
+//! record names the entry that it follows, and a reader gets only records that continue its own last entry.
+
+mod reader;
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -10,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
+pub use self::reader::{BacklogReader, Continuation, sample_file};
 use crate::interface::{AnyValue, Opaque, Recipient};
 use crate::log::{Cursor, Entry, Run};
 use crate::record;
@@ -102,6 +105,22 @@ struct Segment {
 }
 
 impl Segment {
+    fn new(serial: u64, after: Cursor) -> Self {
+        Self {
+            serial,
+            history: after.history,
+            first: after.entry.number,
+            bytes: 0,
+        }
+    }
+
+    /// The oldest first.
+    fn all_in(listing: Vec<(String, u64)>) -> Vec<Self> {
+        let mut segments: Vec<_> = listing.into_iter().filter_map(Self::parse).collect();
+        segments.sort_unstable();
+        segments
+    }
+
     fn name(&self) -> String {
         format!("{:010}-{}-{}.log", self.serial, self.history, self.first.0)
     }
@@ -118,6 +137,22 @@ impl Segment {
     }
 }
 
+/// The files that may continue `after`, the most likely first.
+fn candidates<'a>(
+    segments: impl IntoIterator<Item = &'a Segment>,
+    after: Cursor,
+) -> impl Iterator<Item = &'a Segment> {
+    let may_have = |it: &&Segment| it.history == after.history && it.first <= after.entry.number;
+    let mut segments: Vec<_> = segments.into_iter().filter(may_have).collect();
+    segments.sort_by_key(|it| it.first);
+    segments.into_iter().rev().take(TRIES)
+}
+
+/// The records of a file, up to the first that is torn or damaged.
+pub(crate) fn runs_in(mut content: Bytes) -> impl Iterator<Item = Run> {
+    std::iter::from_fn(move || record::unseal(&mut content))
+}
+
 /// The index of a backlog. The host keeps it apart from the replica, where it may wait for the volume.
 #[derive(Debug, Clone)]
 pub struct Backlog {
@@ -132,14 +167,8 @@ pub struct Backlog {
 impl Backlog {
     /// Takes over the files of earlier starts.
     pub fn open(files: &impl Files) -> Self {
-        let mut segments: Vec<_> = files
-            .list()
-            .into_iter()
-            .filter_map(Segment::parse)
-            .collect();
-        segments.sort_unstable();
         Self {
-            segments: segments.into(),
+            segments: Segment::all_in(files.list()).into(),
             end: None,
             limit: u64::MAX,
             holds: files.list().iter().any(|(name, _)| name == UNCOMMITTED),
@@ -218,13 +247,7 @@ impl Backlog {
         let open = self
             .segments
             .pop_back_if(|it| continues && it.bytes + bytes <= most);
-        let (history, first) = (run.after.history, run.after.entry.number);
-        let mut segment = open.unwrap_or(Segment {
-            serial,
-            history,
-            first,
-            bytes: 0,
-        });
+        let mut segment = open.unwrap_or(Segment::new(serial, run.after));
         segment.bytes += bytes;
         self.segments.push_back(segment);
         self.end = files.append(&segment.name(), &pieces).then(|| run.end());
@@ -232,25 +255,16 @@ impl Backlog {
 
     fn last_with_tally(&self, files: &impl Files) -> Option<Run> {
         self.segments.iter().rev().take(TRIES).find_map(|segment| {
-            let mut content = files.read(&segment.name());
-            let runs = std::iter::from_fn(|| record::unseal::<Run>(&mut content));
+            let runs = runs_in(files.read(&segment.name()));
             runs.filter(|run| run.entries.iter().any(|it| it.tally().is_some()))
                 .last()
         })
     }
 
     fn read(&self, after: Cursor, files: &impl Files) -> Run {
-        let may_have =
-            |it: &&Segment| it.history == after.history && it.first <= after.entry.number;
-        let mut segments: Vec<&Segment> = self.segments.iter().filter(may_have).collect();
-        segments.sort_by_key(|it| it.first);
-        let mut found = Run {
-            after,
-            entries: Vec::new(),
-        };
-        for segment in segments.into_iter().rev().take(TRIES) {
-            let mut content = files.read(&segment.name());
-            while let Some(run) = record::unseal(&mut content) {
+        let mut found = Run::empty(after);
+        for segment in candidates(&self.segments, after) {
+            for run in runs_in(files.read(&segment.name())) {
                 found.extend(run);
             }
             if !found.entries.is_empty() {

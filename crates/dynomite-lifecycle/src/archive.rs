@@ -1,0 +1,182 @@
+//! When a replica uploads its backlog to the archive, and when it begins a new chain.
+//!
+//! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new chain
+//! costs a backup and leaves a time that cannot be restored, so it is the last resort.
+//!
+//! Times are durations since any fixed moment, so that no step of the wall clock ends a chain.
+
+use std::time::Duration;
+
+use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
+use dynomite_protocol::order::OrderRole;
+
+/// The pause after a round that could not continue the archive.
+const RETRY: Duration = Duration::from_secs(2);
+/// A follower's time for one upload.
+const UPLOAD: Duration = Duration::from_secs(20);
+/// An engine's time to write its last entries to the backlog.
+const FLUSH: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchiveRole {
+    /// A leader with a majority. Only such a leader knows where the log goes on.
+    Leader,
+    /// Any other replica, also with a dead engine.
+    Follower,
+    /// A held node whose backlog gets no more entries.
+    Resting,
+}
+
+impl ArchiveRole {
+    pub fn of(report: &NodeReport, has_hold: bool) -> Self {
+        let engine = report.engine.as_ref();
+        let order = engine.and_then(|it| it.order.as_ref());
+        let is_held = has_hold || report.phase == NodePhase::Held;
+        if is_held && engine.is_none_or(|it| it.state == EngineState::Standby) {
+            Self::Resting
+        } else if !has_hold && order.is_some_and(|it| it.role == OrderRole::Leader && it.majority) {
+            Self::Leader
+        } else {
+            Self::Follower
+        }
+    }
+}
+
+/// How a round has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchiveOutcome {
+    /// The node has only read the head.
+    Watched,
+    /// The head has moved, and more entries wait.
+    More,
+    /// The head is at the end of the backlog.
+    Complete,
+    /// The head is beyond the end of the backlog.
+    Behind,
+    /// The backlog lacks the entries after the head. Another replica may have them.
+    Gap,
+    /// No replica can continue the chain, or there is no chain.
+    Broken,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchiveStep {
+    Wait(Duration),
+    /// Report that the node is drained, and wait.
+    Drained(Duration),
+    BeginChain,
+}
+
+/// The decisions of a replica, for as long as its role and its order stay the same.
+#[derive(Clone, Debug)]
+pub struct ArchiveDuty {
+    role: ArchiveRole,
+    interval: Duration,
+    /// When another replica was last seen to have written the head.
+    moved_at: Duration,
+    /// Since when the bucket answers, and nobody continues the head.
+    stuck_since: Option<Duration>,
+}
+
+impl ArchiveDuty {
+    /// The duty begins at time zero.
+    pub fn new(role: ArchiveRole, interval: Duration) -> Self {
+        Self {
+            role,
+            interval,
+            moved_at: Duration::ZERO,
+            stuck_since: None,
+        }
+    }
+
+    /// The pause of a follower. A working leader writes the head within this time.
+    fn watch(&self) -> Duration {
+        self.interval * 3 / 2 + RETRY
+    }
+
+    /// Another replica has written the head.
+    pub fn note_moved_head(&mut self, now: Duration) {
+        (self.moved_at, self.stuck_since) = (now, None);
+    }
+
+    pub fn uploads(&self, now: Duration) -> bool {
+        self.role != ArchiveRole::Follower || now >= self.moved_at + self.watch()
+    }
+
+    /// The step after a round from `began` until `now`.
+    pub fn next(&mut self, outcome: ArchiveOutcome, began: Duration, now: Duration) -> ArchiveStep {
+        use ArchiveOutcome::{Behind, Broken, Complete, Failed, Gap, More, Watched};
+        use ArchiveRole::{Follower, Leader, Resting};
+        let stuck_since = self.stuck_since.take().unwrap_or(now);
+        ArchiveStep::Wait(match (self.role, outcome) {
+            (_, More) => Duration::ZERO,
+            (_, Failed) | (Resting, Gap | Broken) => RETRY,
+            (Follower, _) | (_, Watched) => self.watch(),
+            (Resting, Complete | Behind) if began < FLUSH => FLUSH,
+            (Resting, Complete | Behind) => return ArchiveStep::Drained(self.interval),
+            (Leader, Complete) => (began + self.interval).saturating_sub(now),
+            // A follower needs two looks to see that the head is stuck.
+            (Leader, Gap | Behind) if now < stuck_since + 2 * self.watch() + UPLOAD => {
+                self.stuck_since = Some(stuck_since);
+                RETRY
+            }
+            (Leader, Gap | Behind | Broken) => {
+                // The next round tries again if the log has no stamp yet.
+                self.stuck_since = Some(stuck_since);
+                return ArchiveStep::BeginChain;
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ArchiveOutcome::{Behind, Broken, Complete, Failed, Gap, More, Watched};
+    use super::ArchiveRole::{Follower, Leader, Resting};
+    use super::ArchiveStep::{BeginChain, Drained, Wait};
+    use super::*;
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn only_a_leader_begins_a_chain_and_only_when_nobody_continues_the_head() {
+        for (role, rounds, step) in [
+            (Leader, &[(0, Complete)][..], Wait(at(9))),
+            (Leader, &[(0, More)], Wait(at(0))),
+            (Leader, &[(0, Broken)], BeginChain),
+            (Leader, &[(0, Gap), (53, Gap)], Wait(RETRY)),
+            (Leader, &[(0, Gap), (54, Gap)], BeginChain),
+            (Leader, &[(0, Behind), (54, Behind), (55, Gap)], BeginChain),
+            (Leader, &[(0, Gap), (50, Failed), (99, Gap)], Wait(RETRY)),
+            (Leader, &[(0, Gap), (50, Complete), (99, Gap)], Wait(RETRY)),
+            (Follower, &[(0, Watched)], Wait(at(17))),
+            (Follower, &[(0, Gap), (99, Broken)], Wait(at(17))),
+            (Resting, &[(0, Complete)], Wait(FLUSH)),
+            (Resting, &[(1, Complete)], Drained(at(10))),
+            (Resting, &[(1, Behind)], Drained(at(10))),
+            (Resting, &[(0, Gap), (99, Gap)], Wait(RETRY)),
+            (Resting, &[(9, Broken)], Wait(RETRY)),
+        ] {
+            let (mut duty, mut last) = (ArchiveDuty::new(role, at(10)), None);
+            for &(began, outcome) in rounds {
+                last = Some(duty.next(outcome, at(began), at(began + 1)));
+            }
+            assert_eq!(last, Some(step), "{role:?} {rounds:?}");
+        }
+    }
+
+    #[test]
+    fn a_moving_head_keeps_the_other_replicas_waiting() {
+        for role in [Leader, Follower] {
+            let mut duty = ArchiveDuty::new(role, at(10));
+            duty.next(Gap, at(0), at(0));
+            duty.note_moved_head(at(90));
+            assert_ne!(duty.next(Gap, at(90), at(90)), BeginChain);
+            assert_eq!(duty.uploads(at(106)), role == Leader);
+            assert!(duty.uploads(at(107)));
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Takes the backups from which the log is replayed.
+//!
+//! Their names are `RING.base.HASH-N`. The hash is that of the previous base, so a repeated pass creates
+//! one object. `N` counts the bases in a row that have not helped for long, and lengthens the pause.
+
+use std::time::Duration;
+
+use dynomite_api::crd::{BackupLog, BackupPhase, CONDITION_FINISHED, DynomiteBackup, period};
+use dynomite_protocol::backoff::doubled;
+use dynomite_snapshot::future_times::is_ahead;
+use dynomite_snapshot::layout::base_number;
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+
+use super::chains;
+use super::windows::{self, Reading};
+use crate::capabilities::backup::{BackupView, in_order, new_backup};
+use crate::helpers::digest;
+use crate::plan::{Action, Step};
+use crate::turns::backups::{is_taken, phase};
+
+/// A smaller log is replayed within minutes, however little data the ring has.
+const LOG_BYTES_MIN: u64 = 256 << 20;
+const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
+/// A base has helped if no other was needed for so long after its pause.
+const HELPED: SignedDuration = SignedDuration::from_mins(15);
+
+pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
+    let Some(why) = view
+        .cluster
+        .spec
+        .backup_log()
+        .and_then(|log| need(view, log))
+    else {
+        return;
+    };
+
+    let mut number = 0;
+    if let Some((due, next)) = next_attempt(view) {
+        if view.now < due {
+            return step.wake(due);
+        }
+        if view.now.duration_since(due) < HELPED {
+            number = next;
+        }
+    }
+    let id = &view.cluster.id;
+    let hash = digest(&(&id.uid, newest(view).and_then(ResourceExt::uid)));
+    let name = format!("{}.base.{}-{number}", id.name, &hash[..8]);
+    let mut backup = new_backup(view.cluster, &name);
+    backup.spec.store = view.cluster.spec.backup_log_store().map(str::to_owned);
+    step.act(Action::MakeBackup(Box::new(backup)), why);
+}
+
+/// Why the archive needs a backup now.
+fn need(view: &BackupView<'_>, log: &BackupLog) -> Option<&'static str> {
+    if view.underway.restore().is_some()
+        || view.observed.backups.values().any(is_taken)
+        || chains::obstacle(view, log).is_some()
+        || windows::awaits_upload(view)
+    {
+        return None;
+    }
+    let Reading::Done(all) = windows::last_read(view) else {
+        return None;
+    };
+    let Some(base) = windows::open(view.ring, all).map(|it| &it.base) else {
+        return Some("no window of restorable times is open");
+    };
+    let encryption = view.cluster.spec.backup.as_ref()?.encryption.as_ref();
+    if base.key_id.as_ref() != encryption.map(|it| &it.key_id) {
+        return Some("later times should not need the old key of encryption");
+    }
+    if base.log_bytes > base.stored_bytes.max(LOG_BYTES_MIN) {
+        return Some("the archived log has outgrown the data");
+    }
+    (view.now.duration_since(base.from) > period(&log.retention)?)
+        .then_some("old parts of the log can go only after a newer backup")
+}
+
+/// The earliest time of the next base, and its number.
+pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
+    let previous = newest(view)?;
+    let number = base_number(&previous.spec.cluster, previous.metadata.name.as_ref()?)?;
+    let mut conditions = previous.status.iter().flat_map(|it| &it.conditions);
+    let ended = conditions
+        .find(|it| it.type_ == CONDITION_FINISHED)?
+        .last_transition_time
+        .0;
+    // A person has ended that window, and may soon want to go back again.
+    if chains::last_break(view) > Some(ended) {
+        return None;
+    }
+    let first = match phase(previous) {
+        Some(BackupPhase::Completed) => PAUSE,
+        _ => PAUSE_AFTER_FAILURE,
+    };
+    let due = ended.checked_add(doubled(first, number, PAUSE_MAX)).ok()?;
+    (!is_ahead(ended, view.now)).then_some((due, number.saturating_add(1)))
+}
+
+/// Whether the operator has created a backup for the archive alone.
+pub(crate) fn is_base(backup: &DynomiteBackup) -> bool {
+    base_number(&backup.spec.cluster, &backup.name_any()).is_some()
+}
+
+pub(super) fn newest<'a>(view: &BackupView<'a>) -> Option<&'a DynomiteBackup> {
+    in_order(view.observed).into_iter().rfind(|it| is_base(it))
+}

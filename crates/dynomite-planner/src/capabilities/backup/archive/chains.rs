@@ -1,0 +1,123 @@
+//! The nodes' order to archive, and what their reports say about each group's chain.
+
+use dynomite_api::Token;
+use dynomite_api::contract::{ArchiveOrder, ArchiveReport, ChainEnd};
+use dynomite_api::crd::{BackupCompression, BackupLog, RestorePhase};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::capabilities::backup::BackupView;
+use crate::reason;
+use crate::ring::backup_store::{awaited_roll, needs_secrets, place_with};
+use crate::ring::{Node, Ring};
+use crate::spec::Cluster;
+
+/// Replaces the id of the credentials in an order. Nodes archive with the newest credentials they have.
+const CURRENT_CREDENTIALS: &str = "current";
+/// The lag that is tolerated beyond two intervals. It covers an election and a slow upload.
+const SLACK: SignedDuration = SignedDuration::from_secs(40);
+
+/// A moment without the order would break the chain. So the order depends on no Secret, no hold and no
+/// other node's health.
+pub(crate) fn order(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
+    let (backup, store) = (
+        cluster.spec.backup.as_ref()?,
+        cluster.spec.backup_log_store()?,
+    );
+    if !node.heard()?.has_feature(ArchiveOrder::FEATURE) || ring.home.is_followed_by(node.token) {
+        return None;
+    }
+    let credentials = needs_secrets(cluster, store).then(|| CURRENT_CREDENTIALS.to_owned());
+    Some(ArchiveOrder {
+        place: place_with(cluster, store, credentials.unwrap_or_default()).ok()?,
+        interval_seconds: backup.log.as_ref()?.interval_seconds,
+        compress: backup.compression == BackupCompression::Zstd,
+        encryption_key: backup.encryption.as_ref().map(|it| it.key_id.clone()),
+    })
+}
+
+fn report<'a>(node: &Node<'a>) -> Option<&'a ArchiveReport> {
+    node.heard()?.archive.as_ref()
+}
+
+/// The end of a group's newest chain, from the replica that knows most.
+pub(super) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> {
+    let chains = ring
+        .holders(group)
+        .filter_map(|it| report(it)?.chain.as_ref());
+    chains.max_by_key(|&it| (&it.name, it.until))
+}
+
+/// Why not every group has a growing chain, as reason and message. No backup can open a window then.
+pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'static str, String)> {
+    let ring = view.ring;
+    if ring.home.is_followed() {
+        let message = "this datacenter archives nothing until it is the home";
+        return Some((reason::FOLLOWS_HOME, message.to_owned()));
+    }
+    if let Some(node) = ring.all().find(|it| is_unaware(it)) {
+        let message = format!(
+            "the sidecar or the engine of node {} cannot archive: use this release's engine, and renew the pods with the annotation dynomite.io/update-images",
+            node.name
+        );
+        return Some((reason::ENGINE_UNAWARE, message));
+    }
+    if ring.rescale.is_changing() {
+        let message = "nothing is archived during a change of size; a new window opens afterwards";
+        return Some((reason::RESCALING, message.to_owned()));
+    }
+    let tolerated = SLACK + SignedDuration::from_secs(2 * i64::from(log.interval_seconds));
+    let last_break = last_break(view);
+    ring.tokens.by_ordinal.iter().find_map(|&group| {
+        let until = newest(ring, group).map(|it| it.until);
+        let (reason, state) = match until.filter(|it| Some(*it) > last_break) {
+            Some(until) if view.now.duration_since(until) <= tolerated => return None,
+            Some(_) => (
+                reason::ARCHIVE_LAGS,
+                format!("lags by more than {} s", tolerated.as_secs()),
+            ),
+            None => (reason::AWAITING_ARCHIVE, "reports no upload yet".to_owned()),
+        };
+        let cause =
+            cause(view, group).unwrap_or_else(|| "see docs/runbooks/archive-lags.md".to_owned());
+        Some((
+            reason,
+            format!("the archive of token {group} {state}: {cause}"),
+        ))
+    })
+}
+
+fn is_unaware(node: &Node<'_>) -> bool {
+    node.heard()
+        .is_some_and(|it| !it.has_feature(ArchiveOrder::FEATURE))
+        || node
+            .engine()
+            .is_some_and(|it| !it.order.as_ref().is_some_and(|it| it.knows_archive))
+}
+
+/// The end of the last restore or change of size. A chain from before it may still look recent.
+pub(super) fn last_break(view: &BackupView<'_>) -> Option<Timestamp> {
+    let statuses = view.observed.restores.values().flat_map(|it| &it.status);
+    let restored = statuses
+        .filter(|it| {
+            matches!(
+                it.phase,
+                Some(RestorePhase::Completed | RestorePhase::RolledBack)
+            )
+        })
+        .filter_map(|it| Some(it.completed_at.as_ref()?.0));
+    let rescaled = view.ring.rescale.record().and_then(|it| it.swept_at);
+    restored.chain(rescaled).filter(|it| *it <= view.now).max()
+}
+
+fn cause(view: &BackupView<'_>, group: Token) -> Option<String> {
+    let store = view.cluster.spec.backup_log_store()?;
+    awaited_roll(view.cluster, view.ring, store).or_else(|| {
+        view.ring.holders(group).find_map(|node| {
+            let failure = report(node)?.failure.as_ref()?;
+            Some(format!(
+                "node {}: {}: {}",
+                node.name, failure.reason, failure.message
+            ))
+        })
+    })
+}

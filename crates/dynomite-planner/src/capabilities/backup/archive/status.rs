@@ -1,0 +1,113 @@
+//! The archive in a cluster's status: `backup.windows`, and the condition `LogArchived`.
+
+use dynomite_api::crd::{BackupPhase, RestoreWindow};
+use dynomite_snapshot::log::Window;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::windows::{self, Growth, Reading};
+use super::{bases, chains};
+use crate::capabilities::backup::{BackupView, status_of};
+use crate::reason;
+use crate::turns::backups::{is_taken, phase};
+
+/// How many windows the status has. Older windows can still be restored.
+const WINDOWS_MAX: usize = 100;
+/// The age at which the end of the open window is renewed. Each renewal costs a write.
+const RENEWAL_SECONDS: i64 = 60;
+
+/// The previous windows stay while the bucket is unread.
+pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
+    let Some(log) = view.cluster.spec.backup_log() else {
+        return Vec::new();
+    };
+    let previous = &view.cluster.status_windows;
+    let Reading::Done(all) = windows::last_read(view) else {
+        return previous.clone();
+    };
+    let recent = view.now.as_second() - RENEWAL_SECONDS - i64::from(log.interval_seconds);
+    let newest = &all[all.len().saturating_sub(WINDOWS_MAX)..];
+    let shown = newest.iter().filter_map(|window| {
+        let mut is = shown(view, window)?;
+        let was = previous.iter().find(|it| it.open && it.from == is.from);
+        match (windows::growth(view.ring, window), was) {
+            (Growth::Reached(_), Some(was)) if was.until.0.as_second() > recent => is = was.clone(),
+            (Growth::Reached(_) | Growth::Unknown, Some(was)) => {
+                (is.until.0, is.open) = (is.until.0.max(was.until.0), true);
+            }
+            _ => {}
+        }
+        Some(is).filter(|it| it.from <= it.until)
+    });
+    shown.collect()
+}
+
+/// A window in whole seconds, rounded inwards. A very short window then ends before it begins.
+fn shown(view: &BackupView<'_>, window: &Window) -> Option<RestoreWindow> {
+    let (until, open) = match windows::growth(view.ring, window) {
+        Growth::Reached(until) => (until, true),
+        Growth::Ended | Growth::Unknown => (window.until, false),
+    };
+    let from = window.from.as_second() + i64::from(window.from.subsec_nanosecond() > 0);
+    Some(RestoreWindow {
+        from: Time(Timestamp::from_second(from).ok()?),
+        until: Time(Timestamp::from_second(until.as_second()).ok()?),
+        open,
+    })
+}
+
+/// Status, reason and message of `LogArchived`. `None` keeps the condition while the bucket is read.
+pub(crate) fn condition(view: &BackupView<'_>) -> Option<(Option<bool>, &'static str, String)> {
+    let obstacle = chains::obstacle(view, view.cluster.spec.backup_log()?);
+    let (reason, message) = match (obstacle, windows::last_read(view)) {
+        (Some((reason::FOLLOWS_HOME, message)), _) => {
+            return Some((None, reason::FOLLOWS_HOME, message));
+        }
+        (Some((reason, message)), Reading::Failed(why)) => (
+            reason,
+            format!("{message}. The archive cannot be listed: {why}"),
+        ),
+        (Some(obstacle), _) => obstacle,
+        (None, Reading::Pending) => return None,
+        (None, Reading::Failed(why)) => (
+            reason::ARCHIVE_UNREAD,
+            format!("the archive cannot be listed: {why}"),
+        ),
+        (None, Reading::Done(all)) => {
+            let open = windows::open(view.ring, all).and_then(|it| shown(view, it));
+            if let Some(open) = open.filter(|it| it.from <= it.until) {
+                let message = format!("every time from {} on can be restored", open.from.0);
+                return Some((Some(true), reason::ARCHIVING, message));
+            }
+            (
+                reason::AWAITING_BASE,
+                format!("no window is open: {}", awaited_base(view)),
+            )
+        }
+    };
+    Some((Some(false), reason, message))
+}
+
+fn awaited_base(view: &BackupView<'_>) -> String {
+    if let Some(running) = view.observed.backups.values().find(|it| is_taken(it)) {
+        return format!("waits for DynomiteBackup {}", running.name_any());
+    }
+    if windows::awaits_upload(view) {
+        return "waits for the first upload after the last backup".to_owned();
+    }
+    match bases::newest(view).filter(|it| phase(it) == Some(BackupPhase::Failed)) {
+        Some(failed) => format!(
+            "DynomiteBackup {} has failed, and another follows after a pause: {}",
+            failed.name_any(),
+            status_of(failed).message
+        ),
+        None => match bases::next_attempt(view).filter(|(due, _)| *due > view.now) {
+            Some((due, _)) => format!(
+                "windows have ended often, so the next backup waits until {due}. A backup that you take opens a window at once"
+            ),
+            None => "the operator takes a backup, for which each token needs a ready follower"
+                .to_owned(),
+        },
+    }
+}

@@ -1,0 +1,134 @@
+//! Reads the windows from the bucket whenever they may have changed, and joins them with the reports.
+
+use dynomite_api::Token;
+use dynomite_api::crd::{BackupPhase, DynomiteBackupStatus};
+use dynomite_snapshot::future_times::is_ahead;
+use dynomite_snapshot::layout::Place;
+use dynomite_snapshot::log::{Window, WindowsOrder};
+use dynomite_snapshot::manifest::Snapshot;
+use dynomite_snapshot::task::{BucketTask, TaskOutput};
+use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+
+use super::{chains, hour};
+use crate::capabilities::backup::BackupView;
+use crate::capabilities::backup::damaged_backups::known_damage;
+use crate::helpers::digest;
+use crate::plan::Step;
+use crate::plan::bucket_tasks::TaskProgress;
+use crate::ring::Ring;
+use crate::ring::backup_store::place;
+use crate::turns::backups::is_derived;
+
+/// How long the bucket may be unavailable before the status says so.
+const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
+
+pub(super) enum Reading<'a> {
+    Pending,
+    Failed(String),
+    Done(&'a [Window]),
+}
+
+/// The result of the task that `attend` orders.
+pub(super) fn last_read<'a>(view: &BackupView<'a>) -> Reading<'a> {
+    read(view, &mut Step::default())
+}
+
+pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
+    let store = view.cluster.spec.backup_log_store().unwrap_or_default();
+    let place = match place(view.cluster, view.observed, store) {
+        Ok(place) => place,
+        Err(why) => return Reading::Failed(why.message()),
+    };
+    let id = &view.cluster.id;
+    let ring = match Place::new(&place.prefix, &id.namespace, &id.name, &id.uid) {
+        Ok(ring) => ring,
+        Err(why) => return Reading::Failed(why.to_string()),
+    };
+    let damaged = known_damage(view.observed)
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    let order = WindowsOrder {
+        ring,
+        damaged,
+        round: round(view),
+    };
+    match view.order(&place, BucketTask::Windows(order), step) {
+        TaskProgress::Done(TaskOutput::Windows(windows)) => Reading::Done(windows),
+        TaskProgress::Failing(error, lasted) if !error.is_transient() || lasted > PATIENCE => {
+            Reading::Failed(error.message)
+        }
+        _ => Reading::Pending,
+    }
+}
+
+/// A number that changes with everything that changes the windows, apart from their growth.
+fn round(view: &BackupView<'_>) -> i64 {
+    let groups = view.ring.tokens.by_ordinal.iter();
+    let names: Vec<_> = groups
+        .map(|it| Some(&chains::newest(view.ring, *it)?.name))
+        .collect();
+    let backups: Vec<_> = completed(view).map(|it| &it.id).collect();
+    let mut tasks = view.observed.bucket_tasks.values();
+    let is_trimmed = tasks.any(|it| matches!(it.result, Some(Ok(TaskOutput::Retained(_)))));
+    let facts = digest(&(names, backups, awaits_upload(view), hour(view), is_trimmed));
+    i64::from_str_radix(&facts[..15], 16).unwrap_or_default()
+}
+
+/// The completed backups that may be bases.
+fn completed<'a>(view: &BackupView<'a>) -> impl Iterator<Item = &'a DynomiteBackupStatus> {
+    let store = view.cluster.spec.backup_log_store();
+    let taken = view.observed.backups.values().filter(|it| !is_derived(it));
+    taken.flat_map(|it| &it.status).filter(move |it| {
+        it.phase == Some(BackupPhase::Completed) && Some(it.store.as_str()) == store
+    })
+}
+
+/// Whether a chain has yet to pass the newest backup. Only afterwards can that backup open a window.
+pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
+    let newest = completed(view).max_by_key(|it| it.completed_at.clone());
+    let entries = newest
+        .iter()
+        .flat_map(|it| &it.tokens)
+        .flat_map(|it| &it.entry);
+    let times = entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time));
+    let begins = times.filter(|it| !is_ahead(*it, view.now)).max();
+    let groups = view.ring.tokens.by_ordinal.iter();
+    groups
+        .filter_map(|it| chains::newest(view.ring, *it))
+        .any(|it| Some(it.until) <= begins)
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Growth {
+    /// All chains of the window go on, and have reached this time.
+    Reached(Timestamp),
+    Ended,
+    /// A group does not report its chain.
+    Unknown,
+}
+
+pub(super) fn growth(ring: &Ring<'_>, window: &Window) -> Growth {
+    if window.base.is_cut || ring.home.is_followed() || ring.rescale.is_changing() {
+        return Growth::Ended;
+    }
+    let mut ends = Vec::new();
+    for (group, name) in &window.base.chains {
+        let (end, name) = (chains::newest(ring, Token(group.0)), name.to_string());
+        if end.is_some_and(|it| it.name > name) {
+            return Growth::Ended;
+        }
+        ends.push(end.filter(|it| it.name == name).map(|it| it.until));
+    }
+    ends.into_iter()
+        .min()
+        .flatten()
+        .map_or(Growth::Unknown, |it| Growth::Reached(it.max(window.until)))
+}
+
+pub(super) fn open<'a>(ring: &Ring<'_>, windows: &'a [Window]) -> Option<&'a Window> {
+    windows
+        .iter()
+        .rfind(|it| matches!(growth(ring, it), Growth::Reached(_)))
+}

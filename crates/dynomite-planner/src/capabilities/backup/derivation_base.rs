@@ -1,0 +1,195 @@
+//! The start of a derived backup: finds the backup and the chains that reach its time, and pins them.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{BackupPlace, without_url_secrets};
+use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus, TIME_LATEST};
+use dynomite_snapshot::fit::check_kind;
+use dynomite_snapshot::log::{Moment, TimeRefusal, TimeSearch};
+use dynomite_snapshot::manifest::Manifest;
+use dynomite_snapshot::task::{BucketTask, FailureOrigin, TaskOutput};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::damaged_backups::known_damage;
+use super::limits::SHORT;
+use super::progress::{fail, postpone};
+use super::{BackupView, start};
+use crate::plan::Step;
+use crate::plan::bucket_tasks::TaskProgress;
+use crate::reason;
+use crate::ring::backup_store::{NoPlace, named_or_first, source_prefix};
+
+/// How far a person's clock may be ahead of the operator's.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
+/// How long an upload may take beyond its interval.
+const UPLOAD: SignedDuration = SignedDuration::from_secs(40);
+
+/// The content of `status.replay`. With it, a restarted operator gives the same orders.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Replay {
+    pub(super) time: Timestamp,
+    pub(super) base: Manifest,
+    /// For each token of the base, the key of its chain's head.
+    pub(super) heads: BTreeMap<u32, String>,
+}
+
+impl Replay {
+    pub(super) fn of(status: &DynomiteBackupStatus) -> Option<Self> {
+        serde_json::from_str(&status.replay).ok()
+    }
+}
+
+enum NoBase {
+    Searching,
+    /// The reason and message of a wait.
+    Yet(&'static str, String),
+    /// The reason and message of the failure.
+    Never(String, String),
+}
+
+fn never(reason: &str, message: String) -> NoBase {
+    NoBase::Never(reason.to_owned(), message)
+}
+
+pub(super) fn choose(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &mut DynomiteBackupStatus,
+    step: &mut Step,
+) {
+    match pin(view, backup, status, step) {
+        Err(NoBase::Searching) if status.phase.is_none() => {
+            postpone(status, "", "searches the archive for the time", view.now);
+        }
+        // The last obstacle stays in the status while the search is repeated.
+        Ok(()) | Err(NoBase::Searching) => {}
+        Err(NoBase::Yet(reason, why)) => postpone(status, reason, &why, view.now),
+        Err(NoBase::Never(reason, why)) => fail(status, &reason, &why, view.now),
+    }
+}
+
+fn pin(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    status: &mut DynomiteBackupStatus,
+    step: &mut Step,
+) -> Result<(), NoBase> {
+    let time = parse(view, backup.spec.time.as_deref().unwrap_or_default())?;
+    let store = backup
+        .spec
+        .store
+        .as_deref()
+        .or(view.cluster.spec.backup_log_store());
+    let place = named_or_first(view.cluster, view.observed, store).map_err(|why| match why {
+        NoPlace::Credentials(_) => NoBase::Yet(why.reason(), why.message()),
+        _ => never(why.reason(), why.message()),
+    })?;
+    let moment = search(view, backup, &place, time, step)?;
+    check_kind(moment.manifest.store_kind(), view.cluster.store.kind)
+        .map_err(|misfit| never(reason::DOES_NOT_FIT, misfit.to_string()))?;
+    let tokens = moment.manifest.snapshots.iter().map(|it| Token(it.token.0));
+    start::record(view, backup, &place, tokens, status)
+        .map_err(|(reason, why)| never(reason, why))?;
+    let replay = Replay {
+        time: moment.time,
+        base: moment.manifest.clone(),
+        heads: moment
+            .heads
+            .iter()
+            .map(|(token, key)| (token.0, key.clone()))
+            .collect(),
+    };
+    status.time = moment.time.to_string();
+    status.base.clone_from(&moment.directory);
+    // A parsed manifest always serialises.
+    status.replay = serde_json::to_string(&replay).unwrap_or_default();
+    Ok(())
+}
+
+/// `None` stands for the last archived moment.
+fn parse(view: &BackupView<'_>, text: &str) -> Result<Option<Timestamp>, NoBase> {
+    if text == TIME_LATEST {
+        return Ok(None);
+    }
+    text.parse().map(Some).map_err(|_| {
+        let window = view.cluster.status_windows.last().map(|it| {
+            format!(
+                ". This ring's newest window goes from {} to {}",
+                it.from.0, it.until.0
+            )
+        });
+        let why = format!(
+            "time {:?} needs a date, a time of day and a zone, as in 2026-11-20T17:03:12.345Z or \
+             2026-11-20T18:03:12+01:00, or the word {TIME_LATEST}{}",
+            without_url_secrets(text),
+            window.unwrap_or_default()
+        );
+        never(reason::INVALID, why)
+    })
+}
+
+fn search<'a>(
+    view: &BackupView<'a>,
+    backup: &DynomiteBackup,
+    place: &BackupPlace,
+    time: Option<Timestamp>,
+    step: &mut Step,
+) -> Result<&'a Moment, NoBase> {
+    let search = TimeSearch {
+        prefix: place.prefix.clone(),
+        under: source_prefix(view.cluster, place, backup.spec.source_cluster.as_ref()),
+        own_uid: view.cluster.id.uid.clone(),
+        damaged: known_damage(view.observed)
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        time,
+        round: 0,
+    };
+    let other_tasks = step.bucket_tasks.clone();
+    Err(
+        match view.order(place, BucketTask::SearchTime(search), step) {
+            TaskProgress::Done(TaskOutput::Moment(found)) => match (&**found, time) {
+                (Ok(moment), _) => return Ok(moment),
+                (Err(TimeRefusal::Later { until }), Some(time)) if is_due(view, *until, time) => {
+                    // The operator forgets a task that is not ordered, so the next pass searches again.
+                    step.bucket_tasks = other_tasks;
+                    let why = format!("waits for the next upload: the archive ends at {until}");
+                    NoBase::Yet(reason::AWAITS_UPLOAD, why)
+                }
+                (Err(why), _) => {
+                    let text = backup.spec.time.as_deref().unwrap_or_default();
+                    never(reason::TIME_NOT_ARCHIVED, format!("time {text}: {why}"))
+                }
+            },
+            TaskProgress::Done(other) => never(
+                reason::UNEXPECTED_ANSWER,
+                format!("the node answered something else: {other:?}"),
+            ),
+            TaskProgress::Running => NoBase::Searching,
+            TaskProgress::Failing(error, lasted) => match error.origin {
+                FailureOrigin::Content => NoBase::Never(error.reason, error.message),
+                FailureOrigin::Refusal if !error.is_denial() || lasted > SHORT => {
+                    never(reason::STORE_REFUSES, error.message)
+                }
+                _ => NoBase::Yet(reason::STORE_UNAVAILABLE, error.message),
+            },
+        },
+    )
+}
+
+/// Whether the next upload should bring a time that lies after the archive's end. This turns false as
+/// that end ages, so the wait ends.
+fn is_due(view: &BackupView<'_>, until: Timestamp, time: Timestamp) -> bool {
+    let log = view
+        .cluster
+        .spec
+        .backup
+        .as_ref()
+        .and_then(|it| it.log.as_ref());
+    let interval = SignedDuration::from_secs(log.map_or(0, |it| it.interval_seconds.into()));
+    time.duration_since(view.now) <= CLOCK_SKEW
+        && view.now.duration_since(until) <= interval + UPLOAD
+}

@@ -1,0 +1,82 @@
+//! The derived backup of a restore with `from.time`: creates it, waits for it and cancels it.
+
+use dynomite_api::crd::{BackupPhase, DynomiteRestore};
+use kube::{Resource, ResourceExt};
+
+use super::RestoreView;
+use super::scope::wish;
+use super::source::NoSource;
+use crate::capabilities::backup::{new_backup, status_of};
+use crate::helpers::digest;
+use crate::observed::Observed;
+use crate::plan::{Action, Step};
+use crate::reason;
+use crate::spec::{Cluster, ObjectKind};
+use crate::turns::restore_mark::uid;
+use crate::turns::{backups, restores};
+
+/// A restore that is created again has another UID, and so never gets an earlier result.
+fn name(cluster: &Cluster, restore: &DynomiteRestore) -> String {
+    cluster.derived_backup(&digest(&uid(restore)))
+}
+
+/// The name of the restore's backup, once that backup is completed.
+pub(super) fn completed(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    store: &str,
+    step: &mut Step,
+) -> Result<String, NoSource> {
+    let name = name(view.cluster, restore);
+    let backup = view.observed.backups.get(&name);
+    let was_seen = (restore.status.as_ref()).is_some_and(|it| it.reason == reason::REPLAYING);
+    if backup.map_or(was_seen, |it| it.metadata.deletion_timestamp.is_some()) {
+        let why = format!(
+            "its DynomiteBackup {name} was deleted. Nothing was changed: create another DynomiteRestore"
+        );
+        return Err(NoSource::never(reason::BACKUP_GONE, why));
+    }
+    let Some(status) = backup.map(status_of) else {
+        // A mistake in the restore's nodes should not cost a whole replay.
+        wish(view, restore)?;
+        let mut backup = new_backup(view.cluster, &name);
+        backup.metadata.owner_references = restore.owner_ref(&()).map(|owner| vec![owner]);
+        backup.spec.store = Some(store.to_owned());
+        backup.spec.time.clone_from(&restore.spec.from.time);
+        backup
+            .spec
+            .source_cluster
+            .clone_from(&restore.spec.source_cluster);
+        let why = format!("restore {} needs the data of a time", restore.name_any());
+        step.act(Action::MakeBackup(Box::new(backup)), why);
+        return Err(NoSource::Pending(format!(
+            "DynomiteBackup {name} is not created yet"
+        )));
+    };
+    Err(match (status.phase, status.message.as_str()) {
+        (Some(BackupPhase::Completed), _) => return Ok(name),
+        (Some(BackupPhase::Failed), why) => {
+            let why = why.replace("another DynomiteBackup", "another DynomiteRestore");
+            NoSource::Never(status.reason, format!("{why}. Nothing was changed"))
+        }
+        (_, "") => NoSource::Replays(format!("waits for DynomiteBackup {name}")),
+        (_, progress) => NoSource::Replays(format!("DynomiteBackup {name}: {progress}")),
+    })
+}
+
+/// Deletes the unfinished backup of a restore that has ended.
+pub(crate) fn cancel(
+    cluster: &Cluster,
+    observed: &Observed,
+    restore: &DynomiteRestore,
+    step: &mut Step,
+) {
+    if restore.spec.from.time.is_some()
+        && restores::phase(restore).is_final()
+        && let Some(backup) = observed.backups.get(&name(cluster, restore))
+        && backups::is_active(backup)
+    {
+        let why = "its restore has ended";
+        step.delete(ObjectKind::DynomiteBackup, &backup.metadata, false, why);
+    }
+}

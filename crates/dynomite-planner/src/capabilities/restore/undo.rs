@@ -1,0 +1,172 @@
+//! Lets the archive take a held ring's last writes, and finds the time that undoes the restore.
+//!
+//! ```text
+//!  token 1  ──write──write─┤·········┊    The tokens stop at different times, and a window ends with
+//!  token 2  ────write─────────write─┤┊    its shortest chain. So that window lacks token 2's last write.
+//!                                undo time
+//! ```
+//!
+//! Only the operator knows that no replica of token 1 has written since. So the operator moves the end
+//! of each chain's head up to the undo time.
+
+use dynomite_api::Token;
+use dynomite_api::contract::{BucketAction, BucketAnswer, ChainEnd};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus};
+use dynomite_snapshot::layout::Place;
+use dynomite_snapshot::log::{Chain, ChainName, Head};
+use dynomite_snapshot::task::{BucketTask, TaskOutput};
+use jiff::{SignedDuration, Timestamp};
+
+use super::scope::concerned;
+use super::source::run;
+use super::{RestoreView, limits};
+use crate::plan::Step;
+use crate::ring::{Node, backup_store};
+
+/// How long clients wait for the archive. An unreachable bucket must not keep the ring held.
+const PATIENCE: SignedDuration = SignedDuration::from_secs(15);
+/// The limit once all nodes have uploaded. The bucket works then, and only the heads are left.
+const PATIENCE_WITH_HEADS: SignedDuration = SignedDuration::from_secs(30);
+/// A serving leader stamps its log every second. A chain that ends this long before the hold has broken.
+const SILENCE: SignedDuration = SignedDuration::from_secs(10);
+/// A chain's last stamp lies so far after its `until`.
+const LAST_STAMP: SignedDuration = SignedDuration::from_millis(1);
+
+/// Whether a ring at rest must still wait before it loads. Records the undo time.
+pub(super) fn awaits_archive(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+    step: &mut Step,
+) -> bool {
+    let store = view.cluster.spec.backup_log_store();
+    let Some(store) = store.filter(|_| view.ring.served_since.is_some()) else {
+        return false;
+    };
+    let is_late = limits::has_passed(&mut status.rested_at, PATIENCE, view.now);
+    let nodes: Vec<&Node<'_>> = concerned(view, restore, status).collect();
+    let is_drained = |node: &Node<'_>| Some(node.heard()?.archive.as_ref()?.is_drained);
+    if !is_late
+        && nodes
+            .iter()
+            .any(|it| it.has_proof() && is_drained(it) == Some(false))
+    {
+        return true;
+    }
+    let ends = chain_ends(view, status).unwrap_or_default();
+    let times = || ends.iter().map(|(_, end)| end.until);
+    let reaches_hold = (times().min().zip(status.held_at.as_ref()))
+        .is_some_and(|(until, held)| held.0.duration_since(until) <= SILENCE);
+    // A replica that is away may have committed writes of which the others do not know.
+    if reaches_hold
+        && nodes
+            .iter()
+            .all(|it| it.has_proof() && is_drained(it) == Some(true))
+    {
+        if let Ok(time) = status.undo_time.parse() {
+            let open = ends
+                .iter()
+                .filter(|(group, end)| extend(view, store, *group, end, time, step).is_none());
+            if open.count() == 0 {
+                return false;
+            }
+        } else if let Some(time) = times().max().and_then(|it| it.checked_add(LAST_STAMP).ok()) {
+            // The time is pinned first, because nodes report the extended heads.
+            status.undo_time = time.to_string();
+        }
+        if !limits::has_passed(&mut status.rested_at, PATIENCE_WITH_HEADS, view.now) {
+            return true;
+        }
+    }
+    status.undo_time = times().min().map(|it| it.to_string()).unwrap_or_default();
+    status.undo_incomplete = true;
+    false
+}
+
+/// The end of each restored group's chain, if a backup has opened a window on these chains.
+fn chain_ends<'a>(
+    view: &RestoreView<'a>,
+    status: &DynomiteRestoreStatus,
+) -> Option<Vec<(Token, &'a ChainEnd)>> {
+    view.cluster.status_windows.last().filter(|it| it.open)?;
+    let end = |group| {
+        let replicas = view.ring.holders(group);
+        let chains = replicas.filter_map(|it| it.heard()?.archive.as_ref()?.chain.as_ref());
+        Some((
+            group,
+            chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.until))?,
+        ))
+    };
+    status.tokens.iter().map(|it| end(it.token)).collect()
+}
+
+/// Makes a chain's head reach `time`. Returns `Some` once the bucket has that head.
+fn extend(
+    view: &RestoreView<'_>,
+    store: &str,
+    group: Token,
+    end: &ChainEnd,
+    time: Timestamp,
+    step: &mut Step,
+) -> Option<()> {
+    let place = backup_store::place(view.cluster, view.observed, store).ok()?;
+    let id = &view.cluster.id;
+    let chain = Chain {
+        place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).ok()?,
+        group: dynomite_protocol::token::Token(group.0),
+        name: ChainName::parse(&end.name)?,
+    };
+    let other_tasks = step.bucket_tasks.clone();
+    let mut ask = |action| run(view, &place, BucketTask::Request(action), step).ok();
+    let key = chain.head_key();
+    let TaskOutput::Answer(BucketAnswer::Text { text }) =
+        ask(BucketAction::Get { key: key.clone() })?
+    else {
+        return None;
+    };
+    let head = Head::read(&chain, text.as_bytes()).ok();
+    // Uploads take no lock, so a slower replica may have written an earlier head.
+    let Some(head) = head.filter(|it| it.last == end.last && it.until <= time) else {
+        // The operator forgets a task that is not ordered, so the next pass reads the mended head.
+        step.bucket_tasks = other_tasks;
+        return None;
+    };
+    let text = Head {
+        until: time,
+        ..head
+    }
+    .write(&chain);
+    (*ask(BucketAction::Put { key, text })? == TaskOutput::Answer(BucketAnswer::Done)).then_some(())
+}
+
+/// The ring serves again, so the next hold has other last writes.
+pub(super) fn forget(status: &mut DynomiteRestoreStatus) {
+    status.rested_at = None;
+    status.undo_time.clear();
+}
+
+/// The sentence about undoing a completed restore, in a ring with an archive.
+pub(super) fn advice(restore: &DynomiteRestore, status: &DynomiteRestoreStatus) -> Option<String> {
+    let (spec, time) = (&restore.spec, &status.undo_time);
+    let scope = if spec.tokens.is_empty() && spec.nodes.is_empty() {
+        ""
+    } else {
+        " of the same tokens"
+    };
+    let how = format!(
+        "To undo this restore, create a DynomiteRestore{scope} with from: {{time: \"{time}\"}}"
+    );
+    match (time.is_empty(), status.undo_incomplete) {
+        (true, false) => None,
+        (true, true) => Some(
+            "No window of the archive was known to reach this restore: status.backup.windows of \
+             the ring has the times to which you can go back"
+                .to_owned(),
+        ),
+        (false, false) => Some(how),
+        (false, true) => Some(format!(
+            "{how}. Writes after that time do not come back: the restore went on before every \
+             node had confirmed its last upload"
+        )),
+    }
+}

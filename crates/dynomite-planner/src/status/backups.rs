@@ -1,0 +1,30 @@
+//! Joins the state of the backups with the state of the archive.
+
+use dynomite_api::crd::ClusterBackupStatus;
+
+use super::StatusInput;
+use crate::capabilities::backup::{self, BackupView, archive};
+use crate::turns::Underway;
+
+impl StatusInput<'_> {
+    pub(super) fn backups(&self) -> Option<ClusterBackupStatus> {
+        let mut status = backup::cluster_status(self.cluster, self.observed, self.now)?;
+        status.windows = self.of_archive(archive::shown_windows).unwrap_or_default();
+        Some(status)
+    }
+
+    /// A short silence of a node does not change this condition.
+    pub(super) fn log_archived(&self) -> Option<(Option<bool>, &'static str, String)> {
+        self.of_archive(archive::condition)?
+            .filter(|_| !self.calm.keeps_any())
+    }
+
+    fn of_archive<T>(&self, read: impl FnOnce(&BackupView<'_>) -> T) -> Option<T> {
+        let (cluster, observed, ring, now) = (self.cluster, self.observed, self.ring, self.now);
+        cluster.spec.backup_log()?;
+        let underway = Underway::new(cluster, observed, ring, now);
+        Some(read(&BackupView::new(
+            cluster, observed, ring, &underway, now,
+        )))
+    }
+}

@@ -1,0 +1,288 @@
+//! The operator's part for a [`SidecarRing`] with an archive. The bucket is a directory, and all
+//! objects are compressed and encrypted. A group is named by the number of its node in the first rack.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use dynomite_api::contract::{
+    ArchiveOrder, BackupPlace, BucketAction, BucketAnswer, BucketRequest, ChainEnd, Distrust, Hold,
+    HoldStore, NodePhase, PATH_BUCKET, PATH_CREDENTIALS, Provider, ReplayOrder, RestoreGoal,
+    RestoreOrder, RestorePart, RestoreState, RestoredDatabases, SnapshotOrder, SnapshotSource,
+    SnapshotState,
+};
+use jiff::Timestamp;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use serde_json::{Value, json};
+
+use crate::secure_port::call;
+use crate::{Dir, Scratch, SidecarRing};
+
+const KEY_ID: &str = "zeros";
+
+pub struct Archive(Dir);
+
+/// A group's snapshot, and the key of the head that continues it.
+pub struct Base {
+    part: RestorePart,
+    head: String,
+}
+
+impl Archive {
+    pub const KEY: [u8; 32] = [0; 32];
+
+    /// Returns when each group has a chain.
+    pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
+        let archive = Self(Dir::fresh());
+        fs::create_dir(archive.file("")).unwrap();
+        fs::write(archive.0.join("away"), "").unwrap();
+        let order = ArchiveOrder {
+            place: archive.place(),
+            interval_seconds,
+            compress: true,
+            encryption_key: Some(KEY_ID.to_owned()),
+        };
+        for node in ring.nodes() {
+            ring.change(node, |it| it.archive = Some(order.clone()));
+        }
+        Self::wait_for(ring, Timestamp::now());
+        archive
+    }
+
+    fn place(&self) -> BackupPlace {
+        let path = self.0.join("bucket").display().to_string();
+        BackupPlace {
+            store: "main".to_owned(),
+            provider: Provider::Local { path, volume: None },
+            prefix: String::new(),
+            credentials: String::new(),
+            proxy: None,
+        }
+    }
+
+    pub fn file(&self, key: &str) -> PathBuf {
+        self.0.join("bucket").join(key)
+    }
+
+    /// Takes the bucket away, or brings it back. A plain file takes its place in one step, because an
+    /// upload would make a missing directory again.
+    pub fn switch_bucket(&self) {
+        let [bucket, away] = ["bucket", "away"].map(|it| self.0.join(it));
+        renameat_with(CWD, bucket, CWD, away, RenameFlags::EXCHANGE).unwrap();
+    }
+
+    /// The keys of the heads of all chains.
+    pub fn heads(&self) -> Vec<String> {
+        let list = |under: String| {
+            let found = fs::read_dir(self.file(&under)).unwrap();
+            found.map(move |it| format!("{under}/{}", it.unwrap().file_name().display()))
+        };
+        let all = list("rig/ring_log/ring/heads".to_owned()).flat_map(list);
+        // An unfinished upload has a number after this sign.
+        all.filter(|it| !it.contains('#')).collect()
+    }
+
+    /// The end of a group's newest chain, as its nodes have reported it during the last wait.
+    pub fn end(ring: &SidecarRing, group: usize) -> Option<&ChainEnd> {
+        let ends = ring
+            .replicas(group)
+            .filter_map(|it| ring.report(it)?.archive.as_ref()?.chain.as_ref());
+        ends.max_by_key(|it| (&it.name, it.until))
+    }
+
+    /// Waits until all groups are archived up to a time. Meanwhile, restarted sidecars get the key.
+    pub fn wait_for(ring: &mut SidecarRing, time: Timestamp) {
+        ring.wait_until("the archive reaches the time", |ring| {
+            for node in ring.nodes() {
+                if ring
+                    .report(node)
+                    .is_some_and(|it| it.credentials.is_empty())
+                {
+                    hand_key(ring.node(node).site().clients().ip());
+                }
+            }
+            ring.groups()
+                .all(|group| Self::end(ring, group).is_some_and(|it| it.until >= time))
+        });
+    }
+
+    /// Takes a follower's snapshot in each group. Also returns the first time that they can restore.
+    pub fn back_up(&self, ring: &mut SidecarRing) -> (Vec<Base>, Timestamp) {
+        let backup = new_backup();
+        let follower = |group| ring.replicas(group).rfind(|it| !ring.leads(*it)).unwrap();
+        let followers: Vec<_> = ring.groups().map(follower).collect();
+        for &node in &followers {
+            let order = SnapshotOrder {
+                pod_uid: ring.report(node).unwrap().pod_uid.clone(),
+                backup: backup.clone(),
+                attempt: 0,
+                place: self.place(),
+                source: SnapshotSource::Replication,
+                compress: true,
+                encryption_key: Some(KEY_ID.to_owned()),
+                bytes_per_second: None,
+            };
+            ring.change(node, |it| it.snapshot = Some(order));
+        }
+        let (mut bases, mut from) = (Vec::new(), Timestamp::MIN);
+        for (group, node) in followers.into_iter().enumerate() {
+            let entry = |ring: &SidecarRing| {
+                let own = ring.report(node)?.snapshot.clone();
+                match own.filter(|it| it.backup == backup)?.state {
+                    SnapshotState::Done { entry } => Some(entry),
+                    SnapshotState::Failed { message, .. } => panic!("no snapshot: {message}"),
+                    _ => None,
+                }
+            };
+            ring.wait_until("the snapshot is stored", |it| entry(it).is_some());
+            let entry = entry(ring).unwrap();
+            let time = entry["log"]["time"]
+                .as_str()
+                .expect("the snapshot has a position");
+            from = from.max(time.parse().unwrap());
+            let chain = &Self::end(ring, group).unwrap().name;
+            bases.push(Base {
+                part: part(&backup, entry),
+                head: self
+                    .heads()
+                    .into_iter()
+                    .find(|it| it.contains(chain))
+                    .unwrap(),
+            });
+            ring.change(node, |it| it.snapshot = None);
+        }
+        (bases, from)
+    }
+
+    /// Makes a snapshot of a group's data at a time.
+    pub fn derive(
+        &self,
+        ring: &SidecarRing,
+        scratch: &Scratch,
+        base: &Base,
+        time: Timestamp,
+    ) -> RestorePart {
+        let backup = new_backup();
+        let order = Box::new(ReplayOrder {
+            pod_uid: Scratch::POD.to_owned(),
+            base: base.part.clone(),
+            head: base.head.clone(),
+            time,
+            cluster: ring.node(0).desired().cluster.clone(),
+            backup: backup.clone(),
+            attempt: 0,
+            compress: true,
+            encryption_key: Some(KEY_ID.to_owned()),
+            bytes_per_second: None,
+        });
+        let request = BucketRequest {
+            place: self.place(),
+            action: BucketAction::Replay { order },
+        };
+        let answer = call(scratch.host, "POST", PATH_BUCKET, &json!(request));
+        match serde_json::from_slice(&answer.expect("the replay ends")).unwrap() {
+            BucketAnswer::Replayed { entry } => part(&backup, entry),
+            other => panic!("no replay to {time}: {other:?}"),
+        }
+    }
+
+    /// Holds the ring, loads a part for each group into the first rack, and lets the other racks copy.
+    pub fn restore(&self, ring: &mut SidecarRing, parts: &[RestorePart]) {
+        let restore = new_backup();
+        let hold = Hold {
+            why: restore.clone(),
+            store: HoldStore::Running,
+            ring: true,
+        };
+        for node in ring.nodes() {
+            ring.change(node, |it| it.hold = Some(hold.clone()));
+        }
+        ring.wait_for_each("is held and drained", ring.nodes(), |_, it| {
+            it.phase == NodePhase::Held && it.archive.as_ref().is_some_and(|it| it.is_drained)
+        });
+        let old: Vec<_> = ring
+            .nodes()
+            .map(|it| ring.report(it).unwrap().clone())
+            .collect();
+        for (node, part) in parts.iter().enumerate() {
+            let order = RestoreOrder {
+                pod_uid: old[node].pod_uid.clone(),
+                restore: restore.clone(),
+                attempt: 0,
+                goal: RestoreGoal::Load,
+                place: self.place(),
+                parts: vec![part.clone()],
+                keep: None,
+                bytes_per_second: None,
+                save_previous: false,
+                direct: false,
+                remove_expiry: false,
+                databases: Some(if node == 0 {
+                    RestoredDatabases::All
+                } else {
+                    RestoredDatabases::Zero
+                }),
+            };
+            ring.change(node, |it| it.restore = Some(order));
+        }
+        ring.wait_for_each("has loaded", ring.groups(), |_, it| {
+            let own = it.restore.as_ref().filter(|it| it.restore == restore);
+            own.is_some_and(|it| matches!(it.state, RestoreState::Loaded { .. }))
+        });
+        for (node, old) in old.iter().enumerate() {
+            let distrust = old.proof.since.map(|proof_since| Distrust {
+                pod_uid: old.pod_uid.clone(),
+                proof_since,
+                why: restore.clone(),
+            });
+            ring.change(node, |it| {
+                (it.hold, it.restore, it.distrust) = (None, None, distrust);
+                // The first donor is in the first rack. The other donor may still have the old data.
+                if node >= parts.len() {
+                    it.donors.truncate(1);
+                }
+            });
+        }
+        ring.wait_for_each("has the new data", ring.nodes(), |node, it| {
+            it.ready && it.proof.since != old[node].proof.since
+        });
+        for node in ring.nodes() {
+            ring.change(node, |it| {
+                it.donors.clone_from(&ring.node(node).desired().donors);
+            });
+        }
+        ring.wait_until_all_serve();
+    }
+}
+
+/// Returns whether the sidecar has answered.
+pub(crate) fn hand_key(host: IpAddr) -> bool {
+    // A report shows only the credentials of stores.
+    let credentials = json!({
+        "stores": {"main": {"id": "empty", "entries": {}}},
+        "encryptionKeys": {KEY_ID: "A".repeat(43) + "="},
+    });
+    call(host, "PUT", PATH_CREDENTIALS, &credentials).is_some()
+}
+
+fn new_backup() -> String {
+    let now = Timestamp::now();
+    format!(
+        "{}-{:016x}-rig",
+        now.strftime("%Y%m%dT%H%M%SZ"),
+        now.as_microsecond()
+    )
+}
+
+fn part(backup: &str, entry: Value) -> RestorePart {
+    RestorePart {
+        key: format!(
+            "rig/ring/ring/{backup}/{}",
+            entry["object"].as_str().unwrap()
+        ),
+        entry: Some(entry),
+        context: format!("ring/{backup}"),
+        owned: None,
+        untagged: false,
+    }
+}

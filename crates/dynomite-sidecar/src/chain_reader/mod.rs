@@ -1,0 +1,261 @@
+//! Streams the archived entries of one chain from a bucket: verified, in order, and each once.
+
+mod prefetch;
+
+use bytes::{Buf as _, Bytes};
+use dynomite_api::contract::{FAILURE_DAMAGED, MAX_LISTED, MAX_SMALL_OBJECT};
+use dynomite_bucket::{Bucket, BucketError, Download, FailureReason, Throttle};
+use dynomite_protocol::store::Release;
+use dynomite_snapshot::envelope::EncryptionKey;
+use dynomite_snapshot::log::{
+    Chain, Head, HeadError, Piece, SegmentDecoder, SegmentError, SegmentName, Step, Walk, WalkError,
+};
+use dynomite_snapshot::manifest::LogPosition;
+use jiff::Timestamp;
+
+use self::prefetch::Prefetch;
+use crate::snapshot::JobFailure;
+
+/// The parts of a head's key after the prefix: `NAMESPACE/CLUSTER_log/UID/heads/GROUP/CHAIN.json`.
+const HEAD_PARTS: usize = 6;
+
+/// Finds a key of encryption by its id.
+pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + Send + Sync>;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Start {
+    After(LogPosition),
+    /// With the segment that has this time, so some earlier entries may come too.
+    At(Timestamp),
+}
+
+pub(crate) struct ChainReader {
+    bucket: Bucket,
+    chain: Chain,
+    walk: Walk,
+    keys: Keys,
+    throttle: Throttle,
+    prefetch: Prefetch,
+    segment: Option<Segment>,
+    release: Option<Release>,
+    /// With [`Start::At`]: segments before the first piece are gone, and may have had later times.
+    pub(crate) lacks_start: bool,
+}
+
+/// The segment that is being read.
+struct Segment {
+    decoder: SegmentDecoder,
+    /// `None` after the last byte.
+    input: Option<Bytes>,
+    /// Gives the bytes after `input`.
+    download: Option<Download>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Segment(#[from] SegmentError),
+    #[error(transparent)]
+    Walk(#[from] WalkError),
+}
+
+impl ChainReader {
+    /// Reads up to and including `until`, or else all that is archived.
+    pub(crate) async fn open(
+        bucket: Bucket,
+        head_key: &str,
+        start: Start,
+        until: Option<Timestamp>,
+        keys: Keys,
+        bytes_per_second: Option<u64>,
+    ) -> Result<Self, JobFailure> {
+        let prefix = head_key.rsplitn(HEAD_PARTS + 1, '/').nth(HEAD_PARTS);
+        let chain = Chain::of_head(prefix.unwrap_or_default(), head_key).ok_or_else(|| {
+            JobFailure::permanent("Invalid", format!("{head_key} is no head of an archive"))
+        })?;
+        let text = bucket.get(head_key, MAX_SMALL_OBJECT).await?;
+        let head = match text.map(|text| Head::read(&chain, &text)) {
+            Some(Err(error @ HeadError::Newer(_))) => {
+                return Err(JobFailure::permanent("DoesNotFit", error.to_string()));
+            }
+            // Without a head, the segments still prove the times before their end.
+            head => head.and_then(Result::ok),
+        };
+        let (position, lacks_start) = match start {
+            Start::After(position) => (position, false),
+            Start::At(time) => position_before(&bucket, &chain, head, time).await?,
+        };
+        Ok(Self {
+            walk: Walk::new(chain.clone(), head, &position, until),
+            bucket,
+            chain,
+            keys,
+            throttle: Throttle::new(bytes_per_second),
+            prefetch: Prefetch::default(),
+            segment: None,
+            release: None,
+            lacks_start,
+        })
+    }
+
+    /// The store that wrote the latest piece, if its segment names one.
+    pub(crate) fn release(&self) -> Option<Release> {
+        self.release
+    }
+
+    /// The next part of an entry. `None` means that no entry is missing.
+    pub(crate) async fn next_piece(&mut self) -> Result<Option<Piece>, JobFailure> {
+        loop {
+            let why = match self.read().await {
+                Ok(piece) => return Ok(piece),
+                Err(ReadError::Walk(error)) => return Err(error.into()),
+                Err(ReadError::Bucket(error)) if error.reason == FailureReason::NoSuchObject => {
+                    "it is gone".to_owned()
+                }
+                Err(ReadError::Bucket(error)) => return Err(error.into()),
+                Err(ReadError::Segment(SegmentError::KeyMissing(id))) => {
+                    // If the key has arrived meanwhile, the walk gives the same segment again.
+                    self.segment = None;
+                    (self.keys)(&id)?;
+                    continue;
+                }
+                Err(ReadError::Segment(error @ SegmentError::Newer(_))) => {
+                    return Err(JobFailure::permanent("DoesNotFit", error.to_string()));
+                }
+                Err(ReadError::Segment(error)) => error.to_string(),
+            };
+            // Another replica may have uploaded the same entries.
+            self.segment = None;
+            self.walk.reject_segment(&why)?;
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Piece>, ReadError> {
+        loop {
+            if let Some(segment) = &mut self.segment {
+                while let Some(piece) = segment.next(&self.keys, &mut self.throttle).await? {
+                    if self.walk.admit(&piece)? {
+                        let named = || Release::parse(&segment.decoder.header()?.store);
+                        self.release = self.release.or_else(named);
+                        return Ok(Some(piece));
+                    }
+                }
+                self.segment = None;
+                self.walk.finish_segment()?;
+            }
+            match self.walk.step()? {
+                Step::List { under, after } => {
+                    let (objects, more) =
+                        Box::pin(self.bucket.list(&under, Some(&after), MAX_LISTED)).await?;
+                    self.walk.listed(&objects, more);
+                    self.prefetch.add(objects);
+                }
+                // The future of each piece stays small.
+                Step::Read { name, .. } => Box::pin(self.begin_segment(&name)).await?,
+                Step::Done => return Ok(None),
+            }
+        }
+    }
+
+    async fn begin_segment(&mut self, name: &SegmentName) -> Result<(), BucketError> {
+        let key = self.chain.segment_key(name);
+        let (input, download) = match self.prefetch.take(&self.bucket, &key).await {
+            Some(whole) => (whole, None),
+            None => (Bytes::new(), Some(self.bucket.download(&key).await?)),
+        };
+        self.throttle.pass(input.len()).await;
+        let decoder = SegmentDecoder::new(&self.chain, name);
+        (self.segment, self.release) = (
+            Some(Segment {
+                decoder,
+                input: Some(input),
+                download,
+            }),
+            None,
+        );
+        Ok(())
+    }
+}
+
+impl Segment {
+    async fn next(
+        &mut self,
+        keys: &Keys,
+        throttle: &mut Throttle,
+    ) -> Result<Option<Piece>, ReadError> {
+        while let Some(input) = &mut self.input {
+            let mut rest = &input[..];
+            let piece = self.decoder.next(&mut rest, &|id| keys(id).ok())?;
+            input.advance(input.len() - rest.len());
+            if piece.is_some() {
+                return Ok(piece);
+            }
+            self.input = match &mut self.download {
+                Some(download) => Box::pin(download.next()).await?,
+                None => None,
+            };
+            throttle
+                .pass(self.input.as_ref().map_or(0, Bytes::len))
+                .await;
+        }
+        Ok(self.decoder.finish()?)
+    }
+}
+
+/// The end of the last segment that has only earlier entries, or else the start of the oldest segment.
+/// Also returns whether segments before that start are gone.
+async fn position_before(
+    bucket: &Bucket,
+    chain: &Chain,
+    head: Option<Head>,
+    time: Timestamp,
+) -> Result<(LogPosition, bool), JobFailure> {
+    let (mut earlier, mut oldest, mut after) = (None, None, None);
+    'listing: loop {
+        let (mut objects, more) = bucket
+            .list(&chain.segments(), after.as_deref(), MAX_LISTED)
+            .await?;
+        for name in objects
+            .iter()
+            .filter_map(|it| SegmentName::parse(it.key.rsplit('/').next()?))
+        {
+            // A segment's highest stamp is a millisecond after its `until`.
+            if name.until.as_millisecond() + 1 >= time.as_millisecond() {
+                oldest = Some(name.after);
+                break 'listing;
+            }
+            earlier = Some(name.last);
+        }
+        if !more {
+            break;
+        }
+        after = objects.pop().map(|it| it.key);
+    }
+    let cursor = earlier
+        .or(oldest)
+        .or(head.map(|it| it.sealed))
+        .ok_or_else(|| {
+            let message = format!(
+                "{} is missing or damaged: choose a time in another window",
+                chain.head_key()
+            );
+            JobFailure::permanent(FAILURE_DAMAGED, message)
+        })?;
+    let lacks_start = earlier.is_none() && head.is_none_or(|it| it.first != cursor);
+    Ok((
+        LogPosition {
+            group: chain.group,
+            cursor,
+            time,
+        },
+        lacks_start,
+    ))
+}
+
+impl From<WalkError> for JobFailure {
+    fn from(error: WalkError) -> Self {
+        Self::permanent(error.reason(), error.to_string())
+    }
+}

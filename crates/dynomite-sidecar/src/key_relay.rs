@@ -1,0 +1,36 @@
+//! `dynomite-sidecar keys`: connects standard input and output to the running sidecar, for `kubectl exec`.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+
+use crate::site::Site;
+
+impl Site {
+    /// The socket at which the running sidecar serves this command.
+    pub(crate) fn keys_socket(&self) -> PathBuf {
+        self.run_dir.join("private/keys.sock")
+    }
+}
+
+pub(crate) fn main(site: &Site) -> anyhow::Result<ExitCode> {
+    let answers = UnixStream::connect(site.keys_socket())
+        .context("the sidecar does not answer: try another --node")?;
+    let requests = answers.try_clone()?;
+    std::thread::spawn(move || {
+        // However the input ends, the sidecar must learn that the caller is gone.
+        let _ = copy_lines(io::stdin().lock(), &requests);
+        let _ = requests.shutdown(Shutdown::Write);
+    });
+    copy_lines(BufReader::new(answers), io::stdout().lock())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `io::copy` would splice, which can lock a pipe against its reader while the socket is silent.
+fn copy_lines(from: impl BufRead, mut to: impl Write) -> io::Result<()> {
+    from.lines().try_for_each(|line| writeln!(to, "{}", line?))
+}

@@ -1,0 +1,313 @@
+//! Reads the head of a group's newest chain, and continues that chain from the backlog.
+//!
+//! A segment is stored before the head that names its end. So every head is true, even a stale one, and
+//! any call can be cancelled.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_api::contract::{ArchiveOrder, BackupPlace, NodeDesired};
+use dynomite_bucket::{Bucket, BucketError, FailureReason};
+use dynomite_lifecycle::ArchiveOutcome;
+use dynomite_protocol::archive::{ArchivedEntry, Stamp};
+use dynomite_protocol::cursor::Cursor;
+use dynomite_protocol::store::Release;
+use dynomite_protocol::token::Token;
+use dynomite_snapshot::layout::Place;
+use dynomite_snapshot::log::{Chain, ChainName, Head, SegmentEncoder};
+use tokio::time::Instant;
+
+use super::SnapshotService;
+use super::backlog::{Backlog, Missing};
+use super::failure::JobFailure;
+use super::upload::{place, random};
+
+/// A segment ends when its entries take so much memory.
+const SEGMENT_BYTES: usize = 6 << 20;
+/// A segment with more effects has a large entry, and is uploaded in parts.
+const SINGLE_PUT_BYTES: usize = 12 << 20;
+/// Large effects are encoded in such pieces, so that they are not in memory twice.
+const PIECE_BYTES: usize = 256 << 10;
+const HEAD_BYTES: usize = 64 << 10;
+const PAGE: usize = 1000;
+/// How often a long upload writes the head. Google allows one write of an object a second.
+const HEAD_EVERY: Duration = Duration::from_secs(2);
+/// A request that hangs for so long fails, and the next round tries again.
+const REQUEST: Duration = Duration::from_secs(30);
+
+/// Why a round has not reached the end of the backlog.
+pub(super) struct Stop(pub(super) ArchiveOutcome, pub(super) JobFailure);
+
+impl Stop {
+    pub(super) fn broken(why: impl Display) -> Self {
+        let message = format!("the archive waits for the leader to begin a new window: {why}");
+        Self(
+            ArchiveOutcome::Broken,
+            JobFailure::retryable("ChainBroken", message),
+        )
+    }
+
+    pub(super) fn gap() -> Self {
+        let message = "the node's backlog lacks the writes after the archive's end. Unless another replica \
+            has them, a new window begins. If this recurs, make the backlog and the data volume larger";
+        Self(
+            ArchiveOutcome::Gap,
+            JobFailure::retryable("BacklogGap", message),
+        )
+    }
+
+    fn too_large(needed: u64) -> Self {
+        let message = format!(
+            "a write is too large for the sidecar's memory, so a new window begins after it. Raise the \
+             memory limit in spec.pod.sidecarResources to {}Mi, or remove that limit",
+            needed.div_ceil(1 << 20)
+        );
+        Self(
+            ArchiveOutcome::Gap,
+            JobFailure::retryable("WriteTooLarge", message),
+        )
+    }
+}
+
+impl From<JobFailure> for Stop {
+    fn from(failure: JobFailure) -> Self {
+        Self(ArchiveOutcome::Failed, failure)
+    }
+}
+
+impl From<Missing> for Stop {
+    fn from(missing: Missing) -> Self {
+        match missing {
+            Missing::Behind | Missing::Gap => Self::gap(),
+            Missing::Memory(needed) => Self::too_large(needed),
+            Missing::Unreadable(error) => {
+                let message = format!("cannot read the backlog: {error}; check the data volume");
+                JobFailure::retryable("BacklogUnreadable", message).into()
+            }
+        }
+    }
+}
+
+pub(super) struct ChainWriter {
+    snapshots: Arc<SnapshotService>,
+    order: ArchiveOrder,
+    ring: Place,
+    group: Token,
+    /// Kept for its connections, until the credentials change.
+    bucket: Option<(BackupPlace, Bucket)>,
+    /// The greatest name that was seen, even if its head is damaged or gone.
+    greatest: Option<ChainName>,
+    /// The furthest known head of the newest chain.
+    head: Option<(ChainName, Head)>,
+    /// The head that the bucket had last.
+    stored: Option<Head>,
+}
+
+impl ChainWriter {
+    pub(super) fn open(
+        snapshots: &Arc<SnapshotService>,
+        desired: &NodeDesired,
+        order: &ArchiveOrder,
+    ) -> Result<Self, JobFailure> {
+        Ok(Self {
+            snapshots: Arc::clone(snapshots),
+            order: order.clone(),
+            ring: place(&order.place.prefix, &desired.cluster)?,
+            group: Token(desired.node.token.0),
+            bucket: None,
+            greatest: None,
+            head: None,
+            stored: None,
+        })
+    }
+
+    pub(super) fn head(&self) -> Option<(ChainName, Head)> {
+        self.head
+    }
+
+    fn chain(&self, name: ChainName) -> Chain {
+        Chain {
+            place: self.ring.clone(),
+            group: self.group,
+            name,
+        }
+    }
+
+    fn bucket(&mut self) -> Result<Bucket, JobFailure> {
+        let place = self.snapshots.with_current_credentials(&self.order.place);
+        let patience = self.snapshots.patience.within(REQUEST);
+        let bucket = match self.bucket.take() {
+            Some((opened, bucket)) if opened == place => bucket,
+            _ => self.snapshots.open_with(&place, patience)?,
+        };
+        self.bucket = Some((place, bucket.clone()));
+        Ok(bucket)
+    }
+
+    /// Listed in every round, so that two leaders that have each begun a chain agree on the greater one.
+    async fn newest(&self, bucket: &Bucket) -> Result<Option<ChainName>, BucketError> {
+        let under = Chain::heads_of(&self.ring, self.group);
+        let (mut newest, mut after) = (None, None::<String>);
+        loop {
+            let (mut page, has_more) = bucket.list(&under, after.as_deref(), PAGE).await?;
+            let chains = page
+                .iter()
+                .filter_map(|it| Chain::of_head(&self.order.place.prefix, &it.key));
+            newest = newest.max(chains.map(|it| it.name).max());
+            after = page.pop().map(|it| it.key);
+            if !has_more {
+                return Ok(newest);
+            }
+        }
+    }
+
+    /// Returns whether another replica has moved the head.
+    pub(super) async fn read_head(&mut self) -> Result<bool, JobFailure> {
+        let bucket = self.bucket()?;
+        let Some(name) = self.newest(&bucket).await? else {
+            // The segments have most likely gone with the head.
+            return Ok(self.head.take().is_some());
+        };
+        self.greatest = self.greatest.max(Some(name));
+        let chain = self.chain(name);
+        let text = match bucket.get(&chain.head_key(), HEAD_BYTES).await {
+            Err(error) if error.reason == FailureReason::TooLarge => None,
+            text => text?,
+        };
+        let stored = text.and_then(|it| Head::read(&chain, &it).ok());
+        // The remembered head mends a head that is damaged, or that a slow replica has set back.
+        let known = self.head.filter(|it| it.0 == name).map(|it| it.1);
+        let heads = known.into_iter().chain(stored);
+        self.head = heads
+            .max_by_key(|it| (it.last.entry.number, it.until))
+            .map(|it| (name, it));
+        Ok(std::mem::replace(&mut self.stored, stored) != stored)
+    }
+
+    async fn write_head(&mut self, name: ChainName, head: Head) -> Result<(), JobFailure> {
+        let (chain, bucket) = (self.chain(name), self.bucket()?);
+        bucket
+            .put(&chain.head_key(), head.write(&chain).into())
+            .await?;
+        (self.head, self.stored) = (Some((name, head)), Some(head));
+        Ok(())
+    }
+
+    pub(super) async fn begin(&mut self, first: Cursor, stamp: Stamp) -> Result<(), JobFailure> {
+        let name = ChainName::after(self.greatest, u64::from_le_bytes(random()?));
+        self.write_head(name, Head::begin(first, stamp)).await?;
+        self.greatest = Some(name);
+        Ok(())
+    }
+
+    /// Uploads the entries that continue the head, and then the head.
+    pub(super) async fn extend(
+        &mut self,
+        backlog: &mut Backlog,
+        release: Option<&Release>,
+    ) -> Result<ArchiveOutcome, Stop> {
+        let (name, mut head) = self
+            .head
+            .ok_or_else(|| Stop::broken("the bucket has no readable head"))?;
+        let began = Instant::now();
+        let outcome = loop {
+            let (mut next, mut entries) = (head, Vec::new());
+            let outcome = collect(backlog, &mut next, &mut entries).await;
+            if !entries.is_empty() {
+                self.upload(name, &mut next, entries, release).await?;
+            }
+            head = next;
+            if !matches!(outcome, Ok(ArchiveOutcome::More)) || began.elapsed() >= HEAD_EVERY {
+                break outcome;
+            }
+        };
+        if self.stored != Some(head) {
+            self.write_head(name, head).await?;
+        }
+        outcome
+    }
+
+    async fn upload(
+        &mut self,
+        name: ChainName,
+        head: &mut Head,
+        entries: Vec<ArchivedEntry>,
+        release: Option<&Release>,
+    ) -> Result<(), JobFailure> {
+        let (chain, bucket) = (self.chain(name), self.bucket()?);
+        let release = release.map(Release::to_string).ok_or_else(|| {
+            JobFailure::retryable(
+                "StoreAway",
+                "the archive waits until the store has named its release",
+            )
+        })?;
+        let id = self.order.encryption_key.as_deref();
+        let (key, salt) = (id.map(|id| self.snapshots.key(id)).transpose()?, random()?);
+        let secret = id.zip(key.as_ref()).map(|(id, key)| (id, key, salt));
+        let segment = head.seal(
+            u64::from_le_bytes(random()?),
+            self.order.compress,
+            id.is_some(),
+        );
+        let mut encoder =
+            SegmentEncoder::new(&chain, &segment, &release, secret).map_err(internal)?;
+        let object = chain.segment_key(&segment);
+        let bytes: usize = entries.iter().map(|it| it.effects.len()).sum();
+        let (mut parts, mut out) = (None, Vec::new());
+        if bytes > SINGLE_PUT_BYTES {
+            parts = Some(bucket.upload(&object, bytes as u64).await?);
+        }
+        for mut entry in entries {
+            let (mut rest, mut has_more) = (std::mem::take(&mut entry.effects), true);
+            while has_more {
+                entry.effects = rest.split_to(rest.len().min(PIECE_BYTES));
+                has_more = !rest.is_empty();
+                encoder.push(&entry, has_more, &mut out).map_err(internal)?;
+                if let Some(parts) = &mut parts {
+                    parts.push(&out).await?;
+                    out.clear();
+                }
+            }
+        }
+        encoder.finish(&mut out).map_err(internal)?;
+        let Some(mut parts) = parts else {
+            return Ok(bucket.put(&object, out.into()).await?);
+        };
+        parts.push(&out).await?;
+        parts.complete().await?;
+        Ok(())
+    }
+}
+
+/// Moves the head over the entries of one segment. `kept` gets the entries that the segment needs.
+async fn collect(
+    backlog: &mut Backlog,
+    head: &mut Head,
+    kept: &mut Vec<ArchivedEntry>,
+) -> Result<ArchiveOutcome, Stop> {
+    let mut bytes = 0;
+    while bytes < SEGMENT_BYTES {
+        let reading = match backlog.after(head.last).await {
+            Err(Missing::Behind) => return Ok(ArchiveOutcome::Behind),
+            reading => reading?,
+        };
+        bytes += reading.bytes;
+        for entry in reading.entries {
+            if head.extend(&entry).map_err(Stop::broken)? {
+                kept.push(entry);
+            }
+        }
+        if reading.is_last {
+            return Ok(ArchiveOutcome::Complete);
+        }
+    }
+    Ok(ArchiveOutcome::More)
+}
+
+fn internal(error: impl Display) -> JobFailure {
+    JobFailure::permanent(
+        "Internal",
+        format!("cannot encode a segment of the log: {error}"),
+    )
+}

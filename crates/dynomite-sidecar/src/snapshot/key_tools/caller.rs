@@ -1,0 +1,55 @@
+//! The connection to the plugin: lines of JSON, and work that lasts only as long as the caller.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use dynomite_api::contract::KeyAnswer;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
+
+use super::job::KeyJob;
+
+const LINE_MAX: u64 = 16 << 10;
+/// A forgotten question must not block the node for others.
+const PATIENCE: Duration = Duration::from_mins(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Caller(BufReader<UnixStream>);
+
+impl Caller {
+    pub(super) fn new(stream: UnixStream) -> Self {
+        Self(BufReader::new(stream))
+    }
+
+    pub(super) async fn line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        let read = timeout(PATIENCE, (&mut self.0).take(LINE_MAX).read_line(&mut line)).await;
+        read.ok()
+            .context("it has waited too long for your answer")??;
+        Ok(line)
+    }
+
+    pub(super) async fn send(&mut self, answer: &KeyAnswer) -> Result<()> {
+        let line = serde_json::to_string(answer)? + "\n";
+        Ok(timeout(PATIENCE, self.0.write_all(line.as_bytes())).await??)
+    }
+
+    /// Reports the progress of `work`, and cancels it when the caller closes its input.
+    pub(super) async fn attend<T>(
+        &mut self,
+        job: &KeyJob,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let mut work = pin!(work);
+        loop {
+            tokio::select! {
+                result = &mut work => return result,
+                _ = self.0.fill_buf() => bail!("the caller has cancelled the request"),
+                () = sleep(PROGRESS_INTERVAL) => {}
+            }
+            self.send(&KeyAnswer::Progress(job.percent())).await?;
+        }
+    }
+}

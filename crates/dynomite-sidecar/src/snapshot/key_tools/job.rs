@@ -1,0 +1,95 @@
+//! What one request may read, which keys it concerns, and how far it is.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use dynomite_api::contract::{BackupPlace, KeyRequest, NodeDesired};
+use dynomite_bucket::Bucket;
+use dynomite_engine::archive::matches;
+use dynomite_protocol::database::Database;
+use dynomite_snapshot::layout::Place;
+
+use crate::snapshot::{JobFailure, SnapshotService, upload};
+
+/// Bytes of a key that people see.
+const SHOWN_MAX: usize = 128;
+
+pub(super) struct KeyJob {
+    pub(super) service: Arc<SnapshotService>,
+    pub(super) desired: Arc<NodeDesired>,
+    /// It comes from the operator, so no caller can reach another ring's objects.
+    pub(super) ring: Place,
+    pub(super) upload_interval: Duration,
+    store: BackupPlace,
+    pattern: String,
+    database: Option<u8>,
+    percent: AtomicU8,
+}
+
+impl KeyJob {
+    pub(super) fn new(
+        service: Arc<SnapshotService>,
+        desired: Option<Arc<NodeDesired>>,
+        request: &KeyRequest,
+    ) -> Result<Self> {
+        let order = desired.as_ref().and_then(|it| it.archive.clone());
+        let (desired, order) = desired
+            .zip(order)
+            .context("it has no archive: the ring's condition LogArchived says why")?;
+        Ok(Self {
+            service,
+            ring: upload::place(&order.place.prefix, &desired.cluster)?,
+            desired,
+            upload_interval: Duration::from_secs(order.interval_seconds.into()),
+            store: order.place,
+            pattern: request.pattern.clone(),
+            database: request.database,
+            percent: AtomicU8::new(0),
+        })
+    }
+
+    pub(super) fn bucket(&self) -> Result<Bucket, JobFailure> {
+        self.service
+            .open(&self.service.with_current_credentials(&self.store))
+    }
+
+    pub(super) fn concerns(&self, database: Database) -> bool {
+        self.database.is_none_or(|it| it == database.number())
+    }
+
+    pub(super) fn matches(&self, database: Database, key: &[u8]) -> bool {
+        self.concerns(database) && matches(self.pattern.as_bytes(), key)
+    }
+
+    pub(super) fn percent(&self) -> u8 {
+        self.percent.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn report(&self, done: u64, all: u64) {
+        let percent = u8::try_from(done * 100 / all.max(1)).unwrap_or(100);
+        self.percent.store(percent, Ordering::Relaxed);
+    }
+}
+
+impl From<JobFailure> for anyhow::Error {
+    fn from(failure: JobFailure) -> Self {
+        Self::msg(failure.message)
+    }
+}
+
+/// A key as redis-cli takes it, unless it is too long.
+pub(super) fn shown(key: &[u8]) -> String {
+    let (start, rest) = key.split_at(key.len().min(SHOWN_MAX));
+    let text = start.escape_ascii().to_string();
+    let quote = if text.is_empty() || text.contains([' ', '\\']) {
+        "\""
+    } else {
+        ""
+    };
+    format!(
+        "{quote}{text}{quote}{}",
+        if rest.is_empty() { "" } else { "..." }
+    )
+}

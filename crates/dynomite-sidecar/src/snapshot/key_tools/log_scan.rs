@@ -1,0 +1,134 @@
+//! Reads the writes of a period from all chains, one chain after the other.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use dynomite_api::contract::ArchiveGap;
+use dynomite_engine::archive::{Write, writes};
+use dynomite_snapshot::log::Chain;
+use jiff::Timestamp;
+
+use super::coverage::Coverage;
+use super::job::KeyJob;
+use crate::chain_reader::{ChainReader, Start};
+use crate::snapshot::JobFailure;
+
+/// A larger entry is not held in memory, and shows as a gap.
+const ENTRY_MAX: usize = 8 << 20;
+
+pub(super) struct Scanned {
+    pub(super) archived_until: Option<Timestamp>,
+    pub(super) gaps: Vec<ArchiveGap>,
+}
+
+/// Both times are included. `visit` gets the writes to whole databases, and those with matching keys.
+pub(super) async fn scan(
+    job: &KeyJob,
+    since: Timestamp,
+    until: Option<Timestamp>,
+    mut visit: impl FnMut(Timestamp, Write),
+) -> Result<Scanned> {
+    let now = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
+    let until = until.map_or(now, |it| it.min(now));
+    let coverage = Coverage::reaching(job, until).await?;
+    let mut gaps = coverage.gaps(since, until);
+    let parts = coverage.chains.iter().map(|(chain, head)| Part {
+        chain,
+        from: head.from.max(since),
+        until: head.until.min(until),
+    });
+    let parts: Vec<_> = parts.filter(|it| it.from <= it.until).collect();
+    let (mut done, all) = (0, parts.iter().map(|it| it.millis_to(it.until)).sum());
+    for part in &parts {
+        let mut reached = part.from;
+        let read = part.read(job, &mut gaps, |time, mut write| {
+            reached = time;
+            job.report(done + part.millis_to(time), all);
+            write
+                .keys
+                .retain(|key| write.database.is_some_and(|it| job.matches(it, key)));
+            if !write.keys.is_empty()
+                || write.is_flush && write.database.is_none_or(|it| job.concerns(it))
+            {
+                visit(time, write);
+            }
+        });
+        match read.await {
+            // One damaged segment must not hide the other chains.
+            Err(failure) if !failure.retry => gaps.push(ArchiveGap {
+                from: reached,
+                until: part.until,
+                why: failure.message,
+            }),
+            result => result?,
+        }
+        done += part.millis_to(part.until);
+    }
+    gaps.sort_by_key(|it| it.from);
+    Ok(Scanned {
+        archived_until: coverage.end(),
+        gaps,
+    })
+}
+
+/// The part of a chain that lies in the period.
+struct Part<'a> {
+    chain: &'a Chain,
+    from: Timestamp,
+    until: Timestamp,
+}
+
+impl Part<'_> {
+    fn millis_to(&self, time: Timestamp) -> u64 {
+        time.as_millisecond().abs_diff(self.from.as_millisecond())
+    }
+
+    async fn read(
+        &self,
+        job: &KeyJob,
+        gaps: &mut Vec<ArchiveGap>,
+        mut visit: impl FnMut(Timestamp, Write),
+    ) -> Result<(), JobFailure> {
+        let service = Arc::clone(&job.service);
+        let keys = Box::new(move |id: &str| service.key(id));
+        let (head, start) = (self.chain.head_key(), Start::At(self.from));
+        let mut reader =
+            ChainReader::open(job.bucket()?, &head, start, Some(self.until), keys, None).await?;
+        let (mut effects, mut first, mut time) = (Vec::new(), None, None);
+        let mut too_large = None::<(Timestamp, Timestamp)>;
+        while let Some(piece) = reader.next_piece().await? {
+            // A replay stops at the first later stamp. So a stamp that falls counts as the highest before it.
+            time = time.max(piece.time);
+            first = first.or(time);
+            tokio::task::coop::consume_budget().await;
+            // A repair only repeats the values that earlier entries have written.
+            let Some(time) = time.filter(|it| *it >= self.from && piece.repairs.unwrap_or(0) == 0)
+            else {
+                continue;
+            };
+            if effects.len() <= ENTRY_MAX {
+                effects.extend_from_slice(&piece.effects);
+            }
+            if piece.more {
+                continue;
+            }
+            if effects.len() <= ENTRY_MAX {
+                writes(&effects).for_each(|write| visit(time, write));
+            } else {
+                too_large.get_or_insert((time, time)).1 = time;
+            }
+            effects.clear();
+        }
+        let why = format!("writes above {} MiB are not searched", ENTRY_MAX >> 20);
+        gaps.extend(too_large.map(|(from, until)| ArchiveGap { from, until, why }));
+        let first = first.unwrap_or(self.until);
+        if reader.lacks_start && first >= self.from {
+            gaps.push(ArchiveGap {
+                from: self.from,
+                until: first,
+                why: "the log before that time was deleted".to_owned(),
+            });
+        }
+        Ok(())
+    }
+}

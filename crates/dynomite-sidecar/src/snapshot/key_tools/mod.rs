@@ -1,0 +1,133 @@
+//! Serves the plugin's `writes` and `restore --keys` at a socket in the pod, so that the bucket's
+//! credentials never leave this process.
+//!
+//! - [`caller`]: the connection. [`job`]: what one request may read.
+//! - [`coverage`], [`log_scan`]: the archive's chains, and their writes.
+//! - [`search`] lists writes, and [`damage`] collects their keys.
+//! - [`recovery`] copies keys from a backup, through [`engine`].
+//!
+//! Errors go only to the caller, as text. They may quote keys, so they must never be logged.
+
+mod caller;
+mod coverage;
+mod damage;
+mod engine;
+mod job;
+mod log_scan;
+mod recovery;
+mod search;
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_api::contract::{KeyAnswer, KeyRequest, KeyTask, NodeDesired};
+use tokio::net::UnixListener;
+use tokio::sync::{Mutex, Semaphore, watch};
+
+use super::SnapshotService;
+use crate::driver_channels::SidecarView;
+use crate::launch::memory_limit;
+use caller::Caller;
+use job::KeyJob;
+use recovery::Recovery;
+
+/// One caller is served, and the others are told so.
+const CALLERS_MAX: usize = 4;
+
+/// Enough for a cancelled request to end.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A request holds up to about 64 MiB, and a backup and the archive may run beside it.
+const MEMORY_NEEDED: u64 = 160 << 20;
+
+impl SnapshotService {
+    /// A node serves its clients also without this socket.
+    pub(crate) fn serve_key_tools(self: &Arc<Self>, view: watch::Receiver<SidecarView>) {
+        match self.bind_key_socket() {
+            Ok(listener) => drop(self.worker.spawn(accept(Arc::clone(self), listener, view))),
+            Err(error) => tracing::warn!(%error, "cannot listen for the plugin's requests"),
+        }
+    }
+
+    fn bind_key_socket(&self) -> io::Result<UnixListener> {
+        let (path, _runtime) = (self.site.keys_socket(), self.worker.enter());
+        // An earlier run leaves its socket behind.
+        let _ = fs::remove_file(&path);
+        let listener = UnixListener::bind(&path)?;
+        fs::set_permissions(path, Permissions::from_mode(0o600))?;
+        Ok(listener)
+    }
+}
+
+async fn accept(
+    service: Arc<SnapshotService>,
+    listener: UnixListener,
+    view: watch::Receiver<SidecarView>,
+) {
+    let (callers, turn) = (
+        Arc::new(Semaphore::new(CALLERS_MAX)),
+        Arc::new(Mutex::new(())),
+    );
+    while let Ok(permit) = Arc::clone(&callers).acquire_owned().await {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        };
+        let (service, turn) = (Arc::clone(&service), Arc::clone(&turn));
+        let desired = view.borrow().desired.clone();
+        tokio::spawn(async move {
+            let mut caller = Caller::new(stream);
+            let result = Box::pin(answer(service, desired, &turn, &mut caller)).await;
+            let result = result.unwrap_or_else(|why| KeyAnswer::Failed(format!("{why:#}")));
+            // The caller may be gone.
+            let _ = caller.send(&result).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn answer(
+    service: Arc<SnapshotService>,
+    desired: Option<Arc<NodeDesired>>,
+    turn: &Mutex<()>,
+    caller: &mut Caller,
+) -> Result<KeyAnswer> {
+    let request: KeyRequest = serde_json::from_str(&caller.line().await?)
+        .context("the request is not understood, so use the plugin of the operator's release")?;
+    let turn = tokio::time::timeout(PAUSE, turn.lock()).await.ok();
+    let _turn = turn.context("it serves another request: wait, or try another --node")?;
+    ensure!(
+        memory_limit::own().is_none_or(|limit| limit >= MEMORY_NEEDED),
+        "its sidecar could run out of memory: raise the limit in spec.pod.sidecarResources to {}Mi",
+        MEMORY_NEEDED >> 20
+    );
+    let job = &KeyJob::new(service, desired, &request)?;
+    match &request.task {
+        KeyTask::Writes(asked) => caller
+            .attend(job, search::list(job, asked))
+            .await
+            .map(KeyAnswer::Writes),
+        KeyTask::Recover(asked) => {
+            let recovery = caller.attend(job, Recovery::prepare(job, asked)).await?;
+            let forecast = caller.attend(job, recovery.count()).await?;
+            caller.send(&KeyAnswer::Recovery(forecast)).await?;
+            ensure!(
+                caller.line().await? == KeyRequest::CONSENT,
+                "nothing was changed"
+            );
+            tracing::info!(
+                backup = asked.backup,
+                replace = asked.replace,
+                "bringing back keys from a backup"
+            );
+            caller
+                .attend(job, recovery.write())
+                .await
+                .map(KeyAnswer::Recovery)
+        }
+    }
+}

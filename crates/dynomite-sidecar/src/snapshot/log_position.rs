@@ -1,0 +1,304 @@
+//! Finds the entry of the log whose data a snapshot has, so that a replay can continue the snapshot.
+//!
+//! The snapshot's own bookmark names that entry, but follows all keys of database 0. After a long upload,
+//! the backlog no longer shows whether the entry has committed. So a [`Trail`] notes the committed
+//! entries around the moment of the snapshot.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use dynomite_api::contract::ArchiveOrder;
+use dynomite_protocol::applied_position::{AppliedPosition, Bound};
+use dynomite_protocol::archive::ArchivedEntry;
+use dynomite_protocol::cursor::Cursor;
+use dynomite_protocol::order::{EntryId, Rejections};
+use dynomite_protocol::token::Token;
+use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
+use dynomite_snapshot::manifest::{LogPosition, Snapshot};
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::archiver::order_facts;
+use super::backlog::Backlog;
+use super::catch_up::{INSISTS, PATIENCE};
+use super::chain_writer::ChainWriter;
+use super::failure::JobFailure;
+use super::snapshot_job::SnapshotJob;
+use super::upload::SnapshotUpload;
+use crate::store;
+
+const LOOK: Duration = Duration::from_millis(200);
+/// Entries within so many milliseconds share a mark, which bounds the memory of a trail.
+const MARK_MILLIS: u64 = 10;
+
+const NO_BOOKMARK: &str =
+    "the store has no exact and recent position, as on a leader or during a large write";
+const REPAIRED: &str = "the store was repaired or replaced meanwhile";
+const UNCOMMITTED: &str = "the node's backlog does not show that the position has committed";
+
+/// What was known just before the snapshot.
+pub(super) struct PositionCheck {
+    start: Cursor,
+    rejections: Option<Box<Rejections>>,
+}
+
+impl PositionCheck {
+    /// Waits briefly until the store has a bookmark in the newest chain. `None` if the snapshot gets no position.
+    pub(super) async fn prepare(job: &SnapshotJob) -> Result<Option<Self>, JobFailure> {
+        let is_moving = job
+            .desired
+            .rescale
+            .as_ref()
+            .is_some_and(|it| it.task.is_some());
+        let has_stamps =
+            !is_moving && order_facts(&job.view.borrow()).is_some_and(|it| it.knows_archive);
+        let Some(order) = job.desired.archive.as_ref().filter(|_| has_stamps) else {
+            return Ok(None);
+        };
+        let rejections = order_facts(&job.view.borrow()).and_then(|it| it.rejections.clone());
+        let mut start = None;
+        // A position is true even if the archive's bucket does not answer.
+        let _ = timeout(PATIENCE, await_chain(job, order, &mut start)).await;
+        match start {
+            Some(start) => Ok(Some(Self { start, rejections })),
+            None => go_without(job, NO_BOOKMARK).map(|()| None),
+        }
+    }
+
+    pub(super) async fn upload(
+        &self,
+        job: &SnapshotJob,
+        upload: &SnapshotUpload<'_>,
+        remover: &mut HiddenKeyRemover,
+    ) -> Result<Snapshot, JobFailure> {
+        let (mut backlog, mut trail) = (Backlog::of(upload.site), Trail::new(self.start));
+        let first_bytes_at = OnceLock::new();
+        let upload = SnapshotUpload {
+            progress: &|raw, stored| {
+                first_bytes_at.get_or_init(Instant::now);
+                (upload.progress)(raw, stored);
+            },
+            directory: upload.directory.clone(),
+            ..*upload
+        };
+        let follow = async {
+            while first_bytes_at
+                .get()
+                .is_none_or(|it| it.elapsed() < PATIENCE)
+            {
+                trail.follow(&mut backlog).await;
+                sleep(LOOK).await;
+            }
+            std::future::pending().await
+        };
+        let mut entry = tokio::select! {
+            entry = upload.run(Some(remover)) => entry?,
+            never = follow => never,
+        };
+        let confirmed = timeout(
+            PATIENCE,
+            self.confirm(job, remover.bookmark(), trail, &mut backlog),
+        );
+        match confirmed.await.unwrap_or(Err(UNCOMMITTED)) {
+            Ok(position) => entry.log = Some(position),
+            Err(why) => go_without(job, why)?,
+        }
+        Ok(entry)
+    }
+
+    async fn confirm(
+        &self,
+        job: &SnapshotJob,
+        bookmark: Option<AppliedPosition>,
+        mut trail: Trail,
+        backlog: &mut Backlog,
+    ) -> Result<LogPosition, &'static str> {
+        let bookmark = bookmark
+            .filter(|it| it.bound() == Bound::Exact)
+            .ok_or(NO_BOOKMARK)?;
+        let cursor = Cursor::from(bookmark.position);
+        loop {
+            trail.follow(backlog).await;
+            // A bookmark passes a rejected effect. The engine knows of that once it counts the entry as executed.
+            let facts = order_facts(&job.view.borrow()).cloned();
+            let facts =
+                facts.filter(|it| it.position.is_some_and(|at| at.last >= cursor.entry.number));
+            if let Some((time, facts)) = trail.time_of(cursor)?.zip(facts) {
+                let is_whole = facts.lineage == Some(bookmark.lineage)
+                    && !facts.needs_copy
+                    && facts.rejections == self.rejections
+                    && !facts.rejections.is_some_and(|it| it.repairing);
+                let group = Token(job.desired.node.token.0);
+                return is_whole
+                    .then_some(LogPosition {
+                        group,
+                        cursor,
+                        time,
+                    })
+                    .ok_or(REPAIRED);
+            }
+            sleep(LOOK).await;
+        }
+    }
+}
+
+/// Keeps the store's last bookmark in `start`, until that bookmark is not older than the newest chain.
+async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option<Cursor>) {
+    let Ok(mut chain) = ChainWriter::open(&job.snapshots, &job.desired, order) else {
+        return;
+    };
+    loop {
+        let mut store = store::of(job.desired.store.kind)
+            .client(Arc::clone(&job.snapshots.site), Arc::default());
+        // The check opens the connection.
+        store.observe().await;
+        let bookmark = store.bookmark().await;
+        if let Some(found) = bookmark.found().filter(|it| it.bound() == Bound::Exact) {
+            let at = *start.insert(found.position.into());
+            if chain.read_head().await.is_err() {
+                return;
+            }
+            let first = chain.head().map(|it| it.1.first);
+            match first.filter(|it| it.history == at.history) {
+                Some(first) if first.entry.number <= at.entry.number => return,
+                Some(_) => *start = None,
+                // The leader is about to begin a chain.
+                None => {}
+            }
+        }
+        sleep(LOOK).await;
+    }
+}
+
+/// The first attempts fail, so that another replica can try. The archive must never prevent a backup.
+fn go_without(job: &SnapshotJob, why: &str) -> Result<(), JobFailure> {
+    if job.order.attempt < INSISTS {
+        let message = format!("the archive of the log could not continue this snapshot: {why}");
+        return Err(JobFailure::retryable("NoLogPosition", message));
+    }
+    tracing::warn!(
+        why,
+        "the sidecar takes a snapshot that the archive of the log cannot continue"
+    );
+    Ok(())
+}
+
+/// The terms and times of the committed entries from `start` to `end`.
+struct Trail {
+    start: Cursor,
+    end: Cursor,
+    /// The last entry of each run of one term and about one stamp.
+    marks: Vec<(EntryId, Option<u64>)>,
+    /// The highest stamp. If a clock steps back, the snapshot still has the writes with later stamps.
+    highest: u64,
+}
+
+impl Trail {
+    fn new(start: Cursor) -> Self {
+        Self {
+            start,
+            end: start,
+            marks: vec![(start.entry, None)],
+            highest: 0,
+        }
+    }
+
+    async fn follow(&mut self, backlog: &mut Backlog) {
+        while let Ok(reading) = backlog.after(self.end).await {
+            for entry in &reading.entries {
+                self.note(entry);
+            }
+            if reading.is_last {
+                return;
+            }
+        }
+    }
+
+    fn note(&mut self, entry: &ArchivedEntry) {
+        let time = entry.stamp.map(|it| it.unix_millis.max(self.highest));
+        (self.end.entry, self.highest) = (entry.id, time.unwrap_or(self.highest));
+        let rounded = |it: u64| it / MARK_MILLIS;
+        self.marks.pop_if(|(id, at)| {
+            id.term == entry.id.term && at.is_none_or(|at| time.map(rounded) == Some(rounded(at)))
+        });
+        self.marks.push((entry.id, time));
+    }
+
+    /// A time that is not before the entry; `None` until the trail has such a stamp.
+    fn time_of(&self, cursor: Cursor) -> Result<Option<Timestamp>, &'static str> {
+        let later = &self.marks[self
+            .marks
+            .partition_point(|it| it.0.number < cursor.entry.number)..];
+        if cursor.history != self.start.history
+            || cursor.entry.number < self.start.entry.number
+            || later
+                .first()
+                .is_some_and(|it| it.0.term != cursor.entry.term)
+        {
+            return Err(UNCOMMITTED);
+        }
+        let millis = later.iter().find_map(|it| it.1);
+        Ok(millis.and_then(|it| Timestamp::from_millisecond(it.try_into().ok()?).ok()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::archive::Stamp;
+    use dynomite_protocol::order::{LogIndex, Term};
+
+    use super::*;
+
+    #[test]
+    fn only_a_committed_entry_gets_a_time_and_never_an_early_one() {
+        let at = |counter, number| Cursor {
+            history: 1,
+            entry: EntryId {
+                term: Term { counter, leader: 1 },
+                number: LogIndex(number),
+            },
+        };
+        let mut trail = Trail::new(at(1, 5));
+        assert_eq!(trail.time_of(at(1, 5)), Ok(None));
+        let entries = [
+            (1, Some(100)),
+            (1, None),
+            (3, Some(200)),
+            (3, Some(150)),
+            (3, None),
+        ];
+        for ((term, time), number) in entries.into_iter().zip(6..) {
+            trail.note(&ArchivedEntry {
+                id: at(term, number).entry,
+                stamp: time.map(|unix_millis| Stamp {
+                    unix_millis,
+                    layout: 0,
+                }),
+                ..ArchivedEntry::default()
+            });
+        }
+        for (cursor, time) in [
+            (at(1, 4), Err(UNCOMMITTED)),
+            (at(1, 5), Ok(Some(100))),
+            (at(1, 7), Ok(Some(200))),
+            (at(1, 8), Err(UNCOMMITTED)),
+            (at(3, 9), Ok(Some(200))),
+            (at(3, 10), Ok(None)),
+            (
+                Cursor {
+                    history: 2,
+                    ..at(1, 6)
+                },
+                Err(UNCOMMITTED),
+            ),
+        ] {
+            assert_eq!(
+                trail
+                    .time_of(cursor)
+                    .map(|it| it.map(Timestamp::as_millisecond)),
+                time,
+                "{cursor}"
+            );
+        }
+    }
+}

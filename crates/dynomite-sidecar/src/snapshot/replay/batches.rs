@@ -1,0 +1,166 @@
+//! Groups the entries of a replay into batches, and decides whether rejected commands were repaired.
+//!
+//! A store says only that it has rejected something, so the whole batch is in doubt. A repair entry ends the
+//! doubt if it covers the batch from its first entry on.
+//!
+//! ```text
+//!   first pass    | 1 2 3 4 | R     R repairs 3 and 4, but 1 or 2 may have been rejected
+//!   second pass   | 1 2 | 3 4 | R
+//! ```
+
+use std::collections::BTreeSet;
+
+use bytes::BytesMut;
+use dynomite_api::contract::FAILURE_DAMAGED;
+use dynomite_protocol::store::Release;
+use dynomite_snapshot::log::Piece;
+use jiff::{SignedDuration, Timestamp};
+
+use super::lifetimes::{self, Anchor};
+use crate::chain_reader::ChainReader;
+use crate::snapshot::JobFailure;
+use crate::store::redis::backup::feed::Part;
+
+/// The store needs much longer for so many bytes than for the check after them.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The time of a rejected write is known this exactly.
+const BATCH_TIME: SignedDuration = SignedDuration::from_secs(10);
+
+/// The entries of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Span {
+    first: u64,
+    last: u64,
+    /// The stamp of the first entry.
+    pub(super) time: Timestamp,
+    /// If the first entry is a repair entry: the first entry that it covers.
+    repairs_from: Option<u64>,
+}
+
+pub(super) struct Batches<'a> {
+    reader: ChainReader,
+    scratch: Release,
+    /// The first entries of all repairs that any pass has met.
+    repair_starts: &'a mut BTreeSet<u64>,
+    /// The beginning of the next batch. It is the reader's latest piece.
+    held: Option<Piece>,
+    /// The batch whose last part has ended within an entry.
+    open: Option<Span>,
+    anchor: Anchor,
+}
+
+impl<'a> Batches<'a> {
+    pub(super) fn new(
+        reader: ChainReader,
+        scratch: Release,
+        repair_starts: &'a mut BTreeSet<u64>,
+    ) -> Self {
+        Self {
+            reader,
+            scratch,
+            repair_starts,
+            held: None,
+            open: None,
+            anchor: Anchor::default(),
+        }
+    }
+
+    /// The next part, with the entries of its batch so far. Only a large entry makes several parts.
+    pub(super) async fn next(&mut self) -> Result<Option<(Span, Part)>, JobFailure> {
+        let (mut span, mut commands) = (self.open.take(), BytesMut::new());
+        let mut is_in_entry = span.is_some();
+        while commands.len() < BATCH_BYTES
+            && let Some(piece) = self.next_piece().await?
+        {
+            let (number, time) = (piece.id.number.0, piece.time.unwrap_or_default());
+            if !is_in_entry {
+                if piece.effects.is_empty() && !piece.more && piece.repairs.is_none() {
+                    continue;
+                }
+                let repairs_from = piece.repairs.map(|count| number.saturating_sub(count));
+                let own = Span {
+                    first: number,
+                    last: number,
+                    time,
+                    repairs_from,
+                };
+                if span.is_some_and(|span| !self.joins(span, own)) {
+                    self.held = Some(piece);
+                    break;
+                }
+                self.repair_starts.extend(repairs_from);
+                span.get_or_insert(own).last = number;
+            }
+            is_in_entry = piece.more;
+            if lifetimes::are_relative(self.writer()?) {
+                self.anchor
+                    .write(&piece.effects, time, &mut commands)
+                    .map_err(|_| {
+                        let message = format!(
+                            "the archived write at {time} is no command: choose an earlier time"
+                        );
+                        JobFailure::permanent(FAILURE_DAMAGED, message)
+                    })?;
+            } else {
+                commands.extend_from_slice(&piece.effects);
+            }
+        }
+        self.open = span.filter(|_| is_in_entry);
+        let part = Part {
+            commands: commands.freeze(),
+            ends_batch: !is_in_entry,
+        };
+        Ok(span.map(|span| (span, part)))
+    }
+
+    fn joins(&self, batch: Span, entry: Span) -> bool {
+        entry.repairs_from.is_none()
+            && entry.time.duration_since(batch.time) <= BATCH_TIME
+            && self.repair_starts.range(..=entry.first).next_back() <= Some(&batch.last)
+    }
+
+    async fn next_piece(&mut self) -> Result<Option<Piece>, JobFailure> {
+        match self.held.take() {
+            None => self.reader.next_piece().await,
+            held => Ok(held),
+        }
+    }
+
+    /// The store that wrote the latest entry. An older scratch store may misread its commands.
+    fn writer(&self) -> Result<Release, JobFailure> {
+        let (scratch, writer) = (self.scratch, self.reader.release().unwrap_or(self.scratch));
+        if scratch == writer || scratch.can_follow(writer) {
+            return Ok(writer);
+        }
+        let message = format!(
+            "{scratch} cannot replay the writes of {writer}: set spec.store.image to that release or a later one"
+        );
+        Err(JobFailure::permanent("DoesNotFit", message))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Rejections {
+    count: u64,
+    /// The first batch with a rejected command that no repair entry has covered.
+    pub(super) doubt: Option<Span>,
+}
+
+impl Rejections {
+    /// Takes the store's count of rejected commands after it has executed a batch.
+    pub(super) fn note(&mut self, batch: Span, count: u64) {
+        self.doubt
+            .take_if(|doubt| batch.repairs_from.is_some_and(|from| from <= doubt.first));
+        if std::mem::replace(&mut self.count, count) != count {
+            self.doubt.get_or_insert(batch);
+        }
+    }
+}
+
+impl Span {
+    /// Whether a repair begins within this batch, so that a second pass can tell more.
+    pub(super) fn is_split_by(self, repair_starts: &BTreeSet<u64>) -> bool {
+        repair_starts.range(..=self.last).next_back() > Some(&self.first)
+    }
+}

@@ -1,0 +1,274 @@
+//! Derives the snapshot of a moment from an earlier snapshot and the archived log.
+//!
+//! ```text
+//!  base ─stage─▶ volume ─┐
+//!  segments ─▶ batches ──┴─▶ feed ══▶ scratch store ─▶ snapshot ─▶ bucket
+//! ```
+//!
+//! The store is a replica throughout. A primary would expire keys by today's clock, before their renewals come.
+
+mod batches;
+mod lifetimes;
+mod replica;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use dynomite_api::contract::{
+    BackupPlace, BucketAnswer, Persistence, ReplayOrder, RestoreOrder, RestoredDatabases,
+    SnapshotReport, SnapshotSource, SnapshotState,
+};
+use dynomite_bucket::Bucket;
+use dynomite_protocol::hash::Placement;
+use dynomite_snapshot::contents::SnapshotFormat;
+use dynomite_snapshot::databases::DatabaseShare;
+use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
+use dynomite_snapshot::manifest::Snapshot;
+use dynomite_snapshot::token_ranges::Ownership;
+use jiff::Timestamp;
+use tokio::time::Instant;
+
+use self::batches::{Batches, Rejections, Span};
+use self::replica::Replica;
+use super::upload::{self, SnapshotUpload};
+use super::verification::{Scratch, entry_of};
+use super::{JobFailure, SnapshotService, backups_of, bytes_below};
+use crate::chain_reader::{ChainReader, Start};
+
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a replay may make no progress. Its whole time has no limit, because a log has none.
+const STALL: Duration = Duration::from_mins(30);
+
+pub(super) struct Replay<'a> {
+    scratch: &'a Scratch,
+    snapshots: &'a Arc<SnapshotService>,
+    place: BackupPlace,
+    order: ReplayOrder,
+    replayed: AtomicU64,
+    uploaded: AtomicU64,
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn new(
+        scratch: &'a Scratch,
+        snapshots: &'a Arc<SnapshotService>,
+        place: BackupPlace,
+        order: ReplayOrder,
+    ) -> Self {
+        Self {
+            scratch,
+            snapshots,
+            place,
+            order,
+            replayed: AtomicU64::new(0),
+            uploaded: AtomicU64::new(0),
+        }
+    }
+
+    /// Replays and uploads, unless that was done before.
+    pub(super) async fn answer(&self) -> BucketAnswer {
+        let ReplayOrder {
+            base,
+            head,
+            time,
+            backup,
+            attempt,
+            ..
+        } = &self.order;
+        let question = format!("{} {head} {time} {backup} {attempt}", base.key);
+        self.scratch.once(question, Box::pin(self.run())).await
+    }
+
+    async fn run(&self) -> Result<BucketAnswer, JobFailure> {
+        self.snapshots.results().snapshot = Some(SnapshotReport {
+            backup: self.order.backup.clone(),
+            attempt: self.order.attempt,
+            started_at: Timestamp::now(),
+            bytes: 0,
+            stored_bytes: 0,
+            state: SnapshotState::Running,
+        });
+        let outcome = tokio::select! {
+            outcome = self.derive() => outcome.map_err(JobFailure::retry_if_refused),
+            stalled = self.report_progress() => Err(stalled),
+        };
+        self.snapshots.results().snapshot = None;
+        let entry = serde_json::to_value(outcome?);
+        let entry = entry.map_err(|error| JobFailure::permanent("Internal", error.to_string()))?;
+        Ok(BucketAnswer::Replayed { entry })
+    }
+
+    /// Returns only when the replay stalls.
+    async fn report_progress(&self) -> JobFailure {
+        let work = || {
+            bytes_below(&self.scratch.site.restore_dir())
+                + self.scratch.gate.copied().done
+                + self.replayed.load(Ordering::Relaxed)
+                + self.uploaded.load(Ordering::Relaxed)
+        };
+        let (mut before, mut changed_at) = (work(), Instant::now());
+        while changed_at.elapsed() < STALL {
+            tokio::time::sleep(REPORT_EVERY).await;
+            let now = work();
+            if now > before
+                && let Some(report) = &mut self.snapshots.results().snapshot
+            {
+                report.bytes += now - before;
+                changed_at = Instant::now();
+            }
+            // The gate counts each copy from 0.
+            before = now;
+        }
+        let minutes = STALL.as_secs() / 60;
+        let message = format!(
+            "the replay has made no progress for {minutes} minutes: read the logs of the scratch pod"
+        );
+        JobFailure::retryable("StreamStalled", message)
+    }
+
+    async fn derive(&self) -> Result<Snapshot, JobFailure> {
+        let order = &self.order;
+        let base = entry_of(&order.base)?;
+        // Whatever is missing shows before the long work.
+        let directory = upload::directory(&self.place.prefix, &order.cluster, &order.backup)?;
+        let key_id = order.encryption_key.as_deref();
+        let key = key_id.map(|id| self.snapshots.key(id)).transpose()?;
+        let reader = self.reader(&base).await?;
+        // Every database of the base gets the store's number, which the log has too.
+        let staging = RestoreOrder {
+            databases: Some(RestoredDatabases::All),
+            ..self.scratch.staging_order(
+                self.place.clone(),
+                order.base.clone(),
+                order.bytes_per_second,
+            )
+        };
+        let (file, staged) = self.scratch.stage(self.snapshots, staging).await?;
+        let mut replica = self.replay(&base, &file, reader).await?;
+        let upload = SnapshotUpload {
+            site: &self.scratch.site,
+            store: backups_of(base.store_kind())?,
+            source: SnapshotSource::Replication,
+            persistence: Persistence::None,
+            before: &replica.state().await?,
+            bucket: &self.bucket()?,
+            directory,
+            token: base.token,
+            attempt: order.attempt,
+            compress: order.compress,
+            key: key_id.zip(key.as_ref()),
+            bytes_per_second: order.bytes_per_second,
+            started_at: order.time.min(Timestamp::now()),
+            node: &base.source.node,
+            rack: &base.source.rack,
+            progress: &|bytes, _| self.uploaded.store(bytes, Ordering::Relaxed),
+        };
+        let share = if staged.is_first_group {
+            DatabaseShare::All
+        } else {
+            DatabaseShare::Zero
+        };
+        // The base has no keys of other groups, and no user's key lies in the engine's databases.
+        let range = (Placement::default(), Ownership::everything());
+        let outcome = upload
+            .run(Some(&mut HiddenKeyRemover::new(Some(range), true, share)))
+            .await;
+        // A store that has restarted meanwhile would have given an empty snapshot.
+        let outcome = replica.check_link().await.and(outcome);
+        if outcome.is_err() {
+            upload.remove().await;
+        }
+        outcome
+    }
+
+    /// Brings a new store to the ordered time.
+    async fn replay(
+        &self,
+        base: &Snapshot,
+        file: &Path,
+        mut reader: ChainReader,
+    ) -> Result<Replica<'a>, JobFailure> {
+        let mut repair_starts = BTreeSet::new();
+        loop {
+            let mut replica = Replica::load(self.scratch, base, file).await?;
+            let batches = Batches::new(reader, replica.release().await?, &mut repair_starts);
+            match self.feed(&mut replica, batches).await? {
+                None => return Ok(replica),
+                // The second pass knows all repairs, so no third pass follows.
+                Some(doubt) if doubt.is_split_by(&repair_starts) => {
+                    tracing::info!(
+                        "replaying the log again to see whether its repairs cover all rejected writes"
+                    );
+                    reader = self.reader(base).await?;
+                }
+                Some(doubt) => return Err(rejected(doubt)),
+            }
+        }
+    }
+
+    /// Returns the first batch with a rejected command that may not be repaired.
+    async fn feed(
+        &self,
+        replica: &mut Replica<'_>,
+        mut batches: Batches<'_>,
+    ) -> Result<Option<Span>, JobFailure> {
+        let mut rejections = Rejections::default();
+        let mut next = batches.next().await?;
+        while let Some((span, part)) = next {
+            self.replayed
+                .fetch_add(part.commands.len() as u64, Ordering::Relaxed);
+            let ends_batch = part.ends_batch;
+            replica.send(part).await?;
+            // The store works while the next part is read.
+            next = batches.next().await?;
+            if ends_batch {
+                rejections.note(span, replica.rejected_commands().await?);
+            }
+        }
+        Ok(rejections.doubt)
+    }
+
+    async fn reader(&self, base: &Snapshot) -> Result<ChainReader, JobFailure> {
+        let Some(position) = base
+            .log
+            .as_ref()
+            .filter(|_| base.format() == SnapshotFormat::Rdb)
+        else {
+            let message = "the backup has no position in the log: restore it without a time";
+            return Err(JobFailure::permanent("Invalid", message));
+        };
+        let order = &self.order;
+        let snapshots = Arc::clone(self.snapshots);
+        let keys = Box::new(move |id: &str| snapshots.key(id));
+        let start = Start::After(*position);
+        ChainReader::open(
+            self.bucket()?,
+            &order.head,
+            start,
+            Some(order.time),
+            keys,
+            order.bytes_per_second,
+        )
+        .await
+    }
+
+    /// The credentials may change during a long replay.
+    fn bucket(&self) -> Result<Bucket, JobFailure> {
+        self.snapshots
+            .open(&self.snapshots.with_current_credentials(&self.place))
+    }
+}
+
+fn rejected(batch: Span) -> JobFailure {
+    let time = batch.time;
+    let message = format!(
+        "the scratch store has rejected a write at or soon after {time}, and the log has no repair of it up to \
+         the chosen time: choose a time before {time} or after the next backup; if the chosen time is just \
+         after that write, try a few seconds later"
+    );
+    JobFailure::permanent("WriteRejected", message)
+}

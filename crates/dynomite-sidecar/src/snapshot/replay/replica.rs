@@ -1,0 +1,120 @@
+//! The scratch store during a replay.
+
+use std::path::Path;
+use std::time::Duration;
+
+use dynomite_protocol::resp::write;
+use dynomite_protocol::store::lifted_limits::{BULK_LIMIT, QUERY_LIMIT};
+use dynomite_protocol::store::{Info, Release};
+use dynomite_snapshot::manifest::Snapshot;
+
+use crate::snapshot::verification::{LOOK, Scratch};
+use crate::snapshot::{JobFailure, backups_of};
+use crate::store::StoreBefore;
+use crate::store::redis::backup::feed::{Feed, LinkLost, Part};
+use crate::store::redis::backup::state_before;
+
+/// The ring has accepted every value of the log, whatever its limits were. And the bucket may be slow.
+const SETTINGS: [(&str, &str); 3] = [
+    (BULK_LIMIT, "1024gb"),
+    (QUERY_LIMIT, "1024gb"),
+    ("repl-timeout", "1000000"),
+];
+
+/// A store's connections close before its launcher reports its end.
+const EXIT_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) struct Replica<'a> {
+    scratch: &'a Scratch,
+    feed: Feed,
+}
+
+impl<'a> Replica<'a> {
+    /// Starts an empty store, and waits until it has the staged `file` of the base.
+    pub(super) async fn load(
+        scratch: &'a Scratch,
+        base: &Snapshot,
+        file: &Path,
+    ) -> Result<Self, JobFailure> {
+        let store = backups_of(base.store_kind())?;
+        scratch.begin_store(store, base).await?;
+        store.check_release(&scratch.site, base).await?;
+        for (name, value) in SETTINGS {
+            scratch
+                .ask(redis::cmd("CONFIG").arg("SET").arg(name).arg(value))
+                .await?;
+        }
+        let (feed, primary) = Feed::new(file.to_owned(), scratch.new_history());
+        scratch.follow(primary).await?;
+        let mut replica = Self { scratch, feed };
+        replica.check_link().await?;
+        Ok(replica)
+    }
+
+    /// Proves that the store still has its first connection. It also selects database 0, where every entry
+    /// begins: the base may name another database for the stream.
+    pub(super) async fn check_link(&mut self) -> Result<(), JobFailure> {
+        let commands = write::strings_reply(["SELECT", "0"]);
+        self.send(Part {
+            commands,
+            ends_batch: true,
+        })
+        .await?;
+        self.executed().await
+    }
+
+    pub(super) async fn send(&mut self, part: Part) -> Result<(), JobFailure> {
+        match self.feed.send(part).await {
+            Ok(()) => Ok(()),
+            Err(LinkLost) => Err(self.lost().await),
+        }
+    }
+
+    async fn executed(&mut self) -> Result<(), JobFailure> {
+        tokio::select! {
+            outcome = self.feed.executed() => match outcome {
+                Ok(()) => Ok(()),
+                Err(LinkLost) => Err(self.lost().await),
+            },
+            ended = self.scratch.store_ended() => Err(ended),
+        }
+    }
+
+    async fn lost(&self) -> JobFailure {
+        let ended = tokio::time::timeout(EXIT_DELAY, self.scratch.store_ended()).await;
+        let message = "the scratch store has dropped its link during the replay: its log says why";
+        ended.unwrap_or_else(|_| JobFailure::retryable("StreamBroke", message))
+    }
+
+    /// Waits for the last batch, and returns how many commands the store has rejected since its start.
+    pub(super) async fn rejected_commands(&mut self) -> Result<u64, JobFailure> {
+        self.executed().await?;
+        let text = self.info("stats").await?;
+        let count = Info::parse(&text).text("unexpected_error_replies").parse();
+        count.map_err(|_| unsupported())
+    }
+
+    pub(super) async fn release(&self) -> Result<Release, JobFailure> {
+        Info::parse(&self.info("server").await?)
+            .release()
+            .ok_or_else(unsupported)
+    }
+
+    /// The state for the manifest. Flushed keys count as memory until they are freed.
+    pub(super) async fn state(&self) -> Result<StoreBefore, JobFailure> {
+        while Info::parse(&self.info("memory").await?).number("lazyfree_pending_objects") > 0 {
+            tokio::time::sleep(LOOK).await;
+        }
+        Ok(state_before(&Info::parse(&self.info("default").await?)))
+    }
+
+    async fn info(&self, section: &str) -> Result<String, JobFailure> {
+        Ok(self.scratch.ask(redis::cmd("INFO").arg(section)).await?)
+    }
+}
+
+fn unsupported() -> JobFailure {
+    let message = "the scratch store does not report its release or its rejected commands: set spec.store.image \
+                   to a supported release of Redis or Valkey";
+    JobFailure::permanent("DoesNotFit", message)
+}

@@ -1,0 +1,230 @@
+//! Carries out the order for a snapshot of this node's store.
+//!
+//! ```text
+//! Waiting ──inputs ready─▶ Running ──all whole, object complete──▶ Done
+//!                             └──anything else──▶ parts and object removed ──▶ Failed
+//! ```
+//!
+//! A snapshot waits while its store is busy, or lacks the memory or the disk to fork.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_api::contract::{
+    BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotState,
+};
+use dynomite_bucket::Bucket;
+use dynomite_protocol::hash::Placement;
+use dynomite_protocol::rescale::RescaleTask;
+use dynomite_protocol::token::Token;
+use dynomite_snapshot::contents::SnapshotFormat;
+use dynomite_snapshot::databases::DatabaseShare;
+use dynomite_snapshot::envelope::EncryptionKey;
+use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
+use dynomite_snapshot::manifest::Snapshot;
+use dynomite_snapshot::token_ranges::Ownership;
+use tokio::sync::{oneshot, watch};
+
+use super::catch_up::{self, CatchUp, Moment};
+use super::failure::JobFailure;
+use super::log_position::PositionCheck;
+use super::upload::{SnapshotUpload, directory};
+use super::{SnapshotService, backups_of, staging};
+use crate::driver_channels::SidecarView;
+use crate::store::{StoreBackups, StoreBefore};
+
+/// Pause between two checks whether the snapshot can start.
+const LOOK: Duration = Duration::from_millis(500);
+
+pub(super) struct SnapshotJob {
+    pub(super) snapshots: Arc<SnapshotService>,
+    pub(super) order: SnapshotOrder,
+    pub(super) desired: Arc<NodeDesired>,
+    pub(super) view: watch::Receiver<SidecarView>,
+}
+
+struct SnapshotInputs {
+    bucket: Bucket,
+    key: Option<EncryptionKey>,
+    store: StoreBefore,
+    moment: Moment,
+    position: Option<PositionCheck>,
+}
+
+impl SnapshotJob {
+    /// Takes the snapshot and reports the result, unless the order is `gone` first.
+    pub(super) async fn run(self, gone: oneshot::Receiver<()>) {
+        let state = match self.take(gone).await.map(|it| it.map(serde_json::to_value)) {
+            Ok(None) => return,
+            Ok(Some(Ok(entry))) => SnapshotState::Done { entry },
+            Ok(Some(Err(error))) => {
+                JobFailure::permanent("Internal", error.to_string()).into_snapshot()
+            }
+            Err(broken) => broken.into_snapshot(),
+        };
+        tracing::info!(backup = self.order.backup, ?state, "the snapshot ended");
+        self.say(state);
+    }
+
+    async fn take(&self, mut gone: oneshot::Receiver<()>) -> Result<Option<Snapshot>, JobFailure> {
+        let (order, desired, store) = (&self.order, &self.desired, self.store()?);
+        let directory = directory(&order.place.prefix, &desired.cluster, &order.backup)?;
+        let token = token_of(desired)?;
+        let ready = tokio::select! {
+            ready = self.ready() => ready?,
+            _ = &mut gone => return Ok(None),
+        };
+        self.say(SnapshotState::Running);
+        let upload = SnapshotUpload {
+            site: &self.snapshots.site,
+            store,
+            source: order.source,
+            persistence: desired.store.persistence,
+            before: &ready.store,
+            bucket: &ready.bucket,
+            directory,
+            token,
+            attempt: order.attempt,
+            compress: order.compress,
+            key: order.encryption_key.as_deref().zip(ready.key.as_ref()),
+            bytes_per_second: order.bytes_per_second,
+            started_at: ready.moment.at,
+            node: &desired.node.name,
+            rack: &desired.node.rack,
+            progress: &|bytes, stored| self.progress(bytes, stored),
+        };
+        let outcome = tokio::select! {
+            outcome = self.upload(&upload, &ready) => outcome,
+            broken = self.proof_lost() => Err(broken),
+            _ = &mut gone => Err(JobFailure::retryable("Cancelled", "the order is gone")),
+        };
+        if outcome.is_err() {
+            upload.remove().await;
+        }
+        outcome.map(Some)
+    }
+
+    fn store(&self) -> Result<&'static dyn StoreBackups, JobFailure> {
+        backups_of(self.desired.store.kind)
+    }
+
+    fn say(&self, state: SnapshotState) {
+        self.update(|report| report.state = state);
+    }
+
+    fn progress(&self, bytes: u64, stored_bytes: u64) {
+        self.update(|report| (report.bytes, report.stored_bytes) = (bytes, stored_bytes));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut SnapshotReport)) {
+        // The order may have changed meanwhile.
+        if let Some(report) = &mut self.snapshots.results().snapshot
+            && (&report.backup, report.attempt) == (&self.order.backup, self.order.attempt)
+        {
+            change(report);
+        }
+    }
+
+    /// Waits until all inputs are available. Fails on a permanent error.
+    async fn ready(&self) -> Result<SnapshotInputs, JobFailure> {
+        let (bucket, key, store) = loop {
+            match self.look().await {
+                Ok(found) => break found,
+                Err(broken) if broken.retry => self.say(broken.into_waiting()),
+                Err(broken) => return Err(broken),
+            }
+            tokio::time::sleep(LOOK).await;
+        };
+        let position = PositionCheck::prepare(self).await?;
+        // Last, so that nothing comes between this moment and the snapshot.
+        let catch_up = CatchUp {
+            client: self.snapshots.client.get(),
+            admin: self.snapshots.site.admin(),
+            desired: &self.desired,
+            attempt: self.order.attempt,
+            patience: catch_up::PATIENCE,
+            waits: &|broken| self.say(broken.into_waiting()),
+        };
+        let moment = catch_up.reached().await?;
+        Ok(SnapshotInputs {
+            bucket,
+            key,
+            store,
+            moment,
+            position,
+        })
+    }
+
+    async fn look(&self) -> Result<(Bucket, Option<EncryptionKey>, StoreBefore), JobFailure> {
+        if !self.view.borrow().donates {
+            let message = "the node's data is not proven now";
+            return Err(JobFailure::retryable("Unproven", message));
+        }
+        let bucket = self.snapshots.open(&self.current_place())?;
+        let key = self.order.encryption_key.as_deref();
+        let key = key.map(|id| self.snapshots.key(id)).transpose()?;
+        let store = self
+            .store()?
+            .prepare(&self.snapshots.site, self.order.source)
+            .await?;
+        Ok((bucket, key, store))
+    }
+
+    /// The place as the order names it now. When a Secret changes, its old id never comes back.
+    fn current_place(&self) -> BackupPlace {
+        let view = self.view.borrow();
+        let order = view.desired.as_ref().and_then(|it| it.snapshot.as_ref());
+        let order = order.filter(|order| order.backup == self.order.backup);
+        order.unwrap_or(&self.order).place.clone()
+    }
+
+    async fn proof_lost(&self) -> JobFailure {
+        let mut view = self.view.clone();
+        // An error means that the sidecar is shutting down.
+        let _ = view.wait_for(|view| !view.donates).await;
+        JobFailure::retryable("ProofLost", "the node's data was no longer proven")
+    }
+
+    async fn upload(
+        &self,
+        upload: &SnapshotUpload<'_>,
+        ready: &SnapshotInputs,
+    ) -> Result<Snapshot, JobFailure> {
+        let has_home = self.desired.log.home.is_some();
+        let share = match self.desired.log.first_group {
+            None => DatabaseShare::ByToken,
+            Some(first) if first.0 == self.desired.node.token.0 => DatabaseShare::All,
+            Some(_) => DatabaseShare::Zero,
+        };
+        let mut remover = (upload.store.format() == SnapshotFormat::Rdb)
+            .then(|| HiddenKeyRemover::new(range_of(&self.desired), has_home, share));
+        let mut entry = match (&ready.position, remover.as_mut()) {
+            (Some(position), Some(remover)) => position.upload(self, upload, remover).await?,
+            (_, remover) => upload.run(remover).await?,
+        };
+        entry.source.doubt.clone_from(&ready.moment.doubt);
+        Ok(entry)
+    }
+}
+
+/// A backup knows no groups. It names each snapshot by the token at which its range ends.
+fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
+    let group = Token(desired.node.token.0);
+    let Some(wish) = &desired.rescale else {
+        return Ok(group);
+    };
+    let is_settled = !matches!(wish.task, Some(RescaleTask::HandOver(_)));
+    let token = wish.map.owners.token_of(group).filter(|_| is_settled);
+    token.ok_or_else(|| JobFailure::retryable("RingMoving", "the node's range is changing"))
+}
+
+/// The node's keys, if the ring is rescaled. Its store may then hold other keys too.
+fn range_of(desired: &NodeDesired) -> Option<(Placement, Ownership)> {
+    let owners = &desired.rescale.as_ref()?.map.owners;
+    let tokens: Vec<Token> = owners.list().iter().map(|it| it.token).collect();
+    let end = owners.token_of(Token(desired.node.token.0))?;
+    Some((
+        staging::placement(&desired.engine.settings),
+        Ownership::new(&tokens, end),
+    ))
+}

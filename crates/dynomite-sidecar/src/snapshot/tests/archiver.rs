@@ -1,0 +1,274 @@
+//! Made-up backlogs, archived into an S3 server with faults.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_api::contract::{ArchiveOrder, ArchiveReport, EngineState, NodePhase, SnapshotSource};
+use dynomite_engine::archive::sample_file;
+use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::archive::{ArchivedEntry, Stamp};
+use dynomite_protocol::order::{
+    BOOKMARK_KEY, LogIndex, OrderFacts, OrderPosition, OrderRole, Term,
+};
+use dynomite_snapshot::envelope::EncryptionKey;
+use dynomite_snapshot::log::{Chain, Head, SegmentDecoder, SegmentName};
+use tokio::sync::watch;
+
+use super::bench::fake::{Act, Fault, S3};
+use super::bench::{self, Bench};
+use super::{PATIENCE, entry, failure};
+use crate::driver_channels::SidecarView;
+use crate::fixture;
+use crate::site::Site;
+use crate::snapshot::{SnapshotService, archive};
+
+fn at(number: u64) -> OrderPosition {
+    OrderPosition {
+        history: 7,
+        term: Term {
+            counter: 1,
+            leader: 1,
+        },
+        last: LogIndex(number),
+        ..OrderPosition::default()
+    }
+}
+
+/// Adds a file whose entries each have so many bytes of effects. The entry's number is its time in seconds.
+fn commit(site: &Site, numbers: RangeInclusive<u64>, bytes: usize, layout: u64) {
+    let first = *numbers.start();
+    let entries = numbers.map(|number| ArchivedEntry {
+        id: at(number).entry(),
+        stamp: Some(Stamp {
+            unix_millis: 1000 * number,
+            layout,
+        }),
+        repairs: None,
+        effects: vec![b'x'; bytes].into(),
+    });
+    let (name, content) = sample_file(first, at(first - 1).into(), &entries.collect::<Vec<_>>());
+    let folder = site.data_dir.join("log/backlog");
+    std::fs::create_dir_all(&folder).expect("a folder");
+    std::fs::write(folder.join(name), content).expect("a file");
+}
+
+fn assign(view: &mut SidecarView, server: &S3, role: OrderRole, interval_seconds: u32) {
+    let desired = Arc::make_mut(view.desired.as_mut().expect("a document"));
+    desired.log.backlog_bytes = Some(4000);
+    desired.archive = Some(ArchiveOrder {
+        place: server.place(),
+        interval_seconds,
+        compress: true,
+        encryption_key: Some("2026".to_owned()),
+    });
+    view.report.engine.as_mut().expect("an engine").order = Some(OrderFacts {
+        role,
+        majority: true,
+        knows_archive: true,
+        position: Some(at(99)),
+        lineage: Some(5),
+        ..OrderFacts::default()
+    });
+}
+
+struct Replica {
+    snapshots: Arc<SnapshotService>,
+    view: watch::Sender<SidecarView>,
+    _directory: tempfile::TempDir,
+}
+
+impl Replica {
+    /// Its backlog has entry 1.
+    fn start(server: &S3, role: OrderRole, interval: u32) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let site = crate::run::tests::site_in(directory.path());
+        commit(&site, 1..=1, 0, 0);
+        let snapshots = Arc::new(SnapshotService::new(Arc::new(site)).expect("a thread"));
+        snapshots.take_credentials(bench::credentials(true));
+        let view = watch::Sender::new(fixture::view());
+        view.send_modify(|it| assign(it, server, role, interval));
+        drop(archive(&snapshots, view.subscribe()));
+        Self {
+            snapshots,
+            view,
+            _directory: directory,
+        }
+    }
+
+    fn commit(&self, numbers: RangeInclusive<u64>, bytes: usize) {
+        commit(&self.snapshots.site, numbers, bytes, 0);
+    }
+
+    fn hold(&self) {
+        self.view.send_modify(|view| {
+            view.report.phase = NodePhase::Held;
+            view.report.engine.as_mut().expect("an engine").state = EngineState::Standby;
+        });
+    }
+
+    async fn until(&self, holds: impl Fn(&ArchiveReport) -> bool) -> ArchiveReport {
+        let began = tokio::time::Instant::now();
+        loop {
+            let report = self.snapshots.results().archive.clone().unwrap_or_default();
+            if holds(&report) {
+                return report;
+            }
+            assert!(began.elapsed() < PATIENCE, "{report:?}");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Returns the chain's name.
+    async fn reaches(&self, number: u64) -> String {
+        let report = self.until(|it| {
+            it.chain
+                .as_ref()
+                .is_some_and(|it| it.last == at(number).into())
+        });
+        report.await.chain.expect("a chain").name
+    }
+
+    async fn fails(&self, reason: &str) -> ArchiveReport {
+        self.until(|it| it.failure.as_ref().is_some_and(|it| it.reason == reason))
+            .await
+    }
+}
+
+/// The oldest chain, the last entry of its head, and the bytes of effects in its segments.
+fn stored(server: &S3) -> (Chain, u64, usize) {
+    let objects = server.inside().objects.clone();
+    let chain = objects
+        .keys()
+        .find_map(|it| Chain::of_head(&server.place().prefix, it))
+        .expect("a head");
+    let head = Head::read(&chain, &objects[&chain.head_key()]).expect("a whole head");
+    let keys = |_: &str| Some(EncryptionKey::new(*b"canary-canary-canary-canary-0000"));
+    let mut bytes = 0;
+    for (key, content) in objects
+        .iter()
+        .filter(|it| it.0.starts_with(&chain.segments()))
+    {
+        let name = key
+            .rsplit('/')
+            .next()
+            .and_then(SegmentName::parse)
+            .expect("a segment");
+        let (mut decoder, mut input) = (SegmentDecoder::new(&chain, &name), &content[..]);
+        while let Some(piece) = decoder.next(&mut input, &keys).expect("whole") {
+            bytes += piece.effects.len();
+        }
+        while let Some(piece) = decoder.finish().expect("whole") {
+            bytes += piece.effects.len();
+        }
+    }
+    (chain, head.last.entry.number.0, bytes)
+}
+
+#[tokio::test]
+async fn a_leader_uploads_early_mends_its_head_and_begins_a_chain_only_at_a_break() {
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 300);
+    let name = leader.reaches(1).await;
+    let key = stored(&server).0.head_key();
+    let stale = server.inside().objects[&key].clone();
+    for (head, number) in [Bytes::from("damaged"), stale].into_iter().zip(2..) {
+        server.inside().objects.insert(key.clone(), head);
+        leader.commit(number..=number, 2000);
+        assert_eq!(leader.reaches(number).await, name);
+    }
+    assert!(!server.inside().acts.contains(&Act::Create));
+    leader.commit(4..=4, 13 << 20);
+    commit(&leader.snapshots.site, 5..=5, 2000, 1);
+    let second = leader.reaches(5).await;
+    let (_, last, bytes) = stored(&server);
+    assert_eq!((last, bytes), (4, 4000 + (13 << 20)));
+    server.inside().objects.clear();
+    commit(&leader.snapshots.site, 6..=6, 2000, 1);
+    let third = leader.until(|it| it.chain.as_ref().is_some_and(|it| it.name > second));
+    third.await;
+    assert!(name < second);
+}
+
+#[tokio::test]
+async fn a_follower_bridges_the_gap_of_its_leader() {
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 1);
+    let name = leader.reaches(1).await;
+    let follower = Replica::start(&server, OrderRole::Follower, 1);
+    leader.commit(4..=6, 10);
+    leader.fails("BacklogGap").await;
+    follower.commit(2..=4, 10);
+    assert_eq!(leader.reaches(6).await, name);
+    assert!(matches!(stored(&server), (_, 6, 50)));
+}
+
+#[tokio::test]
+async fn a_held_node_is_drained_only_when_the_bucket_has_all_its_entries() {
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 300);
+    leader.reaches(1).await;
+    server.fails(Act::Put, Fault::Refused("AccessDenied"), usize::MAX);
+    leader.commit(2..=3, 10);
+    leader.hold();
+    assert!(!leader.fails("Forbidden").await.is_drained);
+    server.inside().faults.clear();
+    leader.until(|it| it.is_drained).await;
+    assert!(matches!(stored(&server), (_, 3, 20)));
+
+    let follower = Replica::start(&server, OrderRole::Follower, 300);
+    follower.commit(8..=9, 10);
+    follower.hold();
+    assert!(!follower.fails("BacklogGap").await.is_drained);
+
+    leader.commit(4..=4, 10);
+    leader
+        .view
+        .send_modify(|it| it.desired = Some(Arc::new(fixture::desired())));
+    leader.until(|it| it.chain.is_none()).await;
+    assert!(matches!(stored(&server), (_, 4, 30)));
+}
+
+#[tokio::test]
+async fn a_snapshot_records_its_own_bookmark_and_at_last_succeeds_without() {
+    let Some(mut bench) = Bench::start().await else {
+        return;
+    };
+    let leader = Replica::start(&bench.server, OrderRole::Leader, 300);
+    leader.reaches(1).await;
+    commit(bench.site(), 1..=9, 10, 0);
+    for (attempt, source, lineage) in [
+        (0, SnapshotSource::Replication, 5),
+        (1, SnapshotSource::Replication, 6),
+        (2, SnapshotSource::Replication, 6),
+        (3, SnapshotSource::File, 5),
+    ] {
+        // The store compresses a text with such a number.
+        let position = OrderPosition {
+            base: 1_111_111_111_111_111_111,
+            ..at(3)
+        };
+        let text = AppliedPosition {
+            lineage,
+            position,
+            claim: None,
+        }
+        .text();
+        bench.ask(&format!(
+            "SELECT 1\r\nSET {BOOKMARK_KEY} '{}'",
+            text.escape_ascii()
+        ));
+        bench.order(|it| (it.attempt, it.source) = (attempt, source));
+        bench
+            .view
+            .send_modify(|it| assign(it, &bench.server, OrderRole::Follower, 300));
+        let state = bench.ended().await;
+        if attempt == 1 {
+            assert_eq!(failure(&state), ("NoLogPosition", true));
+        } else {
+            let found = entry(state).log.map(|it| (it.cursor, it.time.as_second()));
+            assert_eq!(found, (lineage == 5).then(|| (at(3).into(), 4)));
+        }
+    }
+}

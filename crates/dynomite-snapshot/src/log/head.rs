@@ -1,0 +1,177 @@
+//! The head of a chain: how far the chain reaches, and which entries continue it.
+
+use dynomite_protocol::archive::{ArchivedEntry, Stamp};
+use dynomite_protocol::cursor::Cursor;
+use dynomite_protocol::order::Term;
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{Chain, SegmentName, TICK, earlier, time_of};
+use crate::manifest::VersionOnly;
+use crate::rdb::crc64_of;
+
+const FORMAT_VERSION: u32 = 1;
+
+/// How far a stamp may lie before an earlier stamp. The clocks of two leaders always differ a little.
+const FALL_MAX: SignedDuration = SignedDuration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Head {
+    /// The [`Stamp::layout`] of all its entries.
+    pub layout: u64,
+    /// The chain has the entries after this entry.
+    pub first: Cursor,
+    /// When the chain began.
+    pub from: Timestamp,
+    /// The end of the last segment.
+    pub sealed: Cursor,
+    /// The entries after `sealed` and up to here are empty, and have the term of `sealed`.
+    pub last: Cursor,
+    /// The chain has all writes up to and including this time.
+    pub until: Timestamp,
+}
+
+#[derive(Deserialize)]
+struct StoredHead {
+    chain: Head,
+    checksum: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HeadError {
+    #[error(
+        "the head has format {0}, which this version cannot read: update the operator and the ring's pods"
+    )]
+    Newer(u32),
+    #[error("the head was changed, moved or damaged after it was written")]
+    Damaged,
+}
+
+/// Why an entry cannot continue a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChainBreak {
+    #[error("the log does not continue the archived entries")]
+    Fork,
+    #[error("a write has no time")]
+    Unstamped,
+    #[error("keys have moved between nodes")]
+    Layout,
+    #[error("the leader's clock went back by more than {} s", FALL_MAX.as_secs())]
+    Clock,
+}
+
+impl Head {
+    /// A chain that begins after the entry `first`.
+    pub fn begin(first: Cursor, stamp: Stamp) -> Self {
+        let from = time_of(stamp.unix_millis);
+        Self {
+            layout: stamp.layout,
+            first,
+            from,
+            sealed: first,
+            last: first,
+            until: earlier(from, TICK),
+        }
+    }
+
+    pub fn read(chain: &Chain, bytes: &[u8]) -> Result<Self, HeadError> {
+        match serde_json::from_slice(bytes).map(|it: VersionOnly| it.format_version) {
+            Ok(FORMAT_VERSION) => {}
+            Ok(0) | Err(_) => return Err(HeadError::Damaged),
+            Ok(newer) => return Err(HeadError::Newer(newer)),
+        }
+        let stored = serde_json::from_slice::<StoredHead>(bytes).ok();
+        let stored = stored.filter(|it| it.checksum == it.chain.checksum(chain));
+        stored.map(|it| it.chain).ok_or(HeadError::Damaged)
+    }
+
+    pub fn write(&self, chain: &Chain) -> String {
+        let checksum = self.checksum(chain);
+        let json = serde_json::json!({"chain": self, "checksum": checksum, "formatVersion": FORMAT_VERSION});
+        format!("{json:#}\n")
+    }
+
+    fn checksum(&self, chain: &Chain) -> String {
+        let Self {
+            layout,
+            first,
+            from,
+            sealed,
+            last,
+            until,
+        } = self;
+        let key = chain.binding(&chain.head_key());
+        let (from, until) = (from.as_millisecond(), until.as_millisecond());
+        let text = format!("{key} {layout} {first} {from} {sealed} {last} {until}");
+        format!("{:016x}", crc64_of(text.as_bytes()))
+    }
+
+    /// Whether the entry is in the chain, as far as the head can tell. A [`Walk`](super::Walk) checks it exactly.
+    pub fn contains(&self, cursor: Cursor) -> bool {
+        lies_between(self.first, cursor, self.sealed) || self.ends_with(cursor)
+    }
+
+    /// Whether only empty entries follow this entry.
+    pub(super) fn ends_with(&self, cursor: Cursor) -> bool {
+        cursor.entry.term == self.last.entry.term && lies_between(self.sealed, cursor, self.last)
+    }
+
+    /// Adds the entry after `last`, and says whether the entry needs a segment. If it does, the head may be
+    /// stored only after [`seal`](Self::seal) and the segment's upload.
+    pub fn extend(&mut self, entry: &ArchivedEntry) -> Result<bool, ChainBreak> {
+        let previous = self.last.entry;
+        if entry.id.number <= previous.number || !may_follow(previous.term, entry.id.term) {
+            return Err(ChainBreak::Fork);
+        }
+        if let Some(stamp) = entry.stamp {
+            // The next entry may still get the same stamp.
+            let until = earlier(time_of(stamp.unix_millis), TICK);
+            if stamp.layout != self.layout {
+                return Err(ChainBreak::Layout);
+            }
+            if self.until.duration_since(until) > FALL_MAX {
+                return Err(ChainBreak::Clock);
+            }
+            self.until = self.until.max(until);
+        } else if !entry.effects.is_empty() {
+            return Err(ChainBreak::Unstamped);
+        }
+        self.last.entry = entry.id;
+        Ok(needs_record(previous.term, entry))
+    }
+
+    /// Names the segment for all entries after `sealed`, and moves `sealed` to its end.
+    pub fn seal(&mut self, suffix: u64, compressed: bool, encrypted: bool) -> SegmentName {
+        SegmentName {
+            after: std::mem::replace(&mut self.sealed, self.last),
+            last: self.last,
+            until: self.until,
+            suffix,
+            compressed,
+            encrypted,
+        }
+    }
+}
+
+/// Segments keep the first entry of each term, so that the term of every omitted entry is known.
+pub(super) fn needs_record(previous: Term, entry: &ArchivedEntry) -> bool {
+    !entry.effects.is_empty() || entry.repairs.is_some() || entry.id.term != previous
+}
+
+/// Terms without an election have no order, and may stand anywhere in a log.
+fn may_follow(earlier: Term, later: Term) -> bool {
+    earlier <= later || !later.is_elected()
+}
+
+/// Whether a log from `first` to `last` may have the entry `cursor`.
+pub(super) fn lies_between(first: Cursor, cursor: Cursor, last: Cursor) -> bool {
+    let (low, entry, high) = (first.entry, cursor.entry, last.entry);
+    let term_fits = if low.term == high.term && low.term.is_elected() {
+        entry.term == low.term
+    } else {
+        may_follow(low.term, entry.term) && may_follow(entry.term, high.term)
+    };
+    let is_inside = low.number < entry.number && entry.number < high.number && term_fits;
+    cursor == first || cursor == last || (cursor.history == last.history && is_inside)
+}

@@ -1,0 +1,53 @@
+//! The archive of a ring's log, from which the data of any moment can be rebuilt.
+//!
+//! ```text
+//!  first                                 sealed         last
+//!    │ segment │ segment │    segment    │ empty entries │     one chain of one group
+//!                   ▲ a snapshot's position
+//!                   └────────────── window ──────────────┘
+//! ```
+//!
+//! | files, in reading order | contents |
+//! |---|---|
+//! | `names` | the keys of heads and segments |
+//! | `head` | how far a chain reaches, and what breaks it |
+//! | `segment` | entries as an object, and back |
+//! | `walk` | the segments and entries that continue a snapshot |
+//! | `survey` | the chains in a bucket, and the backups that they continue |
+//! | `windows` | the tasks that list the restorable times, and find a time |
+//! | `retention` | what the retained period needs |
+//! | `sample` | made-up chains for tests |
+
+mod head;
+mod names;
+pub(crate) mod retention;
+pub mod sample;
+mod segment;
+pub(crate) mod survey;
+mod walk;
+mod windows;
+
+use jiff::{SignedDuration, Timestamp};
+
+pub use head::{ChainBreak, Head, HeadError};
+pub use names::{Chain, ChainName, SegmentName};
+pub use retention::LogRetention;
+pub use segment::{Piece, SegmentDecoder, SegmentEncoder, SegmentError, SegmentHeader};
+pub use survey::Base;
+pub use walk::{Step, Walk, WalkError};
+pub use windows::{Moment, TimeRefusal, TimeSearch, Window, WindowsOrder};
+
+/// The resolution of stamps.
+const TICK: SignedDuration = SignedDuration::from_millis(1);
+
+fn time_of(unix_millis: u64) -> Timestamp {
+    let millis = i64::try_from(unix_millis).unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX)
+}
+
+fn earlier(time: Timestamp, by: SignedDuration) -> Timestamp {
+    time.checked_sub(by).unwrap_or(Timestamp::MIN)
+}
+
+#[cfg(test)]
+mod tests;

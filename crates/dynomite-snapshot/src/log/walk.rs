@@ -1,0 +1,306 @@
+//! Picks the segments and the entries that continue a snapshot up to a time.
+//!
+//! Uploads take no lock. So segments may overlap, and a deposed uploader may have left a dead branch:
+//!
+//! ```text
+//!  ──(0, 10]──┬──(10, 14] of term 2──(14, 30]── head
+//!             └──(10, 20] of term 1
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+
+use dynomite_api::contract::{FAILURE_DAMAGED, FAILURE_NO_SUCH_OBJECT, ObjectFacts};
+use dynomite_protocol::cursor::Cursor;
+use dynomite_protocol::order::{EntryId, LogIndex, Term};
+use jiff::Timestamp;
+
+use super::{Chain, Head, Piece, SegmentName, TICK, earlier};
+use crate::manifest::LogPosition;
+
+/// Among so many segments the next segment is chosen. Twice as many are listed, to see where each leads.
+const CHOICES: usize = 64;
+
+/// What the caller of a [`Walk`] does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// List one page, and call [`Walk::listed`].
+    List {
+        under: String,
+        after: String,
+    },
+    /// Give all pieces of this segment to [`Walk::admit`]. Then call [`Walk::finish_segment`], or
+    /// [`Walk::reject_segment`].
+    Read {
+        name: SegmentName,
+        bytes: u64,
+    },
+    Done,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WalkError {
+    #[error(
+        "a segment after entry {after} is missing in {under}: put it back, or restore {until} or an earlier time"
+    )]
+    Missing {
+        under: String,
+        after: Cursor,
+        until: Timestamp,
+    },
+    #[error(
+        "{key} cannot be used: {why}. Put a good copy back, or restore {until} or an earlier time"
+    )]
+    Damaged {
+        key: String,
+        why: String,
+        until: Timestamp,
+    },
+    #[error("the log in {under} ends at {until}: restore that time or an earlier time")]
+    Ends { under: String, until: Timestamp },
+    #[error("the snapshot already has the writes up to {0}: restore that time or a later time")]
+    TooEarly(Timestamp),
+}
+
+impl WalkError {
+    /// One word, for a status.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Missing { .. } | Self::Ends { .. } => FAILURE_NO_SUCH_OBJECT,
+            Self::Damaged { .. } => FAILURE_DAMAGED,
+            Self::TooEarly(_) => "Invalid",
+        }
+    }
+}
+
+/// A walk along one chain. It holds about one page of names.
+pub struct Walk {
+    chain: Chain,
+    head: Option<Head>,
+    from: Timestamp,
+    time: Option<Timestamp>,
+    cursor: Cursor,
+    /// How many pieces of the entry after `cursor` were admitted.
+    admitted: usize,
+    until: Timestamp,
+    ahead: VecDeque<Listed>,
+    /// The key after which the listing goes on, unless the listing has ended.
+    next_page: Option<String>,
+    reading: Option<Reading>,
+    /// The end of the last rejected segment, and its fault.
+    rejected: Option<(LogIndex, WalkError)>,
+}
+
+#[derive(Clone, Copy)]
+struct Listed {
+    name: SegmentName,
+    bytes: u64,
+    /// Whether the segment and its successors lead to the head, and to which entry they lead.
+    reach: (bool, LogIndex),
+}
+
+struct Reading {
+    name: SegmentName,
+    /// The term that this segment gives to the cursor's number.
+    term: Term,
+    /// How many pieces of the entry after the cursor an interrupted reading has admitted.
+    repeated: usize,
+    has_passed_time: bool,
+}
+
+impl Walk {
+    /// Without a `time`, the walk goes to the chain's end. The head must be read before the first listing,
+    /// or else a segment that is just being added seems to be missing.
+    pub fn new(
+        chain: Chain,
+        head: Option<Head>,
+        start: &LogPosition,
+        time: Option<Timestamp>,
+    ) -> Self {
+        let number = start.cursor.entry.number.0;
+        Self {
+            next_page: Some(format!("{}{number:016x}", chain.segments())),
+            chain,
+            head,
+            from: start.time,
+            time,
+            cursor: start.cursor,
+            admitted: 0,
+            until: earlier(start.time, TICK),
+            ahead: VecDeque::new(),
+            reading: None,
+            rejected: None,
+        }
+    }
+
+    /// The walk has met all writes up to and including this time.
+    pub fn until(&self) -> Timestamp {
+        self.until
+    }
+
+    /// After an interrupted download, it asks for the rest again. No piece is admitted twice.
+    pub fn step(&mut self) -> Result<Step, WalkError> {
+        if self.time.is_some_and(|time| time < self.from) {
+            return Err(WalkError::TooEarly(self.from));
+        }
+        if let Some(reading) = &self.reading
+            && let Some(same) = self.ahead.iter().find(|it| it.name == reading.name)
+        {
+            return Ok(self.read(*same));
+        }
+        if let Some(head) = self.head.filter(|it| it.ends_with(self.cursor)) {
+            self.until = self.until.max(head.until);
+        }
+        if self
+            .time
+            .is_some_and(|time| time.duration_since(self.until) < TICK)
+        {
+            return Ok(Step::Done);
+        }
+        let number = self.cursor.entry.number;
+        let passed = self
+            .ahead
+            .partition_point(|it| it.name.last.entry.number <= number);
+        self.ahead.drain(..passed);
+        if let Some(after) = &self.next_page
+            && self.ahead.len() < 2 * CHOICES
+        {
+            let (under, after) = (self.chain.segments(), after.clone());
+            return Ok(Step::List { under, after });
+        }
+        let choices = self.ahead.iter().take(CHOICES);
+        let choices = choices.filter(|it| it.name.continues(self.cursor));
+        match choices.max_by_key(|it| it.reach) {
+            Some(best) => Ok(self.read(*best)),
+            None => self.end(),
+        }
+    }
+
+    fn read(&mut self, Listed { name, bytes, .. }: Listed) -> Step {
+        self.reading = Some(Reading {
+            name,
+            term: name.after.entry.term,
+            repeated: self.admitted,
+            has_passed_time: false,
+        });
+        Step::Read { name, bytes }
+    }
+
+    /// The verdict when no segment continues the cursor.
+    fn end(&self) -> Result<Step, WalkError> {
+        let (under, after, until) = (self.chain.segments(), self.cursor, self.until);
+        let is_ahead =
+            |head: Head| head.until > until || head.sealed.entry.number > after.entry.number;
+        let goes_on =
+            self.head.is_some_and(is_ahead) || self.ahead.iter().any(|it| it.name.until > until);
+        match &self.rejected {
+            Some((_, fault)) => Err(fault.clone()),
+            None if goes_on => Err(WalkError::Missing {
+                under,
+                after,
+                until,
+            }),
+            None if self.time.is_some() => Err(WalkError::Ends { under, until }),
+            None => Ok(Step::Done),
+        }
+    }
+
+    pub fn listed(&mut self, objects: &[ObjectFacts], more: bool) {
+        self.next_page = objects.last().filter(|_| more).map(|it| it.key.clone());
+        let (under, sealed) = (self.chain.segments(), self.head.map(|it| it.sealed));
+        self.ahead.extend(objects.iter().filter_map(|object| {
+            let name = SegmentName::parse(object.key.strip_prefix(&under)?)?;
+            Some(Listed {
+                name,
+                bytes: object.bytes,
+                reach: (Some(name.last) == sealed, name.last.entry.number),
+            })
+        }));
+        let mut reach_after: BTreeMap<EntryId, (bool, LogIndex)> = BTreeMap::new();
+        for Listed { name, reach, .. } in self.ahead.iter_mut().rev() {
+            if let Some(further) = reach_after.get(&name.last.entry) {
+                *reach = (*reach).max(*further);
+            }
+            let best = reach_after.entry(name.after.entry).or_default();
+            *best = (*best).max(*reach);
+        }
+    }
+
+    /// Whether the piece is replayed. A replay takes all entries before the first entry after its time.
+    pub fn admit(&mut self, piece: &Piece) -> Result<bool, WalkError> {
+        let is_known = piece.id.number <= self.cursor.entry.number;
+        if !is_known {
+            self.check_term()?;
+        }
+        let Some(reading) = &mut self.reading else {
+            return Ok(false);
+        };
+        if is_known {
+            reading.term = piece.id.term;
+            return Ok(false);
+        }
+        reading.has_passed_time |= self.time.is_some() && piece.time > self.time;
+        if reading.has_passed_time || reading.repeated > 0 {
+            reading.repeated = reading.repeated.saturating_sub(1);
+            return Ok(false);
+        }
+        self.admitted += 1;
+        if !piece.more {
+            (self.cursor.entry, reading.term, self.admitted) = (piece.id, piece.id.term, 0);
+        }
+        Ok(true)
+    }
+
+    /// The segment was whole.
+    pub fn finish_segment(&mut self) -> Result<(), WalkError> {
+        self.check_term()?;
+        self.skip_segment();
+        Ok(())
+    }
+
+    /// Goes on after the segment, and trusts its name.
+    pub(super) fn skip_segment(&mut self) {
+        let Some(reading) = self.reading.take() else {
+            return;
+        };
+        self.rejected
+            .take_if(|(last, _)| *last <= reading.name.last.entry.number);
+        match self.time.filter(|_| reading.has_passed_time) {
+            Some(time) => self.until = time,
+            None => {
+                (self.cursor, self.until) = (reading.name.last, self.until.max(reading.name.until));
+            }
+        }
+    }
+
+    /// The segment is damaged or gone. The next step looks for another segment with its entries.
+    pub fn reject_segment(&mut self, why: &str) -> Result<(), WalkError> {
+        let Some(Reading { name, .. }) = self.reading.take() else {
+            return Ok(());
+        };
+        let fault = self.fault(&name, why);
+        // Replicas shift expiry times, so the halves of two copies of an entry may not fit.
+        if self.admitted > 0 {
+            return Err(fault);
+        }
+        self.ahead.retain(|it| it.name != name);
+        self.rejected = Some((name.last.entry.number, fault));
+        Ok(())
+    }
+
+    fn check_term(&self) -> Result<(), WalkError> {
+        match &self.reading {
+            Some(reading) if reading.term != self.cursor.entry.term => {
+                Err(self.fault(&reading.name, "it belongs to another branch of the log"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn fault(&self, name: &SegmentName, why: &str) -> WalkError {
+        WalkError::Damaged {
+            key: self.chain.segment_key(name),
+            why: why.to_owned(),
+            until: self.until,
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The tasks that list the restorable times of a ring, and find the backup and the chains for one time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_protocol::token::Token;
+use jiff::{SignedDuration, Timestamp};
+
+use super::survey::Survey;
+use super::{Base, Chain, TICK};
+use crate::layout::Place;
+use crate::manifest::{Manifest, Snapshot};
+use crate::task::{PAGES, TaskBucket, TaskError, backups, drop_derived_rings, keep_one_ring, list};
+
+/// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a little more
+/// than the longest interval between uploads.
+const LAG_MAX: SignedDuration = SignedDuration::from_mins(6);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WindowsOrder {
+    pub ring: Place,
+    /// The directories of backups that are known to be damaged.
+    pub damaged: BTreeSet<String>,
+    /// Another value makes the task run again.
+    pub round: i64,
+}
+
+/// A period in which every moment can be restored, both ends included.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Window {
+    pub from: Timestamp,
+    pub until: Timestamp,
+    /// The newest base that reaches its end.
+    pub base: Base,
+}
+
+/// Chooses among rings like [`BackupSearch`](crate::task::BackupSearch), which explains the common fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeSearch {
+    pub prefix: String,
+    pub under: String,
+    pub own_uid: String,
+    pub damaged: BTreeSet<String>,
+    /// `None` asks for the last archived moment.
+    pub time: Option<Timestamp>,
+    /// Another value makes the task run again.
+    pub round: i64,
+}
+
+/// What a replay up to `time` needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Moment {
+    pub time: Timestamp,
+    /// The directory and the manifest of the base.
+    pub directory: String,
+    pub manifest: Manifest,
+    /// The key of the head for each snapshot, by the snapshot's token.
+    pub heads: BTreeMap<Token, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeRefusal {
+    #[error(
+        "the store has no backup of that ring which an archived log continues: check the store, \
+         sourceCluster and spec.backup.log, or restore a whole backup"
+    )]
+    NoWindow,
+    /// The archive may still reach the time.
+    #[error("the archive does not reach that time: the nearest possible time is {until}")]
+    Later { until: Timestamp },
+    #[error("the archive does not have that time, because it was not archived, or a part of the log is gone: {}", nearest([*before, *after]))]
+    Outside {
+        before: Option<Timestamp>,
+        after: Option<Timestamp>,
+    },
+    #[error(
+        "the ring went on after {until}, but the archive cannot restore a later time, because a part of \
+         the log or a backup is missing. To accept the loss of the later writes, restore the time \
+         {until}; or restore a newer backup, if there is any"
+    )]
+    Cut { until: Timestamp },
+}
+
+fn nearest(times: [Option<Timestamp>; 2]) -> String {
+    match times {
+        [Some(before), Some(after)] => {
+            format!("the nearest possible times are {before} and {after}")
+        }
+        [Some(time), None] | [None, Some(time)] => format!("the nearest possible time is {time}"),
+        [None, None] => "restore a whole backup".to_owned(),
+    }
+}
+
+impl WindowsOrder {
+    pub(crate) async fn run(&self, bucket: &mut impl TaskBucket) -> Result<Vec<Window>, TaskError> {
+        let mut windows: Vec<Window> = Vec::new();
+        for base in Survey::read(bucket, &self.ring, &self.damaged).await?.bases {
+            let (from, until) = (base.from, base.until);
+            match windows.last_mut() {
+                Some(last) if until < last.until => {}
+                Some(last) if from.duration_since(last.until) <= TICK => {
+                    (last.until, last.base) = (until, base);
+                }
+                _ => windows.push(Window { from, until, base }),
+            }
+        }
+        Ok(windows)
+    }
+}
+
+impl TimeSearch {
+    pub(crate) async fn run(
+        &self,
+        bucket: &mut impl TaskBucket,
+    ) -> Result<Result<Moment, TimeRefusal>, TaskError> {
+        let mut directories = backups(&self.prefix, &list(bucket, &self.under, None, PAGES).await?);
+        drop_derived_rings(bucket, &mut directories).await?;
+        keep_one_ring(&mut directories, &self.own_uid, self.time.is_none())?;
+        let Some(newest) = directories.first() else {
+            return Ok(Err(TimeRefusal::NoWindow));
+        };
+        let survey = Survey::read(bucket, &newest.place, &self.damaged).await?;
+        Ok(survey.moment(self.time))
+    }
+}
+
+impl Survey {
+    /// The base that was taken last. After a clock was set back, it need not have the highest times.
+    pub(super) fn newest_base(&self) -> Option<&Base> {
+        self.bases.iter().max_by_key(|it| it.directory.id.started())
+    }
+
+    fn moment(&self, time: Option<Timestamp>) -> Result<Moment, TimeRefusal> {
+        let newest = self.newest_base().ok_or(TimeRefusal::NoWindow)?;
+        let until = newest.until;
+        if time.is_none() && (newest.is_cut || self.goes_on_after(newest)) {
+            return Err(TimeRefusal::Cut { until });
+        }
+        let time = time.unwrap_or(until);
+        let bases = || self.bases.iter();
+        let covering = bases().filter(|it| (it.from..=it.until).contains(&time));
+        let Some(base) = covering.max_by_key(|it| it.directory.id.started()) else {
+            let before = bases().map(|it| it.until).filter(|it| *it < time).max();
+            let after = bases().map(|it| it.from).find(|it| *it > time);
+            return Err(if time > until && !newest.is_cut {
+                TimeRefusal::Later { until }
+            } else {
+                TimeRefusal::Outside { before, after }
+            });
+        };
+        let manifest = self.manifests[&base.directory].clone();
+        let head = |snapshot: &Snapshot| {
+            let (place, group) = (base.directory.place.clone(), snapshot.log?.group);
+            let name = *base.chains.get(&group)?;
+            Some((snapshot.token, Chain { place, group, name }.head_key()))
+        };
+        Ok(Moment {
+            time,
+            directory: base.directory.to_string(),
+            heads: manifest.snapshots.iter().filter_map(head).collect(),
+            manifest,
+        })
+    }
+
+    /// Whether the ring has lived on after the base's window: in a new chain, or without a working archive.
+    fn goes_on_after(&self, base: &Base) -> bool {
+        let is_far = |time: Timestamp| time.duration_since(base.until) > LAG_MAX;
+        let goes_on = self.chains.iter().any(|(chain, facts)| {
+            let (Some(own), Some(head)) = (base.chains.get(&chain.group), facts.head) else {
+                return false;
+            };
+            // A restore changes the data without a write, and begins another history.
+            let mut positions = self.manifests[&base.directory]
+                .snapshots
+                .iter()
+                .filter_map(|it| it.log);
+            let is_same_log = positions.any(|it| it.cursor.history == head.first.history);
+            let has_new_writes = chain.name > *own && (head.sealed != head.first || !is_same_log);
+            (has_new_writes && head.until > base.until)
+                || (chain.name >= *own && is_far(head.until))
+        });
+        goes_on
+            || self
+                .newest
+                .as_ref()
+                .is_some_and(|it| is_far(it.id.started()))
+    }
+}

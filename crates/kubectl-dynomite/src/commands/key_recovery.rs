@@ -1,0 +1,223 @@
+//! `restore --keys`: brings keys of a backup or of a time back into the serving ring.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use dynomite_api::contract::{KeyAnswer, KeyRecovery, KeyRequest, KeyTask, RecoveryTally};
+use dynomite_api::crd::{
+    BackupDeletionPolicy, BackupPhase, BackupTokenPhase, DynomiteBackup, DynomiteBackupSpec,
+};
+use dynomite_protocol::database::Database;
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use serde_json::json;
+
+use super::backups;
+use crate::arguments::{RestoreArguments, Waiting};
+use crate::kubernetes::OURS;
+use crate::progress::{self, Progress};
+use crate::ring::Ring;
+use crate::sidecar::{BAD_ANSWER, SidecarSession};
+use crate::text::{self, counted, shell_word};
+use crate::{moment, output};
+
+pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str) -> Result<()> {
+    ensure!(
+        !asked.waiting.no_wait,
+        "keys come back only while this command runs: leave out --no-wait"
+    );
+    ring.ensure_awake()?;
+    let store = moment::log_store(ring)?;
+    asked.node.as_ref().map(|it| ring.node(it)).transpose()?;
+    let damaged_until = asked.damaged_until.as_ref();
+    let damaged_until = damaged_until
+        .map(|it| moment::parse(it, Timestamp::now()))
+        .transpose()?;
+    let name = if let Some(time) = &asked.time {
+        let time = moment::restorable(ring, time)?;
+        ensure!(
+            damaged_until.is_none_or(|end| time.is_some_and(|it| it < end)),
+            "--damaged-until must be later than --time"
+        );
+        derive(ring, time, asked.waiting).await?
+    } else {
+        asked.backup.clone().unwrap_or_default()
+    };
+    let status = super::restore::completed(ring, &name)
+        .await?
+        .status
+        .unwrap_or_default();
+    let way_out = format!(
+        "use `dynomite-sidecar export {} --match KEY` with the store's endpoint and keys, as in docs/reference/plugin.md",
+        status.location
+    );
+    let mut path = status.directory.trim_end_matches('/').rsplit('/');
+    let backup = path.next().unwrap_or_default().to_owned();
+    ensure!(
+        status.store == store && path.next() == ring.resource().uid().as_deref(),
+        "--keys reads only this ring's own backups in the store {store}: for backup {name}, {way_out}"
+    );
+    let request = KeyRequest {
+        pattern: pattern.to_owned(),
+        database: asked.database.map(Database::number),
+        task: KeyTask::Recover(KeyRecovery {
+            backup,
+            replace: asked.replace,
+            damaged_until,
+        }),
+    };
+    // Nodes may have changed during a long replay.
+    let ring = &ring.read_again().await?;
+    let mut session = SidecarSession::open(ring, asked.node.as_deref(), &request).await?;
+    let mut tally = count(&mut session, "Counting the keys.").await?;
+    ensure!(
+        tally != RecoveryTally::default(),
+        "no key of backup {name} matches {}: check the pattern, --database and the time",
+        shell_word(pattern)
+    );
+    if tally.restored == 0 {
+        output::sentence(&format!("No key to bring back.{}", left(&tally)))?;
+    } else {
+        if let Some(first) = tally.failures.first().filter(|_| !asked.consent.yes) {
+            output::note(first);
+        }
+        output::confirm(&(stake(ring, &tally) + &left(&tally)), asked.consent.yes)?;
+        session.send(KeyRequest::CONSENT).await;
+        let written = count(&mut session, "Writing the keys.").await;
+        tally = written.context("only some keys may be back, so run the command again")?;
+        output::sentence(&format!(
+            "Brought back {}.{}",
+            counted(tally.restored, "key"),
+            left(&tally)
+        ))?;
+    }
+    for failure in &tally.failures {
+        output::note(failure);
+    }
+    ensure!(
+        tally.failed == 0,
+        "{} did not come back: run the command again if the cause has passed, or {way_out}",
+        counted(tally.failed, "key")
+    );
+    Ok(())
+}
+
+async fn count(session: &mut SidecarSession, work: &str) -> Result<RecoveryTally> {
+    match session.result(work).await? {
+        KeyAnswer::Recovery(tally) => Ok(tally),
+        _ => bail!(BAD_ANSWER),
+    }
+}
+
+fn stake(ring: &Ring, tally: &RecoveryTally) -> String {
+    let keys = |count| counted(count, "key");
+    let mut sentences = vec![format!(
+        "This brings back {} into ring {}/{}.",
+        keys(tally.restored),
+        ring.api().namespace(),
+        ring.name()
+    )];
+    if tally.replaced > 0 {
+        sentences.push(format!(
+            "It OVERWRITES {}, whose later writes are lost.",
+            keys(tally.replaced)
+        ));
+    }
+    if tally.rewritten > 0 {
+        sentences.push(format!("For {}, it undoes more than one write: `kubectl dynomite writes` without --command lists them.", keys(tally.rewritten)));
+    }
+    sentences.join(" ")
+}
+
+/// A further sentence, if any keys are left.
+fn left(tally: &RecoveryTally) -> String {
+    let existing = match tally.still_damaged.join(" ").as_str() {
+        "" => "existing (--replace overwrites them)".to_owned(),
+        names => {
+            format!("damaged but existing, such as {names} (check them; --replace overwrites them)")
+        }
+    };
+    let kinds = [
+        (tally.existing, existing.as_str()),
+        (tally.undamaged, "untouched by the damage"),
+        (
+            tally.younger,
+            "created after --time (if the mistake deleted them too, repeat with a later --time)",
+        ),
+        (tally.expired, "expired"),
+        (tally.failed, "too large or refused"),
+    ];
+    let kinds = kinds.iter().filter(|it| it.0 > 0);
+    let parts: Vec<_> = kinds
+        .map(|(count, kind)| format!("{count} {kind}"))
+        .collect();
+    if parts.is_empty() {
+        return String::new();
+    }
+    format!(" Keys left as they are: {}.", parts.join(", "))
+}
+
+/// The name of a completed backup with the data of this time.
+async fn derive(ring: &Ring, time: Option<Timestamp>, waiting: Waiting) -> Result<String> {
+    let mut known: Vec<DynomiteBackup> = ring.api().list(OURS, "dynomitebackups").await?;
+    known.retain(|backup| time.is_some_and(|time| is_reusable(ring, backup, time)));
+    let phase = |it: &DynomiteBackup| it.status.as_ref()?.phase;
+    if let Some(done) = known
+        .iter()
+        .find(|it| phase(it) == Some(BackupPhase::Completed))
+    {
+        return Ok(done.name_any());
+    }
+    ring.ensure_active()?;
+    let name = if let Some(running) = known.first() {
+        running.name_any()
+    } else {
+        let name = format!("{}-keys-{}", ring.name(), text::time_suffix());
+        let spec = DynomiteBackupSpec {
+            cluster: ring.name(),
+            time: Some(moment::for_spec(time)),
+            deletion_policy: BackupDeletionPolicy::Delete,
+            ..DynomiteBackupSpec::default()
+        };
+        ring.api()
+            .create(
+                OURS,
+                "dynomitebackups",
+                &json!(DynomiteBackup::new(&name, spec)),
+            )
+            .await?;
+        name
+    };
+    progress::follow(&format!("backup {name}"), waiting, async || {
+        let status = backups::read(ring, &name).await?.status.unwrap_or_default();
+        Ok(match status.phase.unwrap_or(BackupPhase::Pending) {
+            BackupPhase::Completed => {
+                Progress::Done(format!("Backup {name} has the data of {}.", status.time))
+            }
+            BackupPhase::Failed => bail!("backup {name} has failed: {}", status.message),
+            phase => {
+                let done = status
+                    .tokens
+                    .iter()
+                    .filter(|it| it.phase == BackupTokenPhase::Done);
+                Progress::of(
+                    done.count(),
+                    status.tokens.len(),
+                    format!("{phase:?}. {}", status.message),
+                )
+            }
+        })
+    })
+    .await
+    .context("no key was changed")?;
+    Ok(name)
+}
+
+fn is_reusable(ring: &Ring, backup: &DynomiteBackup, time: Timestamp) -> bool {
+    let (spec, status) = (&backup.spec, backup.status.clone().unwrap_or_default());
+    spec.cluster == ring.name()
+        && spec.source_cluster.is_none()
+        && spec.time.as_ref().and_then(|it| it.parse().ok()) == Some(time)
+        && backup.metadata.deletion_timestamp.is_none()
+        && status.phase != Some(BackupPhase::Failed)
+        && (status.store.is_empty() || ring.spec().backup_log_store() == Some(&status.store))
+        && (status.cluster_uid.is_empty() || ring.resource().uid() == Some(status.cluster_uid))
+}

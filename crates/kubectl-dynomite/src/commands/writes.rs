@@ -1,0 +1,144 @@
+//! `writes`: finds a mistake in the archive of the log, and says how to undo it.
+
+use anyhow::{Result, bail, ensure};
+use dynomite_api::contract::{KeyAnswer, KeyRequest, KeyTask, LoggedWrite, WriteList, WriteSearch};
+use dynomite_protocol::database::Database;
+use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
+
+use crate::arguments::WritesArguments;
+use crate::ring::Ring;
+use crate::sidecar::{BAD_ANSWER, SidecarSession};
+use crate::text::{counted, plain, shell_word, table};
+use crate::{moment, output};
+
+/// A store logs either command for a deletion, depending on its settings.
+const DELETIONS: [&str; 2] = ["DEL", "UNLINK"];
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Listing {
+    #[serde(flatten)]
+    found: WriteList,
+    /// The millisecond before the first write.
+    restore_time: Option<Timestamp>,
+}
+
+pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
+    ring.ensure_awake()?;
+    moment::log_store(ring)?;
+    let now = Timestamp::now();
+    let since = moment::parse(&asked.since, now)?;
+    let until = asked
+        .until
+        .as_ref()
+        .map(|it| moment::parse(it, now))
+        .transpose()?;
+    ensure!(
+        since <= until.unwrap_or(now),
+        "--since is {since:.3}: give a time before --until, and in the past"
+    );
+    let mut commands: Vec<_> = asked.command.iter().map(|it| it.to_uppercase()).collect();
+    if commands.iter().any(|it| DELETIONS.contains(&it.as_str())) {
+        commands.extend(DELETIONS.map(String::from));
+    }
+    let request = KeyRequest {
+        pattern: asked.pattern.clone(),
+        database: asked.database.map(Database::number),
+        task: KeyTask::Writes(WriteSearch {
+            since,
+            until,
+            commands,
+            limit: asked.limit,
+        }),
+    };
+    let mut session = SidecarSession::open(ring, asked.node.as_deref(), &request).await?;
+    let KeyAnswer::Writes(found) = session.result("Searching the archive.").await? else {
+        bail!(BAD_ANSWER);
+    };
+    let before = |it: &LoggedWrite| it.time.checked_sub(SignedDuration::from_millis(1));
+    let restore_time = found.writes.first().map(before).transpose()?;
+    output::print(&asked.format.render(
+        &Listing {
+            found,
+            restore_time,
+        },
+        |listing| {
+            let lines = [summary(&listing.found, since), advice(ring, asked, listing)].concat();
+            let mut lines: Vec<_> = lines.iter().map(|it| plain(it)).collect();
+            if listing.found.total > 0 {
+                let rows = listing.found.writes.iter().map(row);
+                lines.insert(
+                    0,
+                    table(["TIME", "DATABASE", "COMMAND", "KEYS"], rows) + "\n",
+                );
+            }
+            lines.join("\n")
+        },
+    )?)
+}
+
+fn row(write: &LoggedWrite) -> [String; 4] {
+    let named = write.keys.join(" ");
+    [
+        format!("{:.3}", write.time),
+        write
+            .database
+            .map_or_else(|| "all".to_owned(), |it| it.to_string()),
+        write.command.clone(),
+        match write.key_count.saturating_sub(write.keys.len() as u64) {
+            0 if write.keys.is_empty() => "(all keys)".to_owned(),
+            0 => named,
+            more => format!("{named} and {more} more"),
+        },
+    ]
+}
+
+fn summary(found: &WriteList, since: Timestamp) -> Vec<String> {
+    let writes = counted(found.total, "write");
+    let mut lines = vec![match (found.total, found.keys) {
+        (0, _) if !found.gaps.is_empty() => format!(
+            "Found no write since {since:.3}, but a part of that time is not archived, or not uploaded yet."
+        ),
+        (0, _) => format!(
+            "Found no write since {since:.3}: check the pattern and --command, or try an earlier --since."
+        ),
+        (_, 0) => format!("Found {writes}."),
+        (_, keys) => format!("Found {writes}, with {}.", counted(keys, "key")),
+    }];
+    if let Some(last) = found
+        .last
+        .filter(|_| found.total > found.writes.len() as u64)
+    {
+        lines.push(format!("Only the first {} are listed, and the last write was at {last:.3}: use --since, --command or --limit.", found.writes.len()));
+    }
+    lines.extend(
+        found
+            .archived_until
+            .map(|it| format!("The archive reaches until {it:.3}.")),
+    );
+    lines.extend(found.gaps.iter().map(|gap| {
+        format!(
+            "Writes from {:.3} to {:.3} may be missing: {}.",
+            gap.from, gap.until, gap.why
+        )
+    }));
+    lines
+}
+
+fn advice(ring: &Ring, asked: &WritesArguments, listing: &Listing) -> Vec<String> {
+    let Some((time, last)) = listing.restore_time.zip(listing.found.last) else {
+        return Vec::new();
+    };
+    let database = asked.database.map(|it| format!(" --database {it}"));
+    vec![
+        "If all these writes are the mistake, this command brings back the keys that they deleted, as they were before the first write. With --replace, it also takes back the keys that they changed. If some were harmless, narrow the search first.".to_owned(),
+        format!(
+            "  kubectl dynomite restore {} {} --time {time:.3} --keys {}{} --damaged-until {last:.3}",
+            ring.name(),
+            ring.api().location_flags(),
+            shell_word(&asked.pattern),
+            database.unwrap_or_default(),
+        ),
+    ]
+}

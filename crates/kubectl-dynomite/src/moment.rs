@@ -1,0 +1,147 @@
+//! Times that a person types, and whether the archive can restore them.
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use dynomite_api::crd::{RestoreWindow, TIME_LATEST};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+
+use crate::ring::Ring;
+use crate::{output, text, view};
+
+/// The status rounds the ends of a window inwards. The operator knows the exact ends.
+const ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+
+/// A time with its zone, or a distance from `now` into the past. The log counts whole milliseconds.
+pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
+    let relative = || {
+        if text == "now" {
+            return Some(now);
+        }
+
+        // A time of day, such as 17:03:12, would pass for a distance.
+        let is_distance = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(':');
+        let span = text.parse::<Span>().ok().filter(|_| is_distance)?;
+        let distance = span.abs().to_duration(SpanRelativeTo::days_are_24_hours());
+        now.checked_sub(distance.ok()?).ok()
+    };
+    let time = text.parse().ok().or_else(relative).with_context(|| {
+        format!("`{text}` is no time with a date and a zone: write it as {now:.3}, with an offset such as +02:00, or as \"10 minutes ago\"")
+    })?;
+    Ok(Timestamp::from_millisecond(time.as_millisecond())?)
+}
+
+/// The store of the ring's archive.
+pub(crate) fn log_store(ring: &Ring) -> Result<&str> {
+    ring.spec().backup_log_store().with_context(|| {
+        format!("ring {} does not archive its writes: restore a whole backup from `kubectl dynomite backups`, and set spec.backup.log for the future", ring.name())
+    })
+}
+
+/// Checks the value of `--time`, and tells the user how it was understood. `None` is the latest time.
+pub(crate) fn restorable(ring: &Ring, text: &str) -> Result<Option<Timestamp>> {
+    log_store(ring)?;
+    if text == TIME_LATEST {
+        let newest = ring.status().and_then(|it| view::windows(it).pop());
+        let period = text::or_gap(newest.as_ref().map(view::period));
+        output::note(&format!(
+            "The time is the last moment that the archive has. Its newest window is {period}."
+        ));
+        return Ok(None);
+    }
+    let backup = ring.status().and_then(|it| it.backup.as_ref());
+    let windows = backup.map_or(&[][..], |it| &it.windows);
+    let time = within(windows, text, Timestamp::now())?;
+    output::note(&format!("The time is {time:.3} ({}).", text::ago(time)));
+    Ok(Some(time))
+}
+
+/// A result of [`restorable`] as resources take it.
+pub(crate) fn for_spec(time: Option<Timestamp>) -> String {
+    time.map_or_else(|| TIME_LATEST.to_owned(), |it| format!("{it:.3}"))
+}
+
+fn within(windows: &[RestoreWindow], text: &str, now: Timestamp) -> Result<Timestamp> {
+    let Some(newest) = windows.last() else {
+        bail!(
+            "no time can be restored yet: the ring's condition LogArchived says why. For the times of an earlier ring, create a DynomiteRestore with sourceCluster"
+        );
+    };
+    let end = |it: &RestoreWindow| {
+        if it.open {
+            now.max(it.until.0)
+        } else {
+            it.until.0
+        }
+    };
+    let time = parse(text, now).map_err(|why| {
+        anyhow!(
+            "{why}. The newest window goes from {} to {:.0}",
+            newest.from.0,
+            end(newest)
+        )
+    })?;
+    let contains = |it: &RestoreWindow| {
+        it.from.0.duration_since(time) < ROUNDING
+            && (time <= end(it) || time <= now && time.duration_since(end(it)) <= ROUNDING)
+    };
+    if windows.iter().any(contains) {
+        return Ok(time);
+    }
+    let before = windows.iter().map(end).filter(|it| *it < time).max();
+    let after = windows
+        .iter()
+        .map(|it| it.from.0)
+        .filter(|it| *it > time)
+        .min();
+    let nearest: Vec<_> = before
+        .iter()
+        .chain(&after)
+        .map(|it| format!("{it:.0}"))
+        .collect();
+    let fault = if time > now {
+        "in the future"
+    } else {
+        "outside the windows that `kubectl dynomite backups` lists"
+    };
+    bail!(
+        "{time:.3} is {fault}: the nearest possible time is {}",
+        nearest.join(" or ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_time_is_understood_or_refused_with_the_nearest_times() {
+        let windows = json!([
+            {"from": "2026-11-18T00:00:00Z", "until": "2026-11-19T20:00:00Z"},
+            {"from": "2026-11-20T00:00:00Z", "until": "2026-11-20T17:59:00Z", "open": true},
+        ]);
+        let windows: Vec<RestoreWindow> = serde_json::from_value(windows).unwrap();
+        let check = |text| within(&windows, text, "2026-11-20T18:00:00Z".parse().unwrap());
+        for (text, time) in [
+            ("10 minutes ago", "2026-11-20T17:50:00Z"),
+            ("1 day ago", "2026-11-19T18:00:00Z"),
+            ("5s", "2026-11-20T17:59:55Z"),
+            ("2026-11-20 19:03:12.3459+02:00", "2026-11-20T17:03:12.345Z"),
+            ("2026-11-19T20:00:00.999Z", "2026-11-19T20:00:00.999Z"),
+            ("2026-11-19T23:59:59.001Z", "2026-11-19T23:59:59.001Z"),
+        ] {
+            assert_eq!(check(text).unwrap().to_string(), time);
+        }
+        for (text, part) in [
+            ("2026-11-20T17:03:12", "goes from 2026-11-20T00:00:00Z"),
+            ("17:03:12", "a date and a zone"),
+            ("+1h", "a date and a zone"),
+            ("2026-11-20T18:00:00.001Z", "in the future"),
+            ("20h ago", "2026-11-19T20:00:00Z or 2026-11-20T00:00:00Z"),
+            ("1 week ago", "time is 2026-11-18T00:00:00Z"),
+        ] {
+            let error = check(text).unwrap_err().to_string();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}

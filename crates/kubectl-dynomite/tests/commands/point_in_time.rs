@@ -1,0 +1,143 @@
+//! `writes`, `restore --time` and `restore --keys`, with a script in place of `kubectl exec`.
+
+use serde_json::{Value, json};
+
+use crate::server::{RING, Server};
+
+const TIME: &str = "2020-11-20T17:03:12.999Z";
+
+/// Records each line that it gets, and answers it with the next prepared line.
+const EXEC: &str = r#"echo "$@" > asked
+while read -r line; do
+  printf '%s\n' "$line" >> asked
+  read -r answer <&3 || { echo 'error: the pod is gone' >&2; exit 1; }
+  printf '{"progress":50}\n%s\n' "$answer"
+done 3< answers
+"#;
+
+fn archiving() -> Server {
+    let server = Server::healthy();
+    server.expect("restore --time latest", 1, "set spec.backup.log");
+    let window =
+        json!({"from": "2020-11-20T00:00:00Z", "until": "2020-11-21T00:00:00Z", "open": true});
+    server.put(
+        RING,
+        &json!({"spec": {"backup": {"log": {}}}, "status": {"backup": {"windows": [window]}}}),
+    );
+    // A program that this process wrote could be busy, because other tests fork meanwhile.
+    let script = format!("#!/bin/sh\n[ \"$3\" = exec ] || exit 1\n{EXEC}");
+    let written = std::process::Command::new("/bin/sh")
+        .args(["-c", r#"printf %s "$0" > "$1" && chmod +x "$1""#, &script])
+        .arg(server.file("kubectl"))
+        .status();
+    assert!(written.unwrap().success());
+    server
+}
+
+fn answer(server: &Server, lines: &[Value]) {
+    let text: String = lines.iter().map(|it| it.to_string() + "\n").collect();
+    std::fs::write(server.file("answers"), text).unwrap();
+}
+
+fn asked(server: &Server) -> String {
+    std::fs::read_to_string(server.file("asked")).unwrap()
+}
+
+#[test]
+fn a_restore_takes_only_a_time_that_can_be_restored() {
+    let server = archiving();
+    server.expect(
+        "restore --time 2019-01-01T00:00:00Z --yes",
+        1,
+        "nearest possible time is 2020-11-20T00:00:00Z",
+    );
+    server.expect("restore first ring --time latest", 2, "not both");
+    server.expect("restore first --replace --yes", 2, "--keys");
+    server.expect(
+        "restore --time latest --database 1 --yes --no-wait",
+        2,
+        "--keys",
+    );
+    server.expect("restore --time 10m", 1, "(10 min ago)");
+    assert!(server.writes().is_empty());
+    server.expect(
+        "restore ring --time 2020-11-20T18:03:12.999+01:00 --yes --no-wait",
+        0,
+        TIME,
+    );
+    assert_eq!(server.writes()[0]["spec"]["from"], json!({"time": TIME}));
+}
+
+#[test]
+fn the_command_that_writes_suggests_brings_the_keys_back() {
+    let server = archiving();
+    let at = "2020-11-20T17:03:13Z";
+    let write = json!({"time": at, "database": 1, "command": "DEL", "keys": ["user:\u{1b}"], "keyCount": 1000});
+    let gap = json!({"from": TIME, "until": TIME, "why": "no log"});
+    answer(
+        &server,
+        &[
+            json!({"writes": {"writes": [write], "total": 1, "keys": 1000, "last": at, "gaps": [gap]}}),
+        ],
+    );
+    server.expect(
+        "writes user:* -o json",
+        0,
+        &format!(r#""restoreTime": "{TIME}""#),
+    );
+    let said = server.expect(
+        "writes user:* --command del --database 1",
+        0,
+        r"13.000Z   1          DEL       user:\u{1b} and 999 more",
+    );
+    assert!(said.contains("may be missing: no log") && asked(&server).contains("UNLINK"));
+    let suggested = said
+        .lines()
+        .find_map(|it| it.strip_prefix("  kubectl dynomite "));
+    let restore = suggested.unwrap().replace('\'', "");
+
+    server.after_write(|objects| {
+        let uid = objects[RING]["metadata"]["uid"].as_str().unwrap().to_owned();
+        for backup in objects.values_mut().filter(|it| it["kind"] == "DynomiteBackup") {
+            backup["status"] = json!({"phase": "Completed", "store": "main", "directory": format!("shop/ring/{uid}/id/")});
+        }
+    });
+    let tally = json!({"recovery": {"restored": 998, "expired": 2}});
+    answer(&server, &[tally.clone(), tally.clone()]);
+    server.expect(
+        &restore,
+        1,
+        "brings back 998 keys into ring shop/ring. Keys left as they are: 2 expired.",
+    );
+    let request: Value = asked(&server).lines().last().unwrap().parse().unwrap();
+    let task = json!({"recover": {"backup": "id", "replace": false, "damagedUntil": at}});
+    assert_eq!(
+        request,
+        json!({"pattern": "user:*", "database": 1, "task": task})
+    );
+    let restore = restore + " --yes";
+    server.expect(&restore, 0, "Brought back 998 keys.");
+
+    answer(&server, &[tally]);
+    assert!(
+        server
+            .expect(&restore, 1, "only some keys may be back")
+            .contains("the pod is gone")
+    );
+    answer(
+        &server,
+        &[json!({"recovery": {"failed": 1, "failures": ["Key huge"]}})],
+    );
+    assert!(server.expect(&restore, 1, "Key huge").contains("--match"));
+    let [backup] = &server.writes()[..] else {
+        panic!("the derived backup is reused")
+    };
+    assert_eq!(backup["spec"]["time"], TIME);
+
+    let status = json!({"phase": "Completed", "store": "main", "directory": "shop/other/uid/id/"});
+    server.put(
+        "dynomitebackups/other",
+        &json!({"metadata": {}, "spec": {"cluster": "other"}, "status": status}),
+    );
+    server.expect("restore other --keys * --yes", 1, "only this ring's own");
+}
