@@ -1,7 +1,7 @@
 //! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
-//! - `writes`, `durability`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`: benchmarks on loopback
+//! - `writes`, `durability`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
 //! - `uniform_load`, `redis_benchmark`: the clients
@@ -10,6 +10,7 @@
 //! The program has no tests, so that a test run need not compile it. Like the rig, it panics when a
 //! request fails.
 
+mod archive;
 mod candidate;
 mod cluster;
 mod credentials;
@@ -57,6 +58,9 @@ struct Common {
     /// A `dynomite` that is already built, for the rings on loopback.
     #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
     engine: Option<PathBuf>,
+    /// A `dynomite-sidecar` that is already built, for `archive`.
+    #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
+    sidecar: Option<PathBuf>,
 }
 
 impl Common {
@@ -97,6 +101,9 @@ enum Benchmark {
     Rescale(rescale::RescaleOptions),
     /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
     Snapshot(snapshot::SnapshotOptions),
+    /// Writes with and without the archive of the log: throughput, processor time, memory and lag. Then a
+    /// replay against a bare store.
+    Archive(archive::ArchiveOptions),
     /// On a cluster: warm-ups against a bare `REPLICAOF`, how soon a dead node leaves the endpoints, and
     /// the cost of a roll.
     Operator(cluster::warm_up::OperatorOptions),
@@ -118,6 +125,7 @@ fn main() -> anyhow::Result<()> {
         Benchmark::Datacenters(options) => datacenters::run(options, common),
         Benchmark::Rescale(options) => rescale::run(options, common),
         Benchmark::Snapshot(options) => snapshot::run(options, common),
+        Benchmark::Archive(options) => archive::run(options, common),
         Benchmark::Operator(options) => cluster::warm_up::run(options, common),
         Benchmark::Idle => cluster::idle::run(common.page()),
         Benchmark::Rings(options) => cluster::rings::run(options),

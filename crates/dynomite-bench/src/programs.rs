@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_rig::Engine;
+use dynomite_rig::{Engine, Programs};
 use workshop::image::{self, Name};
 use workshop::stage::Stages;
 use workshop::{process, workspace};
@@ -27,15 +27,31 @@ pub fn engine_program(common: &Common) -> Result<PathBuf> {
     if let Some(engine) = &common.engine {
         return Ok(engine.clone());
     }
+    build(common, "dynomite-server", "dynomite")
+}
+
+/// The programs of a node with a real sidecar.
+pub fn of_node(common: &Common) -> Result<Programs> {
+    let built = || build(common, "dynomite-sidecar", "dynomite-sidecar");
+    Ok(Programs {
+        sidecar: common.sidecar.clone().map_or_else(built, Ok)?,
+        engine: engine_program(common)?,
+        store: default_store()?,
+    })
+}
+
+fn build(common: &Common, package: &str, program: &str) -> Result<PathBuf> {
     let (mut build, folder) = if common.quick {
-        (process::build_programs(&["dynomite"]), "debug")
+        (process::build_programs(&[program]), "debug")
     } else {
         let mut build = process::cargo();
-        build.args(RELEASE_BUILD);
+        build.args(["build", "--release", "-p", package]);
         (build, "release")
     };
-    Stages::new().run("build the engine", |it| process::run(&mut build, it))?;
-    Ok(workspace::target().join(folder).join("dynomite"))
+    Stages::new().run(&format!("build {program}"), |it| {
+        process::run(&mut build, it)
+    })?;
+    Ok(workspace::target().join(folder).join(program))
 }
 
 /// `commit` may also be the path of an engine that is already built.
