@@ -43,6 +43,10 @@ fn instead() -> Vec<[Value; 2]> {
             json!({"asOf": "2026-11-20T00:00:00Z"}),
             json!({"asOf": "2026-11-21T00:00:00Z"}),
         ],
+        [
+            json!({"time": "2026-11-20T17:03:12.345Z"}),
+            json!({"time": "latest"}),
+        ],
         [json!({"file": "blue.rdb"}), json!({"file": "green.rdb"})],
         [
             json!({"files": ["blue.rdb"]}),
@@ -163,8 +167,19 @@ fn with_durability(mut example: Value, side: usize) -> Value {
     example
 }
 
+/// The first example with an archive, which needs its volumes and one order.
+fn with_log(side: usize) -> Result<Value> {
+    let mut example = with_durability(serde_yaml::from_str(EXAMPLES[0])?, side);
+    let backup = &mut example["spec"]["backup"];
+    backup["log"] = json!({
+        "store": backup["stores"][side]["name"], "intervalSeconds": side + 1,
+        "retention": (["1d", "2d"][side]),
+    });
+    Ok(example)
+}
+
 /// All forms of each example: unchanged, refreshed, with its own certificate, with a home, with a
-/// durability, and with each alternative of [`ONE_OF`].
+/// durability, with an archive, and with each alternative of [`ONE_OF`].
 pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     let mut all = [Vec::new(), Vec::new()];
     for (side, text) in EXAMPLES.into_iter().enumerate() {
@@ -174,6 +189,7 @@ pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
         all[side].push(with_own_certificate(example.clone(), side));
         all[side].push(with_home(example.clone(), side));
         all[side].push(with_durability(example.clone(), side));
+        all[side].push(with_log(side)?);
         for other in instead() {
             let mut form = example.clone();
             let place = form.pointer_mut(ONE_OF).context("the example has it")?;

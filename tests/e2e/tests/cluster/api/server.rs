@@ -52,6 +52,7 @@ impl Refusal {
             "must be of type",
             "give one of",
             "add it to",
+            "add that store to",
         ];
         !has(&cryptic) && has(&helpful)
     }

@@ -30,6 +30,8 @@ const FREE_TEXT: &[&str] = &[
     // The operator checks these, and answers in the status.
     ".settings",
     ".cron",
+    ".from.time",
+    "spec.time",
     // Kubernetes' own types: Kubernetes checks them when the operator tries the pod, or writes
     // the policy.
     "From[].",
@@ -108,8 +110,11 @@ fn manifests(kind: &str) -> Result<Vec<Value>> {
     let [rings, _] = fields::examples()?;
     let specs = match kind {
         "DynomiteCluster" => return Ok(rings),
-        "DynomiteBackup" => vec![json!({"store": "main", "directory": "dynomite/shop/ring",
-            "deletionPolicy": "Retain", "keep": true, "verify": true})],
+        "DynomiteBackup" => vec![
+            json!({"store": "main", "directory": "dynomite/shop/ring",
+            "deletionPolicy": "Retain", "keep": true, "verify": true}),
+            json!({"time": "latest", "sourceCluster": {"name": "a", "namespace": "b", "uid": "c"}}),
+        ],
         _ => rings
             .iter()
             .map(|ring| ring["spec"]["bootstrap"]["restoreFrom"].clone())
@@ -199,6 +204,7 @@ fn is_harmless(field: &Field, slip: &Value) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (typed, right) = (text(slip), text(&field.right));
     match field.path.rsplit('.').next() {
+        Some("retention") if field.path.contains(".log.") => period(&typed) == period(&right),
         Some("age" | "interval") => period(&typed) == period(&right),
         Some("url") => right.ends_with(&typed.trim().to_lowercase()),
         _ => {

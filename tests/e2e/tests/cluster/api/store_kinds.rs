@@ -48,6 +48,10 @@ fn cases() -> Vec<(Value, &'static str)> {
         ),
         (json!({"hibernated": true}), "memcached"),
         (
+            json!({"backup": {"stores": backup["stores"], "log": {}}}),
+            "kvrocks memcached",
+        ),
+        (
             json!({"backup": backup, "bootstrap": {"restoreFrom": {"from": {"latest": true}}}}),
             "memcached",
         ),

@@ -1,7 +1,7 @@
 //! The plugin with its page, the chart's alerts and dashboard, hibernation and maintenance windows.
 //! The tests of this file share one ring with passwords and TLS.
 
-mod browser;
+pub mod browser;
 pub mod programs;
 mod prometheus;
 mod troubles;

@@ -22,9 +22,10 @@ const VALUES: &str = "metrics:
     enabled: true
     for: {DynomiteUnavailable: 2s, DynomiteNoHeadroom: 2s, DynomiteNotReady: 2s}";
 
-/// Whether a query needs another datacenter or a store on disk, which the ring of these tests lacks.
+/// Whether a query needs another datacenter, an archive or a store on disk, which the ring of these tests lacks.
 fn needs_another_ring(query: &str) -> bool {
     [
+        "cluster_archive_",
         "cluster_remote_",
         "cluster_datacenters_",
         "cluster_undelivered_",

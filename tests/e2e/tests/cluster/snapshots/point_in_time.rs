@@ -1,0 +1,151 @@
+//! A ring with an archive undoes a mistake, undoes a restore, and outlives all its volumes.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::data::{ask_engine, level_of};
+use dynomite_e2e::storage::CANARY;
+use dynomite_e2e::{TestRing, canary, databases, harm, holds, wait_for};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::{DONE_WITHIN, Fixture, KEYS, NAMESPACE, stores, text, whole};
+use crate::plugin::browser::Browser;
+use crate::plugin::programs::{Background, Plugin, items};
+
+const PLUGIN: Plugin<'_> = Plugin(NAMESPACE);
+const POD: &str = "past-dc1-a-0";
+/// Enough keys to reach every token.
+const COUNTERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+/// So many rounds of increments go through one `kubectl exec`.
+const ROUND: usize = 20;
+/// What the loss of a whole ring may cost with the default interval.
+const LOSS: Duration = Duration::from_secs(15);
+
+#[test]
+fn an_archive_undoes_mistakes_and_the_loss_of_all_volumes() -> Result<()> {
+    let fixture = Fixture::get()?;
+    let key = "--from-literal=first=canary-0123456789abcdef012345678";
+    fixture.kubectl(&["create", "secret", "generic", "archive-keys", key])?;
+    let encryption = json!({"keySecret": "archive-keys", "keyId": "first"});
+    let backup = json!({"stores": stores(), "encryption": encryption, "log": {}});
+    let ring = fixture.ring("past", &json!({"backup": backup}))?;
+    if !databases::are_possible(&ring)? {
+        // Netflix's engine keeps no log.
+        ensure!(ring.condition("LogArchived")?.0 == "False");
+        return fixture.kubectl(&["delete", "dyn", "past"]).map(drop);
+    }
+    wait_for_window(&ring, Timestamp::MIN)?;
+    fixture.fill(&ring, "canary")?;
+    databases::fill(&fixture.cluster, &ring, "then")?;
+    let (then, data_then) = (Timestamp::now(), whole(&ring)?);
+
+    undo_a_deletion(fixture, &ring)?;
+    databases::fill(&fixture.cluster, &ring, "later")?;
+    let data_later = whole(&ring)?;
+    let back = restore(fixture, &ring, "back", &then.to_string())?;
+    ensure!(whole(&ring)? == data_then, "the ring is not as at {then}");
+    databases::check(&fixture.cluster, &ring, "then")?;
+    let forth = restore(fixture, &ring, "forth", text(&back, "/status/undoTime"))?;
+    ensure!(whole(&ring)? == data_later, "the restore is not undone");
+
+    wait_for_window(&ring, text(&forth, "/status/committedAt").parse()?)?;
+    show_windows()?;
+    canary::check(&fixture.cluster, NAMESPACE, &[CANARY, "canary:"])?;
+    let rounds = lose_under_load(fixture, &ring)?;
+    let bootstrap = json!({"restoreFrom": {"from": {"time": "latest"}}});
+    let spec = json!({"backup": backup, "nodesPerRack": 1, "bootstrap": bootstrap});
+    let ring = fixture.ring("past", &spec)?;
+    check_loss(fixture, &ring, &rounds)?;
+    ensure!(level_of(&ring, "canary*")? == [data_later]);
+    databases::check(&fixture.cluster, &ring, "later")?;
+    fixture.kubectl(&["delete", "dyn", "past", "--wait=false"])?;
+    Ok(())
+}
+
+fn wait_for_window(ring: &TestRing<'_>, after: Timestamp) -> Result<()> {
+    wait_for("an open window", DONE_WITHIN, || {
+        let (object, condition) = (ring.get()?, ring.condition("LogArchived")?);
+        let windows = &object["status"]["backup"]["windows"];
+        let is_new = |it| text(it, "/from").parse().is_ok_and(|from| after <= from);
+        let is_open = items(windows).any(|it| it["open"] == true && is_new(it));
+        let state = format!("{condition:?} {windows}");
+        Ok(holds(is_open && condition.0 == "True", state))
+    })
+}
+
+fn restore(fixture: &Fixture, ring: &TestRing<'_>, name: &str, time: &str) -> Result<Value> {
+    let done = fixture.restore_some(name, &json!({"time": time}), &json!({"cluster": "past"}))?;
+    ring.wait_ready()?;
+    Ok(done)
+}
+
+/// The steps of the guide. One of the deleted keys is written anew, and must keep its new value.
+fn undo_a_deletion(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
+    let ask = |text: &str| ask_engine(&fixture.cluster, ring, POD, text);
+    let keys: Vec<_> = (0..KEYS).map(|it| format!("canary:plain:{it}")).collect();
+    let keys = keys.join(" ");
+    ask(&format!("DEL {keys}\nSET canary:plain:0 newer\n"))?;
+    let listed = PLUGIN.run("writes canary:plain:* past --command DEL")?;
+    let advice = listed
+        .lines()
+        .find_map(|it| it.trim().strip_prefix("kubectl dynomite "));
+    let advice = advice.with_context(|| listed.clone())?.replace('\'', "");
+    let said = PLUGIN.run(&format!("{advice} --yes"))?;
+    ensure!(said.contains(&format!("{} keys", KEYS - 1)), "{said}");
+    let old = (1..KEYS).map(|it| format!("value-{it}"));
+    let expected = std::iter::once("newer".to_owned()).chain(old);
+    whole(ring)?;
+    let values = ask(&format!("MGET {keys}\n"))?;
+    ensure!(values.lines().eq(expected), "{values}");
+    Ok(())
+}
+
+/// The window from before the restores is still there.
+fn show_windows() -> Result<()> {
+    let listed = PLUGIN.run("backups past")?;
+    ensure!(listed.matches("Z to ").count() >= 2, "{listed}");
+    let mut command = PLUGIN.command("ui past")?;
+    let (_server, address) = Background::server(&mut command, "127.0.0.1:")?;
+    let page = Browser::open(&format!("http://{address}/"))?;
+    page.wait(1, "#timeline .period.Healthy", "")?;
+    page.photograph("timeline")
+}
+
+/// Increments all counters in rounds until the ring is lost. Returns when each round was acknowledged.
+fn lose_under_load(fixture: &Fixture, ring: &TestRing<'_>) -> Result<Vec<Instant>> {
+    let (pods, begun, mut rounds) = (ring.pod_uids()?, Instant::now(), Vec::new());
+    let round = COUNTERS
+        .map(|it| format!("INCR {it}\n"))
+        .concat()
+        .repeat(ROUND);
+    while begun.elapsed() < LOSS + LOSS / 3 {
+        ask_engine(&fixture.cluster, ring, POD, &round)?;
+        rounds.extend([Instant::now(); ROUND]);
+    }
+    // A sidecar that is told to end would upload the rest.
+    harm::signal_all(pods.values(), "STOP")?;
+    let own = "app.kubernetes.io/instance=past";
+    fixture.kubectl(&["delete", "dyn", "past", "--wait=false"])?;
+    fixture.kubectl(&["delete", "pod", "-l", own, "--now", "--timeout=120s"])?;
+    fixture.kubectl(&["wait", "--for=delete", "dyn/past", "--timeout=120s"])?;
+    fixture.kubectl(&["delete", "pvc,dynb", "-l", own, "--timeout=120s"])?;
+    Ok(rounds)
+}
+
+fn check_loss(fixture: &Fixture, ring: &TestRing<'_>, rounds: &[Instant]) -> Result<()> {
+    let request = format!("MGET {}\n", COUNTERS.join(" "));
+    let counts = ask_engine(&fixture.cluster, ring, POD, &request)?;
+    let counts: Result<Vec<usize>, _> = counts.lines().map(str::parse).collect();
+    let (counts, end) = (counts?, *rounds.last().context("no round has ended")?);
+    ensure!(counts.len() == COUNTERS.len(), "{counts:?}");
+    for count in counts {
+        let loss = end - rounds.get(count).copied().unwrap_or(end);
+        println!(
+            "{count} of {} rounds are back, all but {loss:.1?}",
+            rounds.len()
+        );
+        ensure!(count <= rounds.len() && loss <= LOSS);
+    }
+    Ok(())
+}
