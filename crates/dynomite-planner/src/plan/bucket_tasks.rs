@@ -94,6 +94,10 @@ pub(crate) fn read_manifest(directory: &str) -> BucketTask {
     BucketTask::Request(BucketAction::Get { key })
 }
 
+pub(super) fn id(place: &BackupPlace, task: &BucketTask) -> String {
+    digest(&(place, format!("{task:?}")))
+}
+
 /// Orders a task. Its result stays for as long as every pass orders the same task.
 pub(crate) fn order<'a>(
     observed: &'a Observed,
@@ -103,7 +107,7 @@ pub(crate) fn order<'a>(
     now: Timestamp,
     step: &mut Step,
 ) -> TaskProgress<'a> {
-    let id = digest(&(place, format!("{task:?}")));
+    let id = id(place, &task);
     step.bucket_tasks.insert(id.clone());
     let state = observed.bucket_tasks.get(&id);
     let mut progress = TaskProgress::Running;

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use dynomite_api::Token;
+use dynomite_api::contract::BackupPlace;
 use dynomite_api::contract::{NodeDesired, RingHistory};
 use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::future_times::is_ahead;
+use dynomite_snapshot::task::BucketTask;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
@@ -82,6 +84,12 @@ impl Step {
         let take = Action::TakeAnnotation { annotation, value };
         self.act(take, "an Event answers the annotation");
         self.act(event, format!("a person asked by {annotation}"));
+    }
+
+    /// Takes back the order of a task. The operator then forgets the result, so the next order runs it again.
+    pub(crate) fn withdraw(&mut self, place: &BackupPlace, task: &BucketTask) {
+        self.bucket_tasks
+            .remove(&super::bucket_tasks::id(place, task));
     }
 
     pub(crate) fn writes_backup(&self, backup: &str) -> bool {

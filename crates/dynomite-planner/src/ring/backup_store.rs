@@ -5,6 +5,7 @@ use dynomite_api::contract::{
     WebIdentity,
 };
 use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore, SourceCluster};
+use dynomite_snapshot::layout::{LayoutError, Place};
 use k8s_openapi::api::core::v1::Volume;
 use serde::{Deserialize, Serialize};
 
@@ -277,6 +278,12 @@ pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<
             status.store, status.location
         )
     })
+}
+
+/// Where a store has this ring's own backups and archive.
+pub(crate) fn own_ring(cluster: &Cluster, place: &BackupPlace) -> Result<Place, LayoutError> {
+    let id = &cluster.id;
+    Place::new(&place.prefix, &id.namespace, &id.name, &id.uid)
 }
 
 /// The prefix of the backups of a source cluster, or else of all rings with this ring's name.

@@ -44,12 +44,8 @@ impl LogRetention {
             }
         }
         needed.extend(survey.newest_base());
-        needed.extend(
-            survey
-                .bases
-                .iter()
-                .filter(|it| self.replayed.contains(&it.directory)),
-        );
+        let is_replayed = |it: &&Base| self.replayed.contains(&it.directory);
+        needed.extend(survey.bases.iter().filter(is_replayed));
         needed
     }
 
@@ -63,14 +59,11 @@ impl LogRetention {
     ) -> Result<(), TaskError> {
         let needed = self.needed(survey, order.now);
         // The positions of these backups are unknown, or the chains have not reached them yet.
-        let limit = (order
-            .running
-            .iter()
-            .chain(&self.replayed)
-            .chain(&survey.newest))
-        .filter(|directory| needed.iter().all(|it| it.directory != **directory))
-        .map(|directory| earlier(directory.id.started(), POSITION_LAG))
-        .fold(earlier(order.now, self.period), Timestamp::min);
+        let unplaced = order.running.union(&self.replayed).chain(&survey.newest);
+        let limit = unplaced
+            .filter(|directory| needed.iter().all(|it| it.directory != **directory))
+            .map(|directory| earlier(directory.id.started(), POSITION_LAG))
+            .fold(earlier(order.now, self.period), Timestamp::min);
         let mut chains = survey.chains.iter().peekable();
         while let Some((chain, facts)) = chains.next() {
             let floor = first_position(survey, &needed, chain);

@@ -28,7 +28,6 @@ pub struct Base {
     pub chains: BTreeMap<Token, ChainName>,
     /// The key with which it is encrypted.
     pub key_id: Option<String>,
-    pub raw_bytes: u64,
     pub stored_bytes: u64,
     /// Stored bytes of the segments after it.
     pub log_bytes: u64,
@@ -158,11 +157,8 @@ impl Survey {
                 };
                 // Names begin with a hexadecimal digit, so this key skips the rest of the chain.
                 after = Some(format!("{}g", chain.segments()));
-                self.chains
-                    .entry(chain)
-                    .or_default()
-                    .oldest
-                    .get_or_insert(name);
+                let facts = self.chains.entry(chain).or_default();
+                facts.oldest.get_or_insert(name);
             }
             if !more {
                 return Ok(());
@@ -196,7 +192,6 @@ impl Survey {
                 .snapshots
                 .iter()
                 .find_map(|it| Some(it.encryption.as_ref()?.key_id.clone())),
-            raw_bytes: 0,
             stored_bytes: manifest.stored_bytes(),
             log_bytes: 0,
             is_cut: false,
@@ -210,11 +205,8 @@ impl Survey {
             let mut found = Vec::new();
             for (chain, facts) in &mut self.chains {
                 if chain.group == start.group && facts.may_contain(start.cursor) {
-                    found.push((
-                        facts.walk(bucket, chain, start).await?,
-                        chain.name,
-                        facts.head,
-                    ));
+                    let reach = facts.walk(bucket, chain, start).await?;
+                    found.push((reach, chain.name, facts.head));
                 }
             }
             let Some((reach, name, head)) = found.into_iter().max_by_key(|(it, ..)| it.until)
@@ -226,7 +218,6 @@ impl Survey {
             base.from = base.from.max(start.time);
             let end = self.latest_end(start.group, name).unwrap_or(Timestamp::MAX);
             base.until = base.until.min(reach.until).min(end);
-            base.raw_bytes = base.raw_bytes.saturating_add(snapshot.raw.bytes);
             base.log_bytes += reach.bytes;
             base.is_cut |= reach.is_cut;
         }

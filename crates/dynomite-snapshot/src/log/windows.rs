@@ -164,24 +164,20 @@ impl Survey {
     /// Whether the ring has lived on after the base's window: in a new chain, or without a working archive.
     fn goes_on_after(&self, base: &Base) -> bool {
         let is_far = |time: Timestamp| time.duration_since(base.until) > LAG_MAX;
-        let goes_on = self.chains.iter().any(|(chain, facts)| {
+        if matches!(&self.newest, Some(it) if is_far(it.id.started())) {
+            return true;
+        }
+        let snapshots = &self.manifests[&base.directory].snapshots;
+        self.chains.iter().any(|(chain, facts)| {
             let (Some(own), Some(head)) = (base.chains.get(&chain.group), facts.head) else {
                 return false;
             };
             // A restore changes the data without a write, and begins another history.
-            let mut positions = self.manifests[&base.directory]
-                .snapshots
-                .iter()
-                .filter_map(|it| it.log);
+            let mut positions = snapshots.iter().filter_map(|it| it.log);
             let is_same_log = positions.any(|it| it.cursor.history == head.first.history);
             let has_new_writes = chain.name > *own && (head.sealed != head.first || !is_same_log);
             (has_new_writes && head.until > base.until)
                 || (chain.name >= *own && is_far(head.until))
-        });
-        goes_on
-            || self
-                .newest
-                .as_ref()
-                .is_some_and(|it| is_far(it.id.started()))
+        })
     }
 }

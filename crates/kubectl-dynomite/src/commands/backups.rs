@@ -29,16 +29,29 @@ pub(super) async fn take(
         store,
         ..DynomiteBackupSpec::default()
     };
-    ring.api()
-        .create(
-            OURS,
-            "dynomitebackups",
-            &json!(DynomiteBackup::new(&name, spec)),
-        )
-        .await?;
+    follow(ring, &create(ring, &name, spec).await?, waiting).await
+}
+
+pub(super) async fn create(
+    ring: &Ring,
+    name: &str,
+    spec: DynomiteBackupSpec,
+) -> Result<DynomiteBackup> {
+    let backup = DynomiteBackup::new(name, spec);
+    let object = json!(backup);
+    ring.api().create(OURS, "dynomitebackups", &object).await?;
+    Ok(backup)
+}
+
+pub(super) async fn follow(ring: &Ring, backup: &DynomiteBackup, waiting: Waiting) -> Result<()> {
+    let (name, is_derived) = (backup.name_any(), backup.spec.time.is_some());
     progress::follow(&format!("backup {name}"), waiting, async || {
         let status = read(ring, &name).await?.status.unwrap_or_default();
         match status.phase.unwrap_or(BackupPhase::Pending) {
+            BackupPhase::Completed if is_derived => Ok(Progress::Done(format!(
+                "Backup {name} has the data of {}.",
+                status.time
+            ))),
             BackupPhase::Completed => Ok(Progress::Done(format!(
                 "Backup {name} is complete: {} at {}",
                 status.keys.map_or_else(
@@ -54,11 +67,13 @@ pub(super) async fn take(
                     .iter()
                     .filter(|it| it.phase == BackupTokenPhase::Done);
                 let read = text::bytes(Some(status.tokens.iter().map(|it| it.bytes).sum()));
-                Ok(Progress::of(
-                    done.count(),
-                    status.tokens.len(),
-                    format!("{phase:?}, {read} read. {}", status.message),
-                ))
+                // A derived backup's message has the bytes already.
+                let message = if is_derived {
+                    format!("{phase:?}. {}", status.message)
+                } else {
+                    format!("{phase:?}, {read} read. {}", status.message)
+                };
+                Ok(Progress::of(done.count(), status.tokens.len(), message))
             }
         }
     })

@@ -3,17 +3,16 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRecovery, KeyRequest, KeyTask, RecoveryTally};
 use dynomite_api::crd::{
-    BackupDeletionPolicy, BackupPhase, BackupTokenPhase, DynomiteBackup, DynomiteBackupSpec,
+    BackupDeletionPolicy, BackupPhase, ConditionType, DynomiteBackup, DynomiteBackupSpec,
+    DynomiteClusterStatus, condition,
 };
 use dynomite_protocol::database::Database;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use serde_json::json;
 
 use super::backups;
 use crate::arguments::{RestoreArguments, Waiting};
 use crate::kubernetes::OURS;
-use crate::progress::{self, Progress};
 use crate::ring::Ring;
 use crate::sidecar::{BAD_ANSWER, SidecarSession};
 use crate::text::{self, counted, shell_word};
@@ -26,6 +25,7 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
     );
     ring.ensure_awake()?;
     let store = moment::log_store(ring)?;
+    ring.status().map_or(Ok(()), ensure_home)?;
     asked.node.as_ref().map(|it| ring.node(it)).transpose()?;
     let damaged_until = asked.damaged_until.as_ref();
     let damaged_until = damaged_until
@@ -100,6 +100,16 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
     Ok(())
 }
 
+/// A former home still shows its windows, but its sidecars would refuse the request after the whole replay.
+fn ensure_home(status: &DynomiteClusterStatus) -> Result<()> {
+    let archive = condition(&status.conditions, ConditionType::LogArchived);
+    ensure!(
+        archive.is_none_or(|it| it.reason != "FollowsHome"),
+        "--keys works only in the home datacenter: run the command there. If only this ring has that time or backup, make this ring the home first"
+    );
+    Ok(())
+}
+
 async fn count(session: &mut SidecarSession, work: &str) -> Result<RecoveryTally> {
     match session.result(work).await? {
         KeyAnswer::Recovery(tally) => Ok(tally),
@@ -167,8 +177,8 @@ async fn derive(ring: &Ring, time: Option<Timestamp>, waiting: Waiting) -> Resul
         return Ok(done.name_any());
     }
     ring.ensure_active()?;
-    let name = if let Some(running) = known.first() {
-        running.name_any()
+    let backup = if let Some(running) = known.into_iter().next() {
+        running
     } else {
         let name = format!("{}-keys-{}", ring.name(), text::time_suffix());
         let spec = DynomiteBackupSpec {
@@ -177,38 +187,11 @@ async fn derive(ring: &Ring, time: Option<Timestamp>, waiting: Waiting) -> Resul
             deletion_policy: BackupDeletionPolicy::Delete,
             ..DynomiteBackupSpec::default()
         };
-        ring.api()
-            .create(
-                OURS,
-                "dynomitebackups",
-                &json!(DynomiteBackup::new(&name, spec)),
-            )
-            .await?;
-        name
+        backups::create(ring, &name, spec).await?
     };
-    progress::follow(&format!("backup {name}"), waiting, async || {
-        let status = backups::read(ring, &name).await?.status.unwrap_or_default();
-        Ok(match status.phase.unwrap_or(BackupPhase::Pending) {
-            BackupPhase::Completed => {
-                Progress::Done(format!("Backup {name} has the data of {}.", status.time))
-            }
-            BackupPhase::Failed => bail!("backup {name} has failed: {}", status.message),
-            phase => {
-                let done = status
-                    .tokens
-                    .iter()
-                    .filter(|it| it.phase == BackupTokenPhase::Done);
-                Progress::of(
-                    done.count(),
-                    status.tokens.len(),
-                    format!("{phase:?}. {}", status.message),
-                )
-            }
-        })
-    })
-    .await
-    .context("no key was changed")?;
-    Ok(name)
+    let derived = backups::follow(ring, &backup, waiting).await;
+    derived.context("no key was changed")?;
+    Ok(backup.name_any())
 }
 
 fn is_reusable(ring: &Ring, backup: &DynomiteBackup, time: Timestamp) -> bool {
@@ -220,4 +203,26 @@ fn is_reusable(ring: &Ring, backup: &DynomiteBackup, time: Timestamp) -> bool {
         && status.phase != Some(BackupPhase::Failed)
         && (status.store.is_empty() || ring.spec().backup_log_store() == Some(&status.store))
         && (status.cluster_uid.is_empty() || ring.resource().uid() == Some(status.cluster_uid))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_following_datacenter_is_refused_but_a_lagging_archive_is_not() {
+        for (reason, is_refused) in [("FollowsHome", true), ("ArchiveLags", false)] {
+            let conditions = json!([{
+                "type": "LogArchived", "status": "Unknown", "reason": reason, "message": "",
+                "lastTransitionTime": "2026-11-20T18:00:00Z",
+            }]);
+            let status = DynomiteClusterStatus {
+                conditions: serde_json::from_value(conditions).unwrap(),
+                ..DynomiteClusterStatus::default()
+            };
+            assert_eq!(ensure_home(&status).is_err(), is_refused);
+        }
+    }
 }

@@ -58,24 +58,20 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
     };
     let before = |it: &LoggedWrite| it.time.checked_sub(SignedDuration::from_millis(1));
     let restore_time = found.writes.first().map(before).transpose()?;
-    output::print(&asked.format.render(
-        &Listing {
-            found,
-            restore_time,
-        },
-        |listing| {
-            let lines = [summary(&listing.found, since), advice(ring, asked, listing)].concat();
-            let mut lines: Vec<_> = lines.iter().map(|it| plain(it)).collect();
-            if listing.found.total > 0 {
-                let rows = listing.found.writes.iter().map(row);
-                lines.insert(
-                    0,
-                    table(["TIME", "DATABASE", "COMMAND", "KEYS"], rows) + "\n",
-                );
-            }
-            lines.join("\n")
-        },
-    )?)
+    let listing = Listing {
+        found,
+        restore_time,
+    };
+    output::print(&asked.format.render(&listing, |listing| {
+        let lines = [summary(&listing.found, since), advice(ring, asked, listing)].concat();
+        let mut lines: Vec<_> = lines.iter().map(|it| plain(it)).collect();
+        if listing.found.total > 0 {
+            let rows = listing.found.writes.iter().map(row);
+            let table = table(["TIME", "DATABASE", "COMMAND", "KEYS"], rows);
+            lines.insert(0, table + "\n");
+        }
+        lines.join("\n")
+    })?)
 }
 
 fn row(write: &LoggedWrite) -> [String; 4] {

@@ -50,12 +50,12 @@ pub(crate) fn is_doubtful(backup: &DynomiteBackup) -> bool {
 }
 
 /// The directories of the backups that a verification or an earlier restore has found damaged.
-pub(crate) fn known_damage(observed: &Observed) -> BTreeSet<&str> {
+pub(crate) fn known_damage(observed: &Observed) -> BTreeSet<String> {
     let refuted = observed
         .backups
         .values()
         .filter(|backup| is_refuted(backup));
-    let refuted = refuted.filter_map(|backup| Some(backup.status.as_ref()?.directory.as_str()));
+    let refuted = refuted.filter_map(|backup| Some(backup.status.as_ref()?.directory.clone()));
     let restores = observed
         .restores
         .values()
@@ -63,7 +63,7 @@ pub(crate) fn known_damage(observed: &Observed) -> BTreeSet<&str> {
     let failed = restores
         .filter(|status| damaged_token(status).is_some_and(|token| !may_be_wrong_key(token)));
     refuted
-        .chain(failed.map(|status| status.directory.as_str()))
+        .chain(failed.map(|status| status.directory.clone()))
         .collect()
 }
 

@@ -37,9 +37,10 @@ pub(super) fn run(
     status: &mut DynomiteBackupStatus,
     step: &mut Step,
 ) {
+    let now = view.now;
     let is_left = |token: &BackupTokenStatus| token.phase != BackupTokenPhase::Done;
     let Some(index) = status.tokens.iter().position(is_left) else {
-        return set_phase(status, BackupPhase::Writing, "", "", view.now);
+        return set_phase(status, BackupPhase::Writing, "", "", now);
     };
     let mut token = status.tokens[index].clone();
     if let Err((reason, message)) = advance(view, backup, status, &mut token, step) {
@@ -61,15 +62,9 @@ pub(super) fn run(
         format!("token {}: {}", token.token, token.message)
     };
     if token.phase == BackupTokenPhase::Failed {
-        fail(status, &token.reason, &message, view.now);
+        fail(status, &token.reason, &message, now);
     } else {
-        set_phase(
-            status,
-            BackupPhase::Running,
-            &token.reason,
-            &message,
-            view.now,
-        );
+        set_phase(status, BackupPhase::Running, &token.reason, &message, now);
     }
 }
 
@@ -207,13 +202,7 @@ fn replay(
 fn limit_standstill(token: &mut BackupTokenStatus, now: Timestamp) {
     let moved = token.updated_at.as_ref().or(token.started_at.as_ref());
     if moved.is_some_and(|at| now.duration_since(at.0) > STALL) {
-        let message = format!("the replay made no progress for {} min", STALL.as_mins());
-        again(
-            token,
-            reason::NO_PROGRESS,
-            &message,
-            SignedDuration::ZERO,
-            now,
-        );
+        let why = format!("the replay made no progress for {} min", STALL.as_mins());
+        again(token, reason::NO_PROGRESS, &why, SignedDuration::ZERO, now);
     }
 }

@@ -77,11 +77,8 @@ fn pin(
     step: &mut Step,
 ) -> Result<(), NoBase> {
     let time = parse(view, backup.spec.time.as_deref().unwrap_or_default())?;
-    let store = backup
-        .spec
-        .store
-        .as_deref()
-        .or(view.cluster.spec.backup_log_store());
+    let log_store = view.cluster.spec.backup_log_store();
+    let store = backup.spec.store.as_deref().or(log_store);
     let place = named_or_first(view.cluster, view.observed, store).map_err(|why| match why {
         NoPlace::Credentials(_) => NoBase::Yet(why.reason(), why.message()),
         _ => never(why.reason(), why.message()),
@@ -92,14 +89,11 @@ fn pin(
     let tokens = moment.manifest.snapshots.iter().map(|it| Token(it.token.0));
     start::record(view, backup, &place, tokens, status)
         .map_err(|(reason, why)| never(reason, why))?;
+    let heads = moment.heads.iter();
     let replay = Replay {
         time: moment.time,
         base: moment.manifest.clone(),
-        heads: moment
-            .heads
-            .iter()
-            .map(|(token, key)| (token.0, key.clone()))
-            .collect(),
+        heads: heads.map(|(token, key)| (token.0, key.clone())).collect(),
     };
     status.time = moment.time.to_string();
     status.base.clone_from(&moment.directory);
@@ -137,58 +131,46 @@ fn search<'a>(
     time: Option<Timestamp>,
     step: &mut Step,
 ) -> Result<&'a Moment, NoBase> {
-    let search = TimeSearch {
+    let task = BucketTask::SearchTime(TimeSearch {
         prefix: place.prefix.clone(),
         under: source_prefix(view.cluster, place, backup.spec.source_cluster.as_ref()),
         own_uid: view.cluster.id.uid.clone(),
-        damaged: known_damage(view.observed)
-            .into_iter()
-            .map(str::to_owned)
-            .collect(),
+        damaged: known_damage(view.observed),
         time,
         round: 0,
-    };
-    let other_tasks = step.bucket_tasks.clone();
-    Err(
-        match view.order(place, BucketTask::SearchTime(search), step) {
-            TaskProgress::Done(TaskOutput::Moment(found)) => match (&**found, time) {
-                (Ok(moment), _) => return Ok(moment),
-                (Err(TimeRefusal::Later { until }), Some(time)) if is_due(view, *until, time) => {
-                    // The operator forgets a task that is not ordered, so the next pass searches again.
-                    step.bucket_tasks = other_tasks;
-                    let why = format!("waits for the next upload: the archive ends at {until}");
-                    NoBase::Yet(reason::AWAITS_UPLOAD, why)
-                }
-                (Err(why), _) => {
-                    let text = backup.spec.time.as_deref().unwrap_or_default();
-                    never(reason::TIME_NOT_ARCHIVED, format!("time {text}: {why}"))
-                }
-            },
-            TaskProgress::Done(other) => never(
-                reason::UNEXPECTED_ANSWER,
-                format!("the node answered something else: {other:?}"),
-            ),
-            TaskProgress::Running => NoBase::Searching,
-            TaskProgress::Failing(error, lasted) => match error.origin {
-                FailureOrigin::Content => NoBase::Never(error.reason, error.message),
-                FailureOrigin::Refusal if !error.is_denial() || lasted > SHORT => {
-                    never(reason::STORE_REFUSES, error.message)
-                }
-                _ => NoBase::Yet(reason::STORE_UNAVAILABLE, error.message),
-            },
+    });
+    Err(match view.order(place, task.clone(), step) {
+        TaskProgress::Done(TaskOutput::Moment(found)) => match (&**found, time) {
+            (Ok(moment), _) => return Ok(moment),
+            (Err(TimeRefusal::Later { until }), Some(time)) if is_due(view, *until, time) => {
+                step.withdraw(place, &task);
+                let why = format!("waits for the next upload: the archive ends at {until}");
+                NoBase::Yet(reason::AWAITS_UPLOAD, why)
+            }
+            (Err(why), _) => {
+                let text = backup.spec.time.as_deref().unwrap_or_default();
+                never(reason::TIME_NOT_ARCHIVED, format!("time {text}: {why}"))
+            }
         },
-    )
+        TaskProgress::Done(other) => never(
+            reason::UNEXPECTED_ANSWER,
+            format!("the node answered something else: {other:?}"),
+        ),
+        TaskProgress::Running => NoBase::Searching,
+        TaskProgress::Failing(error, lasted) => match error.origin {
+            FailureOrigin::Content => NoBase::Never(error.reason, error.message),
+            FailureOrigin::Refusal if !error.is_denial() || lasted > SHORT => {
+                never(reason::STORE_REFUSES, error.message)
+            }
+            _ => NoBase::Yet(reason::STORE_UNAVAILABLE, error.message),
+        },
+    })
 }
 
 /// Whether the next upload should bring a time that lies after the archive's end. This turns false as
 /// that end ages, so the wait ends.
 fn is_due(view: &BackupView<'_>, until: Timestamp, time: Timestamp) -> bool {
-    let log = view
-        .cluster
-        .spec
-        .backup
-        .as_ref()
-        .and_then(|it| it.log.as_ref());
+    let log = view.cluster.spec.backup_log();
     let interval = SignedDuration::from_secs(log.map_or(0, |it| it.interval_seconds.into()));
     time.duration_since(view.now) <= CLOCK_SKEW
         && view.now.duration_since(until) <= interval + UPLOAD

@@ -10,7 +10,7 @@ use dynomite_api::contract::{BackupPlace, BucketAction};
 use dynomite_api::crd::{
     BackupPhase, DynomiteBackup, DynomiteBackupStatus, RetentionNotice, period,
 };
-use dynomite_snapshot::layout::{BackupId, Directory, Place};
+use dynomite_snapshot::layout::{BackupId, Directory};
 use dynomite_snapshot::log::LogRetention;
 use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use dynomite_snapshot::task::{BucketTask, TaskOutput};
@@ -25,7 +25,7 @@ use crate::observed::Seen;
 use crate::plan::bucket_tasks::TaskProgress;
 use crate::plan::{Action, Step};
 use crate::reason;
-use crate::ring::backup_store::{place, sidecar_without, url};
+use crate::ring::backup_store::{own_ring, place, sidecar_without, url};
 use crate::spec::ObjectKind;
 use crate::turns::backups::{imported_directory, is_active, is_derived};
 
@@ -160,8 +160,7 @@ fn order(
     policy: Option<Policy>,
     since: Timestamp,
 ) -> Option<RetentionOrder> {
-    let id = &view.cluster.id;
-    let ring = Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).ok()?;
+    let ring = own_ring(view.cluster, place).ok()?;
     let directory = |id: &str| {
         let (place, id) = (ring.clone(), BackupId::parse(id)?);
         Some(Directory { place, id })

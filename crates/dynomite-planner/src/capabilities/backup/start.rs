@@ -4,14 +4,14 @@
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
-use dynomite_snapshot::layout::{BackupId, Directory, Place};
+use dynomite_snapshot::layout::{BackupId, Directory};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::progress::{count, postpone, set_phase};
 use super::{BackupView, snapshot, status_of};
 use crate::reason;
-use crate::ring::backup_store::{awaited_roll, named_or_first, url};
+use crate::ring::backup_store::{awaited_roll, named_or_first, own_ring, url};
 use crate::turns::backups::suffix_of;
 use crate::turns::moves;
 
@@ -57,12 +57,11 @@ pub(super) fn record(
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let unnameable =
         |why: dynomite_snapshot::layout::LayoutError| (reason::UNNAMEABLE, why.to_string());
-    let id = &view.cluster.id;
     let directory = Directory {
-        place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).map_err(unnameable)?,
+        place: own_ring(view.cluster, place).map_err(unnameable)?,
         id: BackupId::new(view.now, suffix_of(backup), name).map_err(unnameable)?,
     };
-    status.cluster_uid.clone_from(&id.uid);
+    status.cluster_uid.clone_from(&view.cluster.id.uid);
     status.store.clone_from(&place.store);
     status.credentials.clone_from(&place.credentials);
     status.id = directory.id.to_string();

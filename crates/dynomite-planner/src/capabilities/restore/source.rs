@@ -215,7 +215,6 @@ fn search(
 ) -> Result<Choice, NoSource> {
     let (id, from) = (&view.cluster.id, &restore.spec.from);
     let under = source_prefix(view.cluster, place, restore.spec.source_cluster.as_ref());
-    let damaged = known_damage(view.observed).into_iter();
     let search = BackupSearch {
         prefix: place.prefix.clone(),
         under,
@@ -225,7 +224,7 @@ fn search(
             (None, Some(at)) => BackupChoice::AsOf(at.0),
             (None, None) => BackupChoice::Latest,
         },
-        damaged: damaged.map(str::to_owned).collect(),
+        damaged: known_damage(view.observed),
     };
     match run(view, place, BucketTask::Search(search), step)? {
         TaskOutput::Chosen(choice) => Ok((**choice).clone()),

@@ -12,7 +12,6 @@
 use dynomite_api::Token;
 use dynomite_api::contract::{BucketAction, BucketAnswer, ChainEnd};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus};
-use dynomite_snapshot::layout::Place;
 use dynomite_snapshot::log::{Chain, ChainName, Head};
 use dynomite_snapshot::task::{BucketTask, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
@@ -20,6 +19,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::scope::concerned;
 use super::source::run;
 use super::{RestoreView, limits};
+use crate::capabilities::backup::archive::newest_chain;
 use crate::plan::Step;
 use crate::ring::{Node, backup_store};
 
@@ -45,12 +45,11 @@ pub(super) fn awaits_archive(
     };
     let is_late = limits::has_passed(&mut status.rested_at, PATIENCE, view.now);
     let nodes: Vec<&Node<'_>> = concerned(view, restore, status).collect();
-    let is_drained = |node: &Node<'_>| Some(node.heard()?.archive.as_ref()?.is_drained);
-    if !is_late
-        && nodes
-            .iter()
-            .any(|it| it.has_proof() && is_drained(it) == Some(false))
-    {
+    let is_drained = |node: &Node<'_>| {
+        let report = node.heard().filter(|_| node.has_proof())?;
+        Some(report.archive.as_ref()?.is_drained)
+    };
+    if !is_late && nodes.iter().any(|it| is_drained(it) == Some(false)) {
         return true;
     }
     let ends = chain_ends(view, status).unwrap_or_default();
@@ -58,11 +57,7 @@ pub(super) fn awaits_archive(
     let reaches_hold = (times().min().zip(status.held_at.as_ref()))
         .is_some_and(|(until, held)| held.0.duration_since(until) <= SILENCE);
     // A replica that is away may have committed writes of which the others do not know.
-    if reaches_hold
-        && nodes
-            .iter()
-            .all(|it| it.has_proof() && is_drained(it) == Some(true))
-    {
+    if reaches_hold && nodes.iter().all(|it| is_drained(it) == Some(true)) {
         if let Ok(time) = status.undo_time.parse() {
             let open = ends
                 .iter()
@@ -89,14 +84,7 @@ fn chain_ends<'a>(
     status: &DynomiteRestoreStatus,
 ) -> Option<Vec<(Token, &'a ChainEnd)>> {
     view.cluster.status_windows.last().filter(|it| it.open)?;
-    let end = |group| {
-        let replicas = view.ring.holders(group);
-        let chains = replicas.filter_map(|it| it.heard()?.archive.as_ref()?.chain.as_ref());
-        Some((
-            group,
-            chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.until))?,
-        ))
-    };
+    let end = |group| Some((group, newest_chain(view.ring, group)?));
     status.tokens.iter().map(|it| end(it.token)).collect()
 }
 
@@ -110,33 +98,27 @@ fn extend(
     step: &mut Step,
 ) -> Option<()> {
     let place = backup_store::place(view.cluster, view.observed, store).ok()?;
-    let id = &view.cluster.id;
     let chain = Chain {
-        place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).ok()?,
+        place: backup_store::own_ring(view.cluster, &place).ok()?,
         group: dynomite_protocol::token::Token(group.0),
         name: ChainName::parse(&end.name)?,
     };
-    let other_tasks = step.bucket_tasks.clone();
-    let mut ask = |action| run(view, &place, BucketTask::Request(action), step).ok();
     let key = chain.head_key();
-    let TaskOutput::Answer(BucketAnswer::Text { text }) =
-        ask(BucketAction::Get { key: key.clone() })?
-    else {
+    let get = BucketTask::Request(BucketAction::Get { key: key.clone() });
+    let answer = run(view, &place, get.clone(), step).ok()?;
+    let TaskOutput::Answer(BucketAnswer::Text { text }) = answer else {
         return None;
     };
     let head = Head::read(&chain, text.as_bytes()).ok();
     // Uploads take no lock, so a slower replica may have written an earlier head.
-    let Some(head) = head.filter(|it| it.last == end.last && it.until <= time) else {
-        // The operator forgets a task that is not ordered, so the next pass reads the mended head.
-        step.bucket_tasks = other_tasks;
+    let Some(mut head) = head.filter(|it| it.last == end.last && it.until <= time) else {
+        step.withdraw(&place, &get);
         return None;
     };
-    let text = Head {
-        until: time,
-        ..head
-    }
-    .write(&chain);
-    (*ask(BucketAction::Put { key, text })? == TaskOutput::Answer(BucketAnswer::Done)).then_some(())
+    head.until = time;
+    let text = head.write(&chain);
+    let put = BucketTask::Request(BucketAction::Put { key, text });
+    (*run(view, &place, put, step).ok()? == TaskOutput::Answer(BucketAnswer::Done)).then_some(())
 }
 
 /// The ring serves again, so the next hold has other last writes.

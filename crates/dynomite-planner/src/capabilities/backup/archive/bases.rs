@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::crd::{BackupLog, BackupPhase, CONDITION_FINISHED, DynomiteBackup, period};
+use dynomite_api::crd::{BackupPhase, CONDITION_FINISHED, DynomiteBackup, period};
 use dynomite_protocol::backoff::doubled;
 use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::layout::base_number;
@@ -28,12 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_hours(1);
 const HELPED: SignedDuration = SignedDuration::from_mins(15);
 
 pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
-    let Some(why) = view
-        .cluster
-        .spec
-        .backup_log()
-        .and_then(|log| need(view, log))
-    else {
+    let Some(why) = need(view) else {
         return;
     };
 
@@ -55,7 +50,8 @@ pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
 }
 
 /// Why the archive needs a backup now.
-fn need(view: &BackupView<'_>, log: &BackupLog) -> Option<&'static str> {
+fn need(view: &BackupView<'_>) -> Option<&'static str> {
+    let log = view.cluster.spec.backup_log()?;
     if view.underway.restore().is_some()
         || view.observed.backups.values().any(is_taken)
         || chains::obstacle(view, log).is_some()
@@ -85,10 +81,8 @@ pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     let previous = newest(view)?;
     let number = base_number(&previous.spec.cluster, previous.metadata.name.as_ref()?)?;
     let mut conditions = previous.status.iter().flat_map(|it| &it.conditions);
-    let ended = conditions
-        .find(|it| it.type_ == CONDITION_FINISHED)?
-        .last_transition_time
-        .0;
+    let finished = conditions.find(|it| it.type_ == CONDITION_FINISHED)?;
+    let ended = finished.last_transition_time.0;
     // A person has ended that window, and may soon want to go back again.
     if chains::last_break(view) > Some(ended) {
         return None;

@@ -19,10 +19,8 @@ const SLACK: SignedDuration = SignedDuration::from_secs(40);
 /// A moment without the order would break the chain. So the order depends on no Secret, no hold and no
 /// other node's health.
 pub(crate) fn order(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
-    let (backup, store) = (
-        cluster.spec.backup.as_ref()?,
-        cluster.spec.backup_log_store()?,
-    );
+    let backup = cluster.spec.backup.as_ref()?;
+    let store = cluster.spec.backup_log_store()?;
     if !node.heard()?.has_feature(ArchiveOrder::FEATURE) || ring.home.is_followed_by(node.token) {
         return None;
     }
@@ -40,11 +38,11 @@ fn report<'a>(node: &Node<'a>) -> Option<&'a ArchiveReport> {
 }
 
 /// The end of a group's newest chain, from the replica that knows most.
-pub(super) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> {
+pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> {
     let chains = ring
         .holders(group)
         .filter_map(|it| report(it)?.chain.as_ref());
-    chains.max_by_key(|&it| (&it.name, it.until))
+    chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.until))
 }
 
 /// Why not every group has a growing chain, as reason and message. No backup can open a window then.
@@ -79,10 +77,8 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
         };
         let cause =
             cause(view, group).unwrap_or_else(|| "see docs/runbooks/archive-lags.md".to_owned());
-        Some((
-            reason,
-            format!("the archive of token {group} {state}: {cause}"),
-        ))
+        let message = format!("the archive of token {group} {state}: {cause}");
+        Some((reason, message))
     })
 }
 

@@ -17,18 +17,15 @@ use crate::plan::{Step, bucket_tasks};
 use crate::ring::backup_store::place;
 
 pub(super) use bases::{is_base, take_base};
-pub(crate) use chains::order;
+pub(crate) use chains::{newest as newest_chain, order};
 pub(crate) use status::{condition, shown_windows};
 
 /// Hands all nodes the credentials, and reads the windows. Neither changes the ring, so this also runs
 /// during a pause or a restore: a restarted sidecar uploads nothing without credentials.
 pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
-    let store = view
-        .cluster
-        .spec
-        .backup_log_store()
-        .filter(|_| !view.cluster.deleting);
+    let store = view.cluster.spec.backup_log_store();
+    let store = store.filter(|_| !view.cluster.deleting);
     let Some(Ok(place)) = store.map(|it| place(view.cluster, view.observed, it)) else {
         return step;
     };
@@ -43,9 +40,7 @@ pub(crate) fn attend(view: &BackupView<'_>) -> Step {
 /// The start of the ring's current hour. Hours count from its creation, so that rings do not all list
 /// their buckets at once.
 pub(super) fn hour(view: &BackupView<'_>) -> Timestamp {
-    let (now, created) = (
-        view.now.as_second(),
-        view.cluster.created.unwrap_or_default(),
-    );
-    Timestamp::from_second(now - (now - created.as_second()).rem_euclid(3600)).unwrap_or_default()
+    let now = view.now.as_second();
+    let age = now - view.cluster.created.unwrap_or_default().as_second();
+    Timestamp::from_second(now - age.rem_euclid(3600)).unwrap_or_default()
 }

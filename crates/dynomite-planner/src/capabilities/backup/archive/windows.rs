@@ -1,9 +1,9 @@
 //! Reads the windows from the bucket whenever they may have changed, and joins them with the reports.
 
 use dynomite_api::Token;
+use dynomite_api::contract::ChainEnd;
 use dynomite_api::crd::{BackupPhase, DynomiteBackupStatus};
 use dynomite_snapshot::future_times::is_ahead;
-use dynomite_snapshot::layout::Place;
 use dynomite_snapshot::log::{Window, WindowsOrder};
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::task::{BucketTask, TaskOutput};
@@ -17,7 +17,7 @@ use crate::helpers::digest;
 use crate::plan::Step;
 use crate::plan::bucket_tasks::TaskProgress;
 use crate::ring::Ring;
-use crate::ring::backup_store::place;
+use crate::ring::backup_store::{own_ring, place};
 use crate::turns::backups::is_derived;
 
 /// How long the bucket may be unavailable before the status says so.
@@ -40,18 +40,13 @@ pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
         Ok(place) => place,
         Err(why) => return Reading::Failed(why.message()),
     };
-    let id = &view.cluster.id;
-    let ring = match Place::new(&place.prefix, &id.namespace, &id.name, &id.uid) {
+    let ring = match own_ring(view.cluster, &place) {
         Ok(ring) => ring,
         Err(why) => return Reading::Failed(why.to_string()),
     };
-    let damaged = known_damage(view.observed)
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
     let order = WindowsOrder {
         ring,
-        damaged,
+        damaged: known_damage(view.observed),
         round: round(view),
     };
     match view.order(&place, BucketTask::Windows(order), step) {
@@ -65,10 +60,7 @@ pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
 
 /// A number that changes with everything that changes the windows, apart from their growth.
 fn round(view: &BackupView<'_>) -> i64 {
-    let groups = view.ring.tokens.by_ordinal.iter();
-    let names: Vec<_> = groups
-        .map(|it| Some(&chains::newest(view.ring, *it)?.name))
-        .collect();
+    let names: Vec<_> = ends(view.ring).map(|it| Some(&it?.name)).collect();
     let backups: Vec<_> = completed(view).map(|it| &it.id).collect();
     let mut tasks = view.observed.bucket_tasks.values();
     let is_trimmed = tasks.any(|it| matches!(it.result, Some(Ok(TaskOutput::Retained(_)))));
@@ -94,10 +86,12 @@ pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
         .flat_map(|it| &it.entry);
     let times = entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time));
     let begins = times.filter(|it| !is_ahead(*it, view.now)).max();
-    let groups = view.ring.tokens.by_ordinal.iter();
-    groups
-        .filter_map(|it| chains::newest(view.ring, *it))
-        .any(|it| Some(it.until) <= begins)
+    ends(view.ring).flatten().any(|it| Some(it.until) <= begins)
+}
+
+fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a ChainEnd>> {
+    let groups = ring.tokens.by_ordinal.iter();
+    groups.map(|it| chains::newest(ring, *it))
 }
 
 #[derive(Clone, Copy)]

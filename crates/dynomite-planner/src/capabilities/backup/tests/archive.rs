@@ -1,6 +1,7 @@
 //! The archive of the log: its order, its bases, its windows and its retention.
 
 use dynomite_api::crd::RestoreWindow;
+use dynomite_snapshot::layout::base_number;
 use dynomite_snapshot::task::TaskOutput;
 
 use super::*;
@@ -181,20 +182,42 @@ fn order_and_window_outlast_an_unreadable_secret_an_outage_and_restarts() {
     );
 }
 
+fn break_chain(world: &mut FakeCluster) {
+    world.archive.chains.pop_first();
+}
+
+fn restore_latest(world: &mut FakeCluster) {
+    let annotations = world.resource.metadata.annotations.get_or_insert_default();
+    annotations.insert("dynomite.io/restore".to_owned(), "latest".to_owned());
+}
+
+#[test]
+fn the_pause_between_bases_grows_with_each_break_and_a_restore_resets_it() {
+    let mut world = archiving(1);
+    let mut doublings_after = |cause: fn(&mut FakeCluster)| {
+        cause(&mut world);
+        reach(&mut world, "AwaitingBase");
+        reach(&mut world, "Archiving");
+        let newest = in_order(&world.observed).pop().unwrap();
+        base_number("ring", newest.metadata.name.as_ref().unwrap()).unwrap()
+    };
+    assert_eq!(doublings_after(break_chain), 1);
+    assert_eq!(doublings_after(break_chain), 2);
+    assert_eq!(doublings_after(restore_latest), 0);
+    assert_eq!(doublings_after(break_chain), 1);
+}
+
 #[test]
 fn each_break_costs_one_backup_and_the_old_window_stays() {
     let breaks: [fn(&mut FakeCluster); 3] = [
-        |world| drop(world.archive.chains.pop_first()),
+        break_chain,
         |world| {
             world.edit(|spec| {
                 spec.rescale.get_or_insert_default().allow_separate_keys = true;
                 spec.nodes_per_rack = 1;
             });
         },
-        |world| {
-            let annotations = world.resource.metadata.annotations.get_or_insert_default();
-            annotations.insert("dynomite.io/restore".to_owned(), "latest".to_owned());
-        },
+        restore_latest,
     ];
     let before = archiving(2);
     for cause in breaks {
@@ -215,7 +238,7 @@ fn each_break_costs_one_backup_and_the_old_window_stays() {
 }
 
 #[test]
-fn a_following_datacenter_archives_from_its_promotion_on() {
+fn a_datacenter_archives_only_while_it_is_the_home() {
     let mut world = FakeCluster::with_log(3, 1);
     world.engines = None;
     world.follow_far();
@@ -232,6 +255,17 @@ fn a_following_datacenter_archives_from_its_promotion_on() {
     world.name_home("dc1", 2, true);
     reach(&mut world, "Archiving");
     assert_eq!(world.observed.backups.len(), 1);
+
+    // The former home's window must reach its last upload, not only the last hourly listing.
+    run(&mut world, 5);
+    let left_at = world.now;
+    world.far().is_away = false;
+    world.far().epoch.number = 3;
+    world.name_home("far", 3, false);
+    reach(&mut world, "FollowsHome");
+    run(&mut world, 5);
+    assert_eq!(open(&world), [false]);
+    assert!(windows(&world)[0].until.0 >= left_at);
 }
 
 #[test]
