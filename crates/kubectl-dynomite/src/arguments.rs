@@ -146,6 +146,9 @@ pub(crate) struct RestoreArguments {
     /// The data of this moment: 2026-11-20T17:03:12.345Z, "10 minutes ago" or latest
     #[arg(long)]
     pub time: Option<String>,
+    /// With --time: let the operator search the bucket for a time that `backups` does not list
+    #[arg(long, requires = "time")]
+    pub unlisted: bool,
     /// Only bring back the missing keys that match, such as 'user:*', while the ring serves
     #[arg(long, value_name = "PATTERN")]
     pub keys: Option<String>,

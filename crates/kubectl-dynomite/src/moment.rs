@@ -9,6 +9,8 @@ use crate::{output, text, view};
 
 /// The status rounds the ends of a window inwards. The operator knows the exact ends.
 const ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+const UNLISTED: &str =
+    "The list of windows can be an hour old: if you have repaired the archive, add --unlisted";
 
 /// A time with its zone, or a distance from `now` into the past. The log counts whole milliseconds.
 pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
@@ -37,20 +39,30 @@ pub(crate) fn log_store(ring: &Ring) -> Result<&str> {
 }
 
 /// Checks the value of `--time`, and tells the user how it was understood. `None` is the latest time.
-pub(crate) fn restorable(ring: &Ring, text: &str) -> Result<Option<Timestamp>> {
+pub(crate) fn restorable(ring: &Ring, text: &str, is_unlisted: bool) -> Result<Option<Timestamp>> {
     log_store(ring)?;
+    let newest = ring.status().and_then(|it| view::windows(it).pop());
     if text == TIME_LATEST {
-        let newest = ring.status().and_then(|it| view::windows(it).pop());
-        let period = text::or_gap(newest.as_ref().map(view::period));
+        let until = text::or_gap(newest.map(|it| it.until.0));
         output::note(&format!(
-            "The time is the last moment that the archive has. Its newest window is {period}."
+            "The time is that of the last upload, not the present. The archive is known to reach {until}."
         ));
         return Ok(None);
     }
     let backup = ring.status().and_then(|it| it.backup.as_ref());
     let windows = backup.map_or(&[][..], |it| &it.windows);
-    let time = within(windows, text, Timestamp::now())?;
+    let now = Timestamp::now();
+    let time = if is_unlisted {
+        parse(text, now)?
+    } else {
+        within(windows, text, now)?
+    };
     output::note(&format!("The time is {time:.3} ({}).", text::ago(time)));
+    if newest.is_some_and(|it| !it.open && time.duration_since(it.until.0) > ROUNDING) {
+        output::note(
+            "The archive is not known to reach that time. If it does not, the restore fails and changes nothing.",
+        );
+    }
     Ok(Some(time))
 }
 
@@ -62,7 +74,7 @@ pub(crate) fn for_spec(time: Option<Timestamp>) -> String {
 fn within(windows: &[RestoreWindow], text: &str, now: Timestamp) -> Result<Timestamp> {
     let Some(newest) = windows.last() else {
         bail!(
-            "no time can be restored yet: the ring's condition LogArchived says why. For the times of an earlier ring, create a DynomiteRestore with sourceCluster"
+            "no time can be restored yet: the ring's condition LogArchived says why. {UNLISTED}. For the times of an earlier ring, create a DynomiteRestore with sourceCluster"
         );
     };
     let end = |it: &RestoreWindow| {
@@ -97,13 +109,16 @@ fn within(windows: &[RestoreWindow], text: &str, now: Timestamp) -> Result<Times
         .chain(&after)
         .map(|it| format!("{it:.0}"))
         .collect();
-    let fault = if time > now {
-        "in the future"
+    let (fault, hint) = if time > now {
+        ("in the future", String::new())
     } else {
-        "outside the windows that `kubectl dynomite backups` lists"
+        (
+            "outside the windows that `kubectl dynomite backups` lists",
+            format!(". {UNLISTED}"),
+        )
     };
     bail!(
-        "{time:.3} is {fault}: the nearest possible time is {}",
+        "{time:.3} is {fault}: the nearest possible time is {}{hint}",
         nearest.join(" or ")
     )
 }

@@ -42,8 +42,6 @@ pub struct TimeSearch {
     pub damaged: BTreeSet<String>,
     /// `None` asks for the last archived moment.
     pub time: Option<Timestamp>,
-    /// Another value makes the task run again.
-    pub round: i64,
 }
 
 /// What a replay up to `time` needs.

@@ -32,7 +32,7 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
         .map(|it| moment::parse(it, Timestamp::now()))
         .transpose()?;
     let name = if let Some(time) = &asked.time {
-        let time = moment::restorable(ring, time)?;
+        let time = moment::restorable(ring, time, asked.unlisted)?;
         ensure!(
             damaged_until.is_none_or(|end| time.is_some_and(|it| it < end)),
             "--damaged-until must be later than --time"

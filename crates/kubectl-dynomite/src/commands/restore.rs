@@ -25,7 +25,7 @@ pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()>
     let elsewhere = super::links::stake_of_restore(ring)?;
     let mut from = RestoreFrom::default();
     let data = if let Some(time) = &asked.time {
-        let time = moment::restorable(ring, time)?;
+        let time = moment::restorable(ring, time, asked.unlisted)?;
         from.time = Some(moment::for_spec(time));
         time.map_or_else(
             || "the last archived data".to_owned(),
@@ -42,7 +42,7 @@ pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()>
         None => "",
         Some(_) if has_window => " The archive lets you undo this restore.",
         Some(_) => {
-            " The archive does not reach the present, so this restore CANNOT be undone in full."
+            " The archive cannot restore the present now, so assume that this restore CANNOT be undone. To keep a way back, first wait until `kubectl dynomite backups` shows a window \"to now\", or run `kubectl dynomite backup`."
         }
     };
     let stake = format!(

@@ -58,6 +58,7 @@ fn a_restore_takes_only_a_time_that_can_be_restored() {
         2,
         "--keys",
     );
+    server.expect("restore --time latest", 1, "reach 2020-11-21T00:00:00Z");
     server.expect("restore --time 10m", 1, "(10 min ago)");
     assert!(server.writes().is_empty());
     server.expect(
@@ -66,6 +67,22 @@ fn a_restore_takes_only_a_time_that_can_be_restored() {
         TIME,
     );
     assert_eq!(server.writes()[0]["spec"]["from"], json!({"time": TIME}));
+}
+
+#[test]
+fn a_time_that_a_stale_list_lacks_is_left_to_the_operator_on_request() {
+    let server = archiving();
+    let time = "2019-01-01T00:00:00.000Z";
+    let restore = format!("restore --time {time} --yes --no-wait");
+    server.expect(&restore, 1, "add --unlisted");
+    server.expect(&format!("{restore} --unlisted"), 0, time);
+    assert_eq!(server.writes()[0]["spec"]["from"], json!({"time": time}));
+}
+
+#[test]
+fn a_restore_warns_and_advises_while_the_archive_lacks_the_present() {
+    let said = archiving().expect("restore --time 10m", 1, "To keep a way back");
+    assert!(said.contains("not known to reach that time"), "{said}");
 }
 
 #[test]

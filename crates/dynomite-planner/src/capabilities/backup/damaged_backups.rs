@@ -15,7 +15,7 @@ use crate::reason;
 use crate::ring::backup_store::Pinned;
 
 /// The reasons with which a node rejects the objects of a backup.
-const DAMAGE: [&str; 4] = [
+pub(super) const DAMAGE: [&str; 4] = [
     FAILURE_DAMAGED,
     FAILURE_DIGEST_DIFFERS,
     FAILURE_NO_SUCH_OBJECT,

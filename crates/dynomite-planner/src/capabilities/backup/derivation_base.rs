@@ -137,7 +137,6 @@ fn search<'a>(
         own_uid: view.cluster.id.uid.clone(),
         damaged: known_damage(view.observed),
         time,
-        round: 0,
     });
     Err(match view.order(place, task.clone(), step) {
         TaskProgress::Done(TaskOutput::Moment(found)) => match (&**found, time) {

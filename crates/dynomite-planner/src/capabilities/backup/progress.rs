@@ -52,8 +52,10 @@ pub(super) fn count(status: &mut DynomiteBackupStatus) {
 
 /// The beginning of a completed backup's message.
 pub(super) fn summary(status: &DynomiteBackupStatus, manifest: &Manifest) -> String {
+    let has_unit = status.size.ends_with('i');
+    let unit = if has_unit { "" } else { " bytes" };
     let stored = format!(
-        "{} tokens, {} stored",
+        "{} tokens, {}{unit} stored",
         manifest.snapshots.len(),
         status.size
     );

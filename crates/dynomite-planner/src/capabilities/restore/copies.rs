@@ -66,7 +66,13 @@ pub(super) fn level(
         );
     }
     if behind.is_empty() {
-        let message = format!("every node has the data of {}", status.backup);
+        let is_whole = restore.spec.tokens.is_empty() && restore.spec.nodes.is_empty();
+        let scope = if is_whole {
+            ""
+        } else {
+            " of the chosen tokens"
+        };
+        let message = format!("every node{scope} has the data of {}", status.backup);
         return status.complete(reason::COMPLETED, &message, view.now);
     }
     let mut message = format!("these have yet to copy it: {}", behind.join("; "));

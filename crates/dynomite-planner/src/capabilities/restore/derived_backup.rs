@@ -3,9 +3,9 @@
 use dynomite_api::crd::{BackupPhase, DynomiteRestore};
 use kube::{Resource, ResourceExt};
 
-use super::RestoreView;
 use super::scope::wish;
 use super::source::NoSource;
+use super::{RestoreView, undo};
 use crate::capabilities::backup::{new_backup, status_of};
 use crate::helpers::digest;
 use crate::observed::Observed;
@@ -37,8 +37,14 @@ pub(super) fn completed(
         return Err(NoSource::never(reason::BACKUP_GONE, why));
     }
     let Some(status) = backup.map(status_of) else {
-        // A mistake in the restore's nodes should not cost a whole replay.
-        wish(view, restore)?;
+        // A mistake in the restore's nodes or tokens should not cost a whole replay.
+        let ring = wish(view, restore)?;
+        if let Some(token) = ring.only.iter().find(|it| !ring.tokens.contains(it)) {
+            let why = format!(
+                "the ring has no token {token}: name a token from status.racks of the DynomiteCluster, or use spec.nodes"
+            );
+            return Err(NoSource::never(reason::DOES_NOT_FIT, why));
+        }
         let mut backup = new_backup(view.cluster, &name);
         backup.metadata.owner_references = restore.owner_ref(&()).map(|owner| vec![owner]);
         backup.spec.store = Some(store.to_owned());
@@ -57,7 +63,14 @@ pub(super) fn completed(
         (Some(BackupPhase::Completed), _) => return Ok(name),
         (Some(BackupPhase::Failed), why) => {
             let why = why.replace("another DynomiteBackup", "another DynomiteRestore");
-            NoSource::Never(status.reason, format!("{why}. Nothing was changed"))
+            let caution = undo::obstacle(view).map_or("", |_| {
+                ". If the ring serves, wait for its new base and the condition LogArchived before \
+                 the next restore, or that restore cannot be undone"
+            });
+            NoSource::Never(
+                status.reason,
+                format!("{why}. Nothing was changed{caution}"),
+            )
         }
         (_, "") => NoSource::Replays(format!("waits for DynomiteBackup {name}")),
         (_, progress) => NoSource::Replays(format!("DynomiteBackup {name}: {progress}")),

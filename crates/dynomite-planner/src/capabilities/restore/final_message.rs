@@ -21,10 +21,10 @@ pub(super) fn explain(
         if let (Some(expired @ 1..), Some(keys)) = (status.expired_keys, status.keys) {
             sentences.push(format!(
                 "Keys: {expired} of {keys} had expired, and clients do not see them; to get them \
-                 back, restore with removeExpiry: true"
+                 back, create a DynomiteRestore with removeExpiry: true"
             ));
         }
-        sentences.extend(undo::advice(restore, status));
+        sentences.extend(undo::retract(view, status).or_else(|| undo::advice(restore, status)));
     } else if let Some(token) = damaged_token(status) {
         sentences.push(advice(view, restore, status, token));
     } else if !status.backup.is_empty() {

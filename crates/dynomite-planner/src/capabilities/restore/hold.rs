@@ -131,7 +131,10 @@ fn activity(
     }
     // The engine of an unproven node cannot reach its store, in any state.
     let rests = report.phase == NodePhase::Held && stands_by(report);
-    (node.has_proof() && !rests).then(|| format!("it is {:?}", report.phase))
+    (node.has_proof() && !rests).then(|| match report.phase {
+        NodePhase::Held => "its engine is not in standby yet".to_owned(),
+        phase => format!("it is {phase:?}"),
+    })
 }
 
 fn stands_by(report: &NodeReport) -> bool {

@@ -19,7 +19,8 @@ use jiff::{SignedDuration, Timestamp};
 use super::scope::concerned;
 use super::source::run;
 use super::{RestoreView, limits};
-use crate::capabilities::backup::archive::newest_chain;
+use crate::capabilities::backup::BackupView;
+use crate::capabilities::backup::archive::{FailedReplay, newest_chain};
 use crate::plan::Step;
 use crate::ring::{Node, backup_store};
 
@@ -125,6 +126,33 @@ fn extend(
 pub(super) fn forget(status: &mut DynomiteRestoreStatus) {
     status.rested_at = None;
     status.undo_time.clear();
+}
+
+/// The name of a derived backup whose failure an undo may repeat.
+pub(super) fn obstacle<'a>(view: &RestoreView<'a>) -> Option<&'a str> {
+    let view = BackupView::new(
+        view.cluster,
+        view.observed,
+        view.ring,
+        view.underway,
+        view.now,
+    );
+    let failed = FailedReplay::newest(&view)?;
+    (!failed.has_later_base(&view)).then_some(failed.name)
+}
+
+/// Removes an undo time that lies behind known damage, and says so. A repair makes that time usable.
+pub(super) fn retract(
+    view: &RestoreView<'_>,
+    status: &mut DynomiteRestoreStatus,
+) -> Option<String> {
+    let failed = obstacle(view).filter(|_| !status.undo_time.is_empty())?;
+    let time = std::mem::take(&mut status.undo_time);
+    status.undo_incomplete = true;
+    Some(format!(
+        "Do not count on an undo: DynomiteBackup {failed} could not replay the archive, and no \
+         backup has followed. If you repair what its message names, you can go back to {time}"
+    ))
 }
 
 /// The sentence about undoing a completed restore, in a ring with an archive.

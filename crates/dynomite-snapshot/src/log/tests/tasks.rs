@@ -143,7 +143,6 @@ impl Ring {
             own_uid: self.place.uid().to_owned(),
             damaged: damaged.iter().map(ToString::to_string).collect(),
             time: hour.map(at),
-            round: 0,
         };
         match self.bucket.run(&BucketTask::SearchTime(search)) {
             Ok(TaskOutput::Moment(moment)) => moment.map(|it| (it.directory, it.time)),

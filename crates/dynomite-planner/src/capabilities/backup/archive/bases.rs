@@ -12,8 +12,8 @@ use dynomite_snapshot::layout::base_number;
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
-use super::chains;
 use super::windows::{self, Reading};
+use super::{FailedReplay, chains};
 use crate::capabilities::backup::{BackupView, in_order, new_backup};
 use crate::helpers::digest;
 use crate::plan::{Action, Step};
@@ -65,6 +65,11 @@ fn need(view: &BackupView<'_>) -> Option<&'static str> {
     let Some(base) = windows::open(view.ring, all).map(|it| &it.base) else {
         return Some("no window of restorable times is open");
     };
+    if FailedReplay::newest(view).is_some_and(|it| it.affects(base)) {
+        return Some(
+            "later times should not need the part of the archive on which a replay failed",
+        );
+    }
     let encryption = view.cluster.spec.backup.as_ref()?.encryption.as_ref();
     if base.key_id.as_ref() != encryption.map(|it| &it.key_id) {
         return Some("later times should not need the old key of encryption");

@@ -7,6 +7,7 @@
 
 mod bases;
 mod chains;
+mod failed_replay;
 mod status;
 mod windows;
 
@@ -18,6 +19,7 @@ use crate::ring::backup_store::place;
 
 pub(super) use bases::{is_base, take_base};
 pub(crate) use chains::{newest as newest_chain, order};
+pub(crate) use failed_replay::FailedReplay;
 pub(crate) use status::{condition, shown_windows};
 
 /// Hands all nodes the credentials, and reads the windows. Neither changes the ring, so this also runs

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::windows::{self, Growth, Reading};
-use super::{bases, chains};
+use super::{FailedReplay, bases, chains};
 use crate::capabilities::backup::{BackupView, status_of};
 use crate::reason;
 use crate::turns::backups::{is_taken, phase};
@@ -74,19 +74,37 @@ pub(crate) fn condition(view: &BackupView<'_>) -> Option<(Option<bool>, &'static
             reason::ARCHIVE_UNREAD,
             format!("the archive cannot be listed: {why}"),
         ),
-        (None, Reading::Done(all)) => {
-            let open = windows::open(view.ring, all).and_then(|it| shown(view, it));
-            if let Some(open) = open.filter(|it| it.from <= it.until) {
-                let message = format!("every time from {} on can be restored", open.from.0);
-                return Some((Some(true), reason::ARCHIVING, message));
-            }
-            (
+        (None, Reading::Done(all)) => match restorable(view, all) {
+            Ok(message) => return Some((Some(true), reason::ARCHIVING, message)),
+            Err(why) => (
                 reason::AWAITING_BASE,
-                format!("no window is open: {}", awaited_base(view)),
-            )
-        }
+                format!("{why}: {}", awaited_base(view)),
+            ),
+        },
     };
     Some((Some(false), reason, message))
+}
+
+/// Says which times up to the present can be restored, or why a base is needed first.
+fn restorable(view: &BackupView<'_>, all: &[Window]) -> Result<String, String> {
+    let (base, open) = windows::open(view.ring, all)
+        .and_then(|it| Some((&it.base, shown(view, it)?)))
+        .filter(|(_, it)| it.from <= it.until)
+        .ok_or("no window is open")?;
+    match FailedReplay::newest(view) {
+        Some(failed) if failed.affects(base) => Err(format!(
+            "DynomiteBackup {} could not replay the archive, so new writes need a new base",
+            failed.name
+        )),
+        Some(failed) if failed.started >= open.from.0 => Ok(format!(
+            "every time from {} on can be restored. Earlier times may fail, because DynomiteBackup {} could not replay the archive",
+            base.from, failed.name
+        )),
+        _ => Ok(format!(
+            "every time from {} on can be restored",
+            open.from.0
+        )),
+    }
 }
 
 fn awaited_base(view: &BackupView<'_>) -> String {

@@ -69,7 +69,9 @@ fn round(view: &BackupView<'_>) -> i64 {
 }
 
 /// The completed backups that may be bases.
-fn completed<'a>(view: &BackupView<'a>) -> impl Iterator<Item = &'a DynomiteBackupStatus> {
+pub(super) fn completed<'a>(
+    view: &BackupView<'a>,
+) -> impl Iterator<Item = &'a DynomiteBackupStatus> {
     let store = view.cluster.spec.backup_log_store();
     let taken = view.observed.backups.values().filter(|it| !is_derived(it));
     taken.flat_map(|it| &it.status).filter(move |it| {
@@ -80,13 +82,15 @@ fn completed<'a>(view: &BackupView<'a>) -> impl Iterator<Item = &'a DynomiteBack
 /// Whether a chain has yet to pass the newest backup. Only afterwards can that backup open a window.
 pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
     let newest = completed(view).max_by_key(|it| it.completed_at.clone());
-    let entries = newest
-        .iter()
-        .flat_map(|it| &it.tokens)
-        .flat_map(|it| &it.entry);
-    let times = entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time));
+    let times = newest.into_iter().flat_map(log_times);
     let begins = times.filter(|it| !is_ahead(*it, view.now)).max();
     ends(view.ring).flatten().any(|it| Some(it.until) <= begins)
+}
+
+/// The time of each snapshot that has a position in the log.
+pub(super) fn log_times(status: &DynomiteBackupStatus) -> impl Iterator<Item = Timestamp> {
+    let entries = status.tokens.iter().flat_map(|it| &it.entry);
+    entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time))
 }
 
 fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a ChainEnd>> {

@@ -1,7 +1,7 @@
 //! Restores to a time, their derived backups, and the time that undoes a restore.
 
 use dynomite_api::contract::{SnapshotReport, SnapshotState};
-use dynomite_api::crd::{DynomiteBackupStatus, DynomiteRestoreStatus};
+use dynomite_api::crd::{ConditionType, DynomiteBackupStatus, DynomiteRestoreStatus, condition};
 use dynomite_snapshot::log::Head;
 use dynomite_snapshot::manifest::Manifest;
 use jiff::SignedDuration;
@@ -156,7 +156,11 @@ fn an_impossible_time_or_a_damaged_segment_fails_before_any_node_gets_an_order()
             "2026-01-01T",
         ),
         ("2030-01-01T00:00:00Z", "TimeNotArchived", "2026-01-01T"),
-        (&time.to_string(), "Damaged", "Nothing was changed"),
+        (
+            &time.to_string(),
+            "Damaged",
+            "Nothing was changed. If the ring serves, wait for its new base",
+        ),
     ] {
         let mut world = world.clone();
         world.storage.damaged = Some("Damaged");
@@ -165,6 +169,53 @@ fn an_impossible_time_or_a_damaged_segment_fails_before_any_node_gets_an_order()
         let said = message(&world);
         assert!(said.starts_with(reason) && said.contains(hint), "{said}");
     }
+}
+
+#[test]
+fn an_unknown_token_fails_before_the_replay() {
+    let (mut world, time) = archiving(1);
+    ask(&mut world, &json!({"time": time}));
+    let restore = world.observed.restores.get_mut(NAME).expect("it is there");
+    restore.spec.tokens = vec![dynomite_api::Token(42)];
+    until(&mut world, RestorePhase::Failed);
+    assert!(message(&world).contains("no token 42"));
+    assert_eq!(derived(&world).phase, None);
+}
+
+#[test]
+fn after_a_failed_replay_only_a_new_base_allows_an_undo() {
+    let says = |world: &FakeCluster, value: &str, words: &str| {
+        let status = world.resource.status.as_ref().expect("a status");
+        condition(&status.conditions, ConditionType::LogArchived)
+            .is_some_and(|it| it.status == value && it.message.contains(words))
+    };
+    let (mut world, time) = archiving(1);
+    world.storage.damaged = Some("Damaged");
+    make_backup(&mut world, "broken", Some(time.to_string()));
+    pass_until(&mut world, |it| derived(it).reason == "Damaged");
+    world.storage.damaged = None;
+
+    let mut hasty = world.clone();
+    ask(&mut hasty, &json!({"time": time}));
+    until(&mut hasty, RestorePhase::Completed);
+    let status = restored(&hasty);
+    assert!(status.undo_incomplete && status.undo_time.is_empty());
+    assert!(status.message.contains("Do not count on an undo"));
+
+    pass_until(&mut world, |it| {
+        says(it, "False", "broken could not replay")
+    });
+    pass_until(&mut world, |it| says(it, "True", "Earlier times may fail"));
+    world.settle();
+    assert_eq!(world.observed.backups.len(), 3);
+    ask(&mut world, &json!({"time": time}));
+    until(&mut world, RestorePhase::Completed);
+    let status = restored(&world);
+    assert!(!status.undo_incomplete);
+    make_backup(&mut world, "undo", Some(status.undo_time));
+    let backup = |world: &FakeCluster, name: &str| status_of(&world.observed.backups[name]);
+    pass_until(&mut world, |it| backup(it, "undo").reason == "Completed");
+    assert_ne!(backup(&world, "undo").base, backup(&world, "broken").base);
 }
 
 #[test]

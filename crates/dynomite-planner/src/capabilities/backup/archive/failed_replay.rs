@@ -1,0 +1,63 @@
+//! Damage in the ring's own archive, which only a failed replay shows.
+//!
+//! ```text
+//!  base ──────── damage ──────── failed replay ── new base ────────▶
+//!      restorable      └────── not restorable ───┘        restorable
+//! ```
+//!
+//! The end of the damage is unknown. But the replay read only what was uploaded before its start, so a
+//! later backup needs none of those objects.
+
+use dynomite_api::crd::{BackupPhase, DynomiteBackupStatus};
+use dynomite_snapshot::future_times::is_ahead;
+use dynomite_snapshot::log::Base;
+use jiff::Timestamp;
+
+use super::windows;
+use crate::capabilities::backup::BackupView;
+use crate::capabilities::backup::damaged_backups::{DAMAGE, known_damage};
+
+/// The scratch store has refused an archived write. Every replay past that write fails too.
+const WRITE_REJECTED: &str = "WriteRejected";
+
+pub(crate) struct FailedReplay<'a> {
+    /// The name of the derived backup.
+    pub(crate) name: &'a str,
+    pub(super) started: Timestamp,
+}
+
+impl<'a> FailedReplay<'a> {
+    pub(crate) fn newest(view: &BackupView<'a>) -> Option<Self> {
+        let store = view.cluster.spec.backup_log_store()?;
+        let failed = view.observed.backups.iter().filter_map(|(name, backup)| {
+            let status = backup.status.as_ref()?;
+            let (reason, started) = (status.reason.as_str(), status.started_at.as_ref()?.0);
+            let is_damage = status.phase == Some(BackupPhase::Failed)
+                && (DAMAGE.contains(&reason) || reason == WRITE_REJECTED);
+            let is_own =
+                status.store == store && status.base.split('/').any(|it| it == view.cluster.id.uid);
+            (is_damage && is_own && !is_ahead(started, view.now)).then_some(Self { name, started })
+        });
+        failed.max_by_key(|it| it.started)
+    }
+
+    /// Whether a replay from this base may meet the damage.
+    pub(super) fn affects(&self, base: &Base) -> bool {
+        base.directory.id.started() <= self.started
+    }
+
+    /// Whether a later base exists. This reads statuses, because a restore does not wait for a listing.
+    pub(crate) fn has_later_base(&self, view: &BackupView<'_>) -> bool {
+        let damaged = known_damage(view.observed);
+        let is_base = |status: &&DynomiteBackupStatus| {
+            let positions = windows::log_times(status).count();
+            positions > 0
+                && positions == status.tokens.len()
+                && !damaged.contains(&status.directory)
+        };
+        let bases = windows::completed(view).filter(is_base);
+        bases
+            .flat_map(|it| &it.started_at)
+            .any(|it| it.0 > self.started)
+    }
+}
