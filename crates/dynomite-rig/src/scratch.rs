@@ -4,6 +4,7 @@ use std::fs::File;
 use std::net::IpAddr;
 use std::process::{Child, Command};
 
+use dynomite_api::contract::env::ALLOCATOR;
 use dynomite_local::{Launcher, Programs};
 use rustix::process::Pid;
 
@@ -33,6 +34,7 @@ impl Scratch {
         let mut sidecar = Command::new(&programs.sidecar);
         sidecar
             .args(words.split(' '))
+            .envs(ALLOCATOR)
             .current_dir(&*dir)
             .stderr(log());
         let mut store = Launcher::command(&programs.sidecar, "store", &dir);

@@ -13,7 +13,7 @@ use super::{BackupPlace, ClusterRef, RestorePart};
 pub struct ArchiveOrder {
     /// The destination.
     pub place: BackupPlace,
-    /// The longest pause between two uploads.
+    /// The longest pause between two uploads, from 1 to 300.
     pub interval_seconds: u32,
     /// Whether to compress with Zstandard.
     pub compress: bool,

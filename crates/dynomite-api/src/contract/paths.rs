@@ -78,8 +78,15 @@ pub const FILE_STORE_CONF: &str = "/run/dynomite/conf/store.conf";
 /// The engine's rendered configuration.
 pub const FILE_ENGINE_CONF: &str = "/run/dynomite/conf/dynomite.yml";
 
-/// The environment variables that tell a pod its identity.
+/// The environment variables of a pod's programs.
 pub mod env {
+    /// Makes glibc's allocator return the buffers of a snapshot to the system. By default it raises
+    /// this threshold (bytes) after the first large buffer and then keeps each thread's memory. That
+    /// was half of a sidecar's memory (`cargo xtask bench snapshot`).
+    pub const ALLOCATOR: [(&str, &str); 2] = [
+        ("MALLOC_MMAP_THRESHOLD_", "131072"),
+        ("MALLOC_ARENA_MAX", "2"),
+    ];
     /// The pod's name, which is the node's name.
     pub const POD_NAME: &str = "POD_NAME";
     /// The pod's namespace.

@@ -6,12 +6,13 @@
 use dynomite_api::annotations::{
     APP_SCRATCH, FIELD_MANAGER, LABEL_COMPONENT, LABEL_INSTANCE, LABEL_MANAGED_BY, LABEL_NAME,
 };
-use dynomite_api::contract::PORT_SECURE;
+use dynomite_api::contract::{PORT_SECURE, env};
 use dynomite_api::crd::{DynomiteBackup, GROUP};
 use dynomite_protocol::store::Ability;
 use dynomite_snapshot::archive::room_to_load;
 use k8s_openapi::api::core::v1::{
-    Container, EmptyDirVolumeSource, Pod, PodReadinessGate, PodSpec, Probe, TCPSocketAction, Volume,
+    Container, EmptyDirVolumeSource, EnvVar, Pod, PodReadinessGate, PodSpec, Probe,
+    TCPSocketAction, Volume,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -144,6 +145,14 @@ fn with_scratch(mut list: Vec<Volume>, bytes: u64) -> Vec<Volume> {
 
 /// A sidecar that only loads backups. It has no health probes.
 fn sidecar(cluster: &Cluster, images: &Images) -> Container {
+    let mut usual = pod::sidecar(cluster, images);
+    // In a ring's pod, the sidecar's launcher sets these variables.
+    let allocator = env::ALLOCATOR.map(|(name, value)| EnvVar {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        value_from: None,
+    });
+    usual.env.get_or_insert_default().extend(allocator);
     Container {
         command: Some(words(&["dynomite-sidecar", "verify"])),
         ports: None,
@@ -159,7 +168,7 @@ fn sidecar(cluster: &Cluster, images: &Images) -> Container {
         }),
         readiness_probe: None,
         liveness_probe: None,
-        ..pod::sidecar(cluster, images)
+        ..usual
     }
 }
 

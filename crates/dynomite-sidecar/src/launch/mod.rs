@@ -51,8 +51,6 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 pub(crate) use client::LauncherClient;
 pub(crate) use process::EndSignals;
 pub(crate) use shared_volume::prepare;
-#[cfg(test)]
-pub(crate) use watchdog::ALLOCATOR;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
 const SIDECAR: &str = Container::Sidecar.name();

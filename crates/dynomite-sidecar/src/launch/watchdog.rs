@@ -22,6 +22,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use dynomite_api::contract::env::ALLOCATOR;
 use dynomite_lifecycle::MEMORY_EXHAUSTED;
 use dynomite_protocol::backoff::doubled;
 use tokio::io::AsyncReadExt;
@@ -46,14 +47,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A sidecar that ran this long is not in a crash loop, so the backoff resets.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
-
-/// Makes glibc's allocator return the buffers of a snapshot to the system. By default it raises
-/// this threshold (bytes) after the first large buffer and then keeps each thread's memory. That
-/// was half of a sidecar's memory (`cargo xtask bench snapshot`).
-pub(crate) const ALLOCATOR: [(&str, &str); 2] = [
-    ("MALLOC_MMAP_THRESHOLD_", "131072"),
-    ("MALLOC_ARENA_MAX", "2"),
-];
 
 pub(super) async fn run(
     run_dir: &Path,

@@ -32,7 +32,7 @@ use crate::tunnel::{Gate, Primary, fresh_history};
 const NAME: &str = "scratch";
 
 /// How often the store is polled.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(20);
 
 /// How long a store without data may take to start, or to end.
 const STORE_PATIENCE: Duration = Duration::from_mins(1);

@@ -15,10 +15,12 @@ use crate::store::redis::backup::feed::{Feed, LinkLost, Part};
 use crate::store::redis::backup::state_before;
 
 /// The ring has accepted every value of the log, whatever its limits were. And the bucket may be slow.
-const SETTINGS: [(&str, &str); 3] = [
+const SETTINGS: [(&str, &str); 4] = [
     (BULK_LIMIT, "1024gb"),
     (QUERY_LIMIT, "1024gb"),
     ("repl-timeout", "1000000"),
+    // Nothing resumes from this store, and its backlog would grow with the log.
+    ("repl-backlog-size", "1mb"),
 ];
 
 /// A store's connections close before its launcher reports its end.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::bench::{self, Bench};
 use super::entry;
 use crate::fixture::real_store;
-use crate::launch::ALLOCATOR;
+
 use crate::tunnel::{FileSource, Source};
 
 /// Tells the program that only this test runs in it.
@@ -102,7 +102,7 @@ pub(super) fn as_launched(name: &str, test: fn()) {
     let done = Command::new(std::env::current_exe().expect("it has a file"))
         .args([name, "--nocapture"])
         .env(ALONE, "yes")
-        .envs(ALLOCATOR)
+        .envs(dynomite_api::contract::env::ALLOCATOR)
         .output()
         .expect("it starts");
     let said = String::from_utf8_lossy(&done.stdout);
