@@ -130,7 +130,7 @@ impl BucketError {
     /// The message for a status: the cause, the remedy, and whether a retry follows.
     pub fn for_status(&self) -> String {
         if self.reason.is_passing() {
-            format!("{self}; such a failure is tried again, for a limited time")
+            format!("{self}; such a failure is tried again")
         } else {
             format!("{self}; retrying alone does not help")
         }

@@ -180,7 +180,7 @@ spec:
                     properties:
                       intervalSeconds:
                         default: 10
-                        description: The longest pause between two uploads. Losing the whole ring loses about so many seconds.
+                        description: The longest pause between two uploads, from 1 to 300. Losing the whole ring loses about so many seconds.
                         format: int64
                         maximum: 300.0
                         minimum: 1.0

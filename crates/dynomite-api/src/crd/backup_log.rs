@@ -22,7 +22,7 @@ pub struct BackupLog {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
-    /// The longest pause between two uploads. Losing the whole ring loses about so many seconds.
+    /// The longest pause between two uploads, from 1 to 300. Losing the whole ring loses about so many seconds.
     #[serde(default = "default_interval")]
     #[schemars(range(min = 1, max = 300))]
     pub interval_seconds: u32,

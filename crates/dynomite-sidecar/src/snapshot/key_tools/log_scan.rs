@@ -58,7 +58,10 @@ pub(super) async fn scan(
             Err(failure) if !failure.retry => gaps.push(ArchiveGap {
                 from: reached,
                 until: part.until,
-                why: failure.message,
+                why: format!(
+                    "{}. A search from a later time reads the later segments",
+                    failure.message
+                ),
             }),
             result => result?,
         }
