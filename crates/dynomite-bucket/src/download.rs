@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 use std::os::unix::fs::FileExt as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::bucket::Bucket;
+use crate::buffer_pool::BufferPool;
 use crate::error::{BucketError, FailureReason};
 
 /// The speed of the single connection is checked after every so many bytes.
@@ -117,14 +118,15 @@ fn pieces(found: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
         GetResultPayload::File(file, _) => (Arc::new(file), found.range),
     };
     let end = range.end;
-    let spare = Spare::default();
+    let buffers = BufferPool::default();
     let read = move |at: u64| {
-        let (file, spare) = (Arc::clone(&file), Arc::clone(&spare));
+        let (file, buffers) = (Arc::clone(&file), buffers.clone());
         let length = usize::try_from(end - at).map_or(PIECE, |left| left.min(PIECE));
         let read = spawn_blocking(move || {
-            let mut piece = FilePiece::of(spare, length);
-            file.read_exact_at(&mut piece.bytes, at)
-                .map(|()| Bytes::from_owner(piece))
+            let mut piece = buffers.take(length);
+            piece.resize(length, 0);
+            file.read_exact_at(&mut piece, at)
+                .map(|()| buffers.share(piece))
         });
         async {
             let read = read.await.map_err(std::io::Error::other);
@@ -139,39 +141,6 @@ fn pieces(found: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
         .map(read)
         .buffered(AHEAD)
         .boxed()
-}
-
-/// Buffers for reuse: the system would zero every new allocation.
-type Spare = Arc<Mutex<Vec<Vec<u8>>>>;
-
-/// A piece of a local file. Dropping it returns its buffer for reuse.
-struct FilePiece {
-    bytes: Vec<u8>,
-    spare: Spare,
-}
-
-impl FilePiece {
-    fn of(spare: Spare, length: usize) -> Self {
-        let known = spare.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let mut bytes = known.unwrap_or_default();
-        bytes.resize(length, 0);
-        Self { bytes, spare }
-    }
-}
-
-impl AsRef<[u8]> for FilePiece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for FilePiece {
-    fn drop(&mut self) {
-        let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
-        if spare.len() <= AHEAD {
-            spare.push(std::mem::take(&mut self.bytes));
-        }
-    }
 }
 
 impl Download {

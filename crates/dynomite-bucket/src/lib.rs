@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `bucket`, `credentials` | opening a bucket; small objects, listings and deletions |
 //! | `retry_policy` | retries and timeouts |
-//! | `upload`, `download`, `throttle` | large objects |
+//! | `upload`, `download`, `throttle`, `buffer_pool` | large objects |
 //! | `incomplete_uploads` | aborting the uploads that a killed process left |
 //! | `error`, `diagnosis` | reasons and remedies for the storage's errors |
 //! | `transport`, `trust_roots`, `s3` | HTTP: proxies, TLS, and the special needs of S3 |
@@ -16,6 +16,7 @@
 //! ```
 
 mod bucket;
+mod buffer_pool;
 mod credentials;
 mod diagnosis;
 mod download;
@@ -31,6 +32,7 @@ mod upload;
 
 pub use bucket::Expired;
 pub use bucket::{Bucket, ENTRY_CA};
+pub use buffer_pool::BufferPool;
 pub use credentials::{PodIdentity, entry_names};
 pub use download::Download;
 pub use error::{BucketError, FailureReason};

@@ -23,6 +23,9 @@ pub use encryption::{EncryptionKey, OVERHEAD, SALT, context};
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;
 
+/// For data that hardly shrinks: the compressor looks at few bytes, and its buffers stay in the cache.
+const LIGHT: [CParameter; 2] = [CParameter::CompressionLevel(-20), CParameter::WindowLog(16)];
+
 /// Approximate limit of the bytes that one call returns, so that a small compressed input cannot
 /// fill the memory.
 pub const OUTPUT: usize = 256 << 10;
@@ -62,8 +65,7 @@ pub struct Pack {
     zstd: Option<Encoder<'static>>,
     seal: Option<Seal>,
     step: Vec<u8>,
-    /// Compressed bytes that wait for encryption.
-    between: Vec<u8>,
+
     stored: Stored,
 }
 
@@ -137,7 +139,6 @@ impl Pack {
             zstd,
             seal: secret.map(Seal::new),
             step: vec![0; STEP],
-            between: Vec::new(),
             stored: Stored::default(),
         })
     }
@@ -146,6 +147,17 @@ impl Pack {
     pub(crate) fn without_digest(mut self) -> Self {
         self.stored.skips_digest = true;
         self
+    }
+
+    /// Call it before the first bytes.
+    pub(crate) fn compress_lightly(&mut self) -> Result<(), EnvelopeError> {
+        if let Some(zstd) = &mut self.zstd {
+            for parameter in LIGHT {
+                zstd.set_parameter(parameter)
+                    .map_err(EnvelopeError::Compress)?;
+            }
+        }
+        Ok(())
     }
 
     /// Takes bytes and appends the finished part of the object to `out`.
@@ -157,12 +169,10 @@ impl Pack {
             let run = zstd.run_on_buffers(bytes, &mut self.step);
             let run = run.map_err(EnvelopeError::Compress)?;
             bytes = &bytes[run.bytes_read..];
-            self.between
-                .extend_from_slice(&self.step[..run.bytes_written]);
+            let packed = &self.step[..run.bytes_written];
+            store(&mut self.seal, &mut self.stored, packed, out)?;
         }
-        let result = store(&mut self.seal, &mut self.stored, &self.between, out);
-        self.between.clear();
-        result
+        Ok(())
     }
 
     /// Appends the rest, and returns the object's size and digest.

@@ -16,9 +16,6 @@ use jiff::Timestamp;
 use self::prefetch::Prefetch;
 use crate::snapshot::JobFailure;
 
-/// The parts of a head's key after the prefix: `NAMESPACE/CLUSTER_log/UID/heads/GROUP/CHAIN.json`.
-const HEAD_PARTS: usize = 6;
-
 /// Finds a key of encryption by its id.
 pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + Send + Sync>;
 
@@ -71,8 +68,7 @@ impl ChainReader {
         keys: Keys,
         bytes_per_second: Option<u64>,
     ) -> Result<Self, JobFailure> {
-        let prefix = head_key.rsplitn(HEAD_PARTS + 1, '/').nth(HEAD_PARTS);
-        let chain = Chain::of_head(prefix.unwrap_or_default(), head_key).ok_or_else(|| {
+        let chain = Chain::of_any_head(head_key).ok_or_else(|| {
             JobFailure::permanent("Invalid", format!("{head_key} is no head of an archive"))
         })?;
         let text = bucket.get(head_key, MAX_SMALL_OBJECT).await?;

@@ -22,8 +22,11 @@ use crate::driver_channels::SidecarView;
 const EARLY_BYTES: u64 = 16 << 20;
 /// The pause between two looks at the backlog.
 const LOOK: Duration = Duration::from_millis(250);
-/// The time for the last round, when the order is withdrawn or the pod ends.
+/// The time for the last round, when the pod ends or another archive is ordered.
 const LAST_ROUND: Duration = Duration::from_secs(3);
+
+/// The further time when the order is withdrawn. After a switchover, no other ring archives the last writes.
+const LAST_ROUND_OF_HOME: Duration = Duration::from_secs(30);
 
 /// Starts the archiver. Once the driver has ended, the returned future waits for the last upload.
 pub(crate) fn archive(
@@ -101,7 +104,15 @@ impl Archiver {
             }
             let next = Assignment::of(&view.borrow());
             if has_ended || !next.is_some_and(|it| it.has_same_archive(&task)) {
-                let _ = timeout(LAST_ROUND, self.drain(&task)).await;
+                let patience = async {
+                    sleep(LAST_ROUND).await;
+                    let next = view.wait_for(|it| Assignment::of(it).is_some());
+                    drop(timeout(LAST_ROUND_OF_HOME, next).await);
+                };
+                tokio::select! {
+                    () = self.drain(&task, has_ended) => {}
+                    () = patience => tracing::warn!("the bucket has not taken the archive's last writes"),
+                }
                 (self.writer, self.snapshots.results().archive) = (None, None);
             }
             if has_ended {
@@ -110,9 +121,15 @@ impl Archiver {
         }
     }
 
-    async fn drain(&mut self, task: &Assignment) {
+    async fn drain(&mut self, task: &Assignment, has_ended: bool) {
         let mut duty = ArchiveDuty::new(ArchiveRole::Resting, Duration::ZERO);
-        while let Ok(ArchiveOutcome::More) = self.round(task, &mut duty, Instant::now()).await {}
+        loop {
+            match self.round(task, &mut duty, Instant::now()).await {
+                Ok(ArchiveOutcome::More) => {}
+                Err(Stop(ArchiveOutcome::Failed, _)) if !has_ended => sleep(LOOK).await,
+                _ => return,
+            }
+        }
     }
 
     /// Never returns.
@@ -134,10 +151,15 @@ impl Archiver {
                 }
             };
             self.report(matches!(step, ArchiveStep::Drained(_)), failure);
-            if outcome == ArchiveOutcome::Complete {
-                let _ = timeout(pause, self.backlog_fills(task)).await;
+            let is_busy = if outcome == ArchiveOutcome::Complete {
+                timeout(pause, self.backlog_fills(task)).await.is_ok()
             } else {
                 sleep(pause).await;
+                outcome == ArchiveOutcome::More
+            };
+            if !is_busy {
+                self.backlog.release_buffers();
+                self.writer.iter().for_each(ChainWriter::release_buffers);
             }
         }
     }
@@ -207,8 +229,9 @@ impl Archiver {
         let present = self.position().map(|it| (it.history, it.term));
         let start = start.filter(|(at, _)| present == Some((at.history, at.entry.term)));
         let (Some((first, stamp)), Some(writer)) = (start, &mut self.writer) else {
-            let message = "the backlog gets no entries with times: wait until a rescale has ended, and \
-                check that the data volume has room and that the engine has the operator's release";
+            let message = "the backlog has no entries with times yet. That is usual for some seconds after a start, and \
+                during a rescale. If it lasts, check that the data volume has room and that the engine has the \
+                operator's release";
             return Err(JobFailure::retryable("NoStamps", message));
         };
         writer.begin(first, stamp).await?;

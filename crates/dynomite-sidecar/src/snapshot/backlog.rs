@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_bucket::BufferPool;
 use dynomite_engine::archive::{BacklogReader, Continuation};
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
@@ -47,6 +48,7 @@ pub(super) struct Reading {
 
 pub(super) struct Backlog {
     folder: PathBuf,
+    buffers: BufferPool,
     /// The name and the length of the file that was read last. Later files have greater names.
     last_read: (String, usize),
 }
@@ -55,23 +57,28 @@ impl Backlog {
     pub(super) fn of(site: &Site) -> Self {
         Self {
             folder: site.data_dir.join(LOG_FOLDER).join(BACKLOG_FOLDER),
+            buffers: BufferPool::default(),
             last_read: Default::default(),
         }
     }
 
+    pub(super) fn release_buffers(&self) {
+        self.buffers.release();
+    }
+
     async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Path) -> Result<T, Missing> + Send + 'static,
+        work: impl FnOnce(&Path, &BufferPool) -> Result<T, Missing> + Send + 'static,
     ) -> Result<T, Missing> {
-        let folder = self.folder.clone();
-        tokio::task::spawn_blocking(move || work(&folder))
+        let (folder, buffers) = (self.folder.clone(), self.buffers.clone());
+        tokio::task::spawn_blocking(move || work(&folder, &buffers))
             .await
             .map_err(io::Error::from)?
     }
 
     pub(super) async fn after(&mut self, cursor: Cursor) -> Result<Reading, Missing> {
         let (reading, file) = self
-            .blocking(move |folder| entries_after(folder, cursor))
+            .blocking(move |folder, buffers| entries_after(folder, buffers, cursor))
             .await?;
         self.last_read = file;
         Ok(reading)
@@ -79,8 +86,9 @@ impl Backlog {
 
     /// The entry at which a chain can begin.
     pub(super) async fn newest_stamp(&self) -> Result<Option<(Cursor, Stamp)>, Missing> {
-        self.blocking(|folder| {
-            BacklogReader::new(list(folder, "")?, |name: &str| read(folder, name)).newest_stamp()
+        self.blocking(|folder, buffers| {
+            BacklogReader::new(list(folder, "")?, |name: &str| read(folder, name, buffers))
+                .newest_stamp()
         })
         .await
     }
@@ -90,7 +98,9 @@ impl Backlog {
         loop {
             tokio::time::sleep(pause).await;
             let (name, read) = self.last_read.clone();
-            let files = self.blocking(move |folder| Ok(list(folder, &name)?)).await;
+            let files = self
+                .blocking(move |folder, _| Ok(list(folder, &name)?))
+                .await;
             if files.iter().flatten().map(|it| it.1).sum::<u64>() > bytes + read as u64 {
                 return;
             }
@@ -98,12 +108,17 @@ impl Backlog {
     }
 }
 
-fn entries_after(folder: &Path, cursor: Cursor) -> Result<(Reading, (String, usize)), Missing> {
+fn entries_after(
+    folder: &Path,
+    buffers: &BufferPool,
+    cursor: Cursor,
+) -> Result<(Reading, (String, usize)), Missing> {
     let files = list(folder, "")?;
     let newest = files.iter().map(|it| &it.0).max().cloned();
     let last_read = RefCell::default();
     let found = BacklogReader::new(files, |name: &str| {
-        read(folder, name).inspect(|it| *last_read.borrow_mut() = (name.to_owned(), it.len()))
+        read(folder, name, buffers)
+            .inspect(|it| *last_read.borrow_mut() = (name.to_owned(), it.len()))
     })
     .after(cursor)?;
     let entries = match found {
@@ -136,7 +151,7 @@ fn list(folder: &Path, first: &str) -> io::Result<Vec<(String, u64)>> {
     Ok(files.collect())
 }
 
-fn read(folder: &Path, name: &str) -> Result<Bytes, Missing> {
+fn read(folder: &Path, name: &str, buffers: &BufferPool) -> Result<Bytes, Missing> {
     let file = match File::open(folder.join(name)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Bytes::new()),
         file => file?,
@@ -147,7 +162,7 @@ fn read(folder: &Path, name: &str) -> Result<Bytes, Missing> {
     if length > USUAL_FILE && memory_limit::own().is_some_and(|limit| limit < needed) {
         return Err(Missing::Memory(needed));
     }
-    let mut content = Vec::with_capacity(length.try_into().unwrap_or_default());
+    let mut content = buffers.take(length.try_into().unwrap_or_default());
     file.take(length).read_to_end(&mut content)?;
-    Ok(content.into())
+    Ok(buffers.share(content))
 }

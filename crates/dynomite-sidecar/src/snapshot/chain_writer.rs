@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{ArchiveOrder, BackupPlace, NodeDesired};
-use dynomite_bucket::{Bucket, BucketError, FailureReason};
+use dynomite_bucket::{Bucket, BucketError, BufferPool, FailureReason};
 use dynomite_lifecycle::ArchiveOutcome;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::store::Release;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::layout::Place;
-use dynomite_snapshot::log::{Chain, ChainName, Head, SegmentEncoder};
+use dynomite_snapshot::log::{Chain, ChainName, Effort, Head, SegmentEncoder};
 use tokio::time::Instant;
 
 use super::SnapshotService;
@@ -102,6 +102,8 @@ pub(super) struct ChainWriter {
     head: Option<(ChainName, Head)>,
     /// The head that the bucket had last.
     stored: Option<Head>,
+    buffers: BufferPool,
+    effort: Effort,
 }
 
 impl ChainWriter {
@@ -119,11 +121,17 @@ impl ChainWriter {
             greatest: None,
             head: None,
             stored: None,
+            buffers: BufferPool::default(),
+            effort: Effort::default(),
         })
     }
 
     pub(super) fn head(&self) -> Option<(ChainName, Head)> {
         self.head
+    }
+
+    pub(super) fn release_buffers(&self) {
+        self.buffers.release();
     }
 
     fn chain(&self, name: ChainName) -> Chain {
@@ -254,7 +262,10 @@ impl ChainWriter {
             SegmentEncoder::new(&chain, &segment, &release, secret).map_err(internal)?;
         let object = chain.segment_key(&segment);
         let bytes: usize = entries.iter().map(|it| it.effects.len()).sum();
-        let (mut parts, mut out) = (None, Vec::new());
+        if self.effort.is_light(bytes) {
+            encoder.compress_lightly().map_err(internal)?;
+        }
+        let (mut parts, mut out) = (None, self.buffers.take(0));
         if bytes > SINGLE_PUT_BYTES {
             parts = Some(bucket.upload(&object, bytes as u64).await?);
         }
@@ -272,7 +283,8 @@ impl ChainWriter {
         }
         encoder.finish(&mut out).map_err(internal)?;
         let Some(mut parts) = parts else {
-            return Ok(bucket.put(&object, out.into()).await?);
+            self.effort.note_segment(bytes, out.len());
+            return Ok(bucket.put(&object, self.buffers.share(out)).await?);
         };
         parts.push(&out).await?;
         parts.complete().await?;

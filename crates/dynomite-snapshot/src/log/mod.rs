@@ -12,12 +12,14 @@
 //! | `names` | the keys of heads and segments |
 //! | `head` | how far a chain reaches, and what breaks it |
 //! | `segment` | entries as an object, and back |
+//! | `effort` | how hard segments are compressed |
 //! | `walk` | the segments and entries that continue a snapshot |
 //! | `survey` | the chains in a bucket, and the backups that they continue |
 //! | `windows` | the tasks that list the restorable times, and find a time |
 //! | `retention` | what the retained period needs |
 //! | `sample` | made-up chains for tests |
 
+mod effort;
 mod head;
 mod names;
 pub(crate) mod retention;
@@ -29,6 +31,7 @@ mod windows;
 
 use jiff::{SignedDuration, Timestamp};
 
+pub use effort::Effort;
 pub use head::{ChainBreak, Head, HeadError};
 pub use names::{Chain, ChainName, SegmentName};
 pub use retention::LogRetention;

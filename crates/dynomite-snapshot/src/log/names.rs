@@ -80,6 +80,15 @@ impl Chain {
         Self::parse(prefix, key.strip_suffix(".json")?).filter(|it| it.head_key() == key)
     }
 
+    /// The same in a store with any prefix.
+    pub fn of_any_head(key: &str) -> Option<Self> {
+        const PARTS_AFTER_PREFIX: usize = 6;
+        let prefix = key
+            .rsplitn(PARTS_AFTER_PREFIX + 1, '/')
+            .nth(PARTS_AFTER_PREFIX);
+        Self::of_head(prefix.unwrap_or_default(), key)
+    }
+
     pub(super) fn of_segment(prefix: &str, key: &str) -> Option<(Self, SegmentName)> {
         let (path, name) = key.rsplit_once('/')?;
         let (chain, name) = (Self::parse(prefix, path)?, SegmentName::parse(name)?);

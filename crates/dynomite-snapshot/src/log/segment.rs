@@ -163,6 +163,11 @@ impl SegmentEncoder {
         })
     }
 
+    /// See [`Effort`](super::Effort). Call it before the first entry.
+    pub fn compress_lightly(&mut self) -> Result<(), SegmentError> {
+        Ok(self.pack.compress_lightly()?)
+    }
+
     /// Takes an entry, and appends the finished part of the object to `out`. With `more`, the next call has
     /// further effects of the same entry.
     pub fn push(

@@ -10,8 +10,8 @@
 
 use std::collections::BTreeSet;
 
-use bytes::BytesMut;
 use dynomite_api::contract::FAILURE_DAMAGED;
+use dynomite_bucket::BufferPool;
 use dynomite_protocol::store::Release;
 use dynomite_snapshot::log::Piece;
 use jiff::{SignedDuration, Timestamp};
@@ -48,6 +48,7 @@ pub(super) struct Batches<'a> {
     /// The batch whose last part has ended within an entry.
     open: Option<Span>,
     anchor: Anchor,
+    buffers: BufferPool,
 }
 
 impl<'a> Batches<'a> {
@@ -63,12 +64,13 @@ impl<'a> Batches<'a> {
             held: None,
             open: None,
             anchor: Anchor::default(),
+            buffers: BufferPool::default(),
         }
     }
 
     /// The next part, with the entries of its batch so far. Only a large entry makes several parts.
     pub(super) async fn next(&mut self) -> Result<Option<(Span, Part)>, JobFailure> {
-        let (mut span, mut commands) = (self.open.take(), BytesMut::new());
+        let (mut span, mut commands) = (self.open.take(), self.buffers.take(0));
         let mut is_in_entry = span.is_some();
         while commands.len() < BATCH_BYTES
             && let Some(piece) = self.next_piece().await?
@@ -108,7 +110,7 @@ impl<'a> Batches<'a> {
         }
         self.open = span.filter(|_| is_in_entry);
         let part = Part {
-            commands: commands.freeze(),
+            commands: self.buffers.share(commands),
             ends_batch: !is_in_entry,
         };
         Ok(span.map(|span| (span, part)))

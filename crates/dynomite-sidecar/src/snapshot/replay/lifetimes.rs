@@ -23,14 +23,18 @@ impl Anchor {
         &mut self,
         effects: &[u8],
         time: Timestamp,
-        out: &mut BytesMut,
+        out: &mut Vec<u8>,
     ) -> Result<(), ProtocolError> {
         self.incomplete.extend_from_slice(effects);
         while let Some(effect) = self.parser.parse(&mut self.incomplete, &Limits::ANY_SIZE)? {
             out.extend_from_slice(effect.raw());
             if let Some(millis) = lifetime(&effect) {
                 let end = millis.saturating_add(time.as_millisecond()).to_string();
-                write::strings(out, [b"PEXPIREAT", effect.arg(1), end.as_bytes()]);
+                out.extend_from_slice(&write::strings_reply([
+                    b"PEXPIREAT",
+                    effect.arg(1),
+                    end.as_bytes(),
+                ]));
             }
         }
         Ok(())

@@ -38,6 +38,10 @@ fn at(number: u64) -> OrderPosition {
 
 /// Adds a file whose entries each have so many bytes of effects. The entry's number is its time in seconds.
 fn commit(site: &Site, numbers: RangeInclusive<u64>, bytes: usize, layout: u64) {
+    commit_effects(site, numbers, &vec![b'x'; bytes].into(), layout);
+}
+
+fn commit_effects(site: &Site, numbers: RangeInclusive<u64>, effects: &Bytes, layout: u64) {
     let first = *numbers.start();
     let entries = numbers.map(|number| ArchivedEntry {
         id: at(number).entry(),
@@ -46,7 +50,7 @@ fn commit(site: &Site, numbers: RangeInclusive<u64>, bytes: usize, layout: u64) 
             layout,
         }),
         repairs: None,
-        effects: vec![b'x'; bytes].into(),
+        effects: effects.clone(),
     });
     let (name, content) = sample_file(first, at(first - 1).into(), &entries.collect::<Vec<_>>());
     let folder = site.data_dir.join("log/backlog");
@@ -192,6 +196,32 @@ async fn a_leader_uploads_early_mends_its_head_and_begins_a_chain_only_at_a_brea
 }
 
 #[tokio::test]
+async fn large_segments_that_hardly_shrink_are_compressed_lightly_and_stay_whole() {
+    const BYTES: usize = 2 << 20;
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 300);
+    leader.reaches(1).await;
+    let noise = std::iter::successors(Some(1_u64), |it| {
+        Some(it.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1))
+    });
+    let letters: Bytes = noise
+        .map(|it| it.to_be_bytes()[0] >> 2)
+        .take(BYTES)
+        .collect();
+    for number in [2, 3] {
+        commit_effects(&leader.snapshots.site, number..=number, &letters, 0);
+        leader.reaches(number).await;
+    }
+    let (chain, _, bytes) = stored(&server);
+    let objects = server.inside().objects.clone();
+    let segments = objects
+        .iter()
+        .filter(|it| it.0.starts_with(&chain.segments()));
+    let quarters: Vec<_> = segments.map(|it| it.1.len() * 4 / BYTES).collect();
+    assert_eq!((bytes, quarters), (2 * BYTES, vec![3, 4]));
+}
+
+#[tokio::test]
 async fn a_follower_bridges_the_gap_of_its_leader() {
     let server = S3::start().await;
     let leader = Replica::start(&server, OrderRole::Leader, 1);
@@ -223,6 +253,7 @@ async fn a_held_node_is_drained_only_when_the_bucket_has_all_its_entries() {
     assert!(!follower.fails("BacklogGap").await.is_drained);
 
     leader.commit(4..=4, 10);
+    server.fails(Act::Put, Fault::Refused("AccessDenied"), 2);
     leader
         .view
         .send_modify(|it| it.desired = Some(Arc::new(fixture::desired())));

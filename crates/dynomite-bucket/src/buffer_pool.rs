@@ -1,0 +1,82 @@
+//! Large buffers for reuse. Each page of a new buffer costs a page fault, which in a virtual machine can
+//! take longer than compressing that page.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+/// A larger buffer was made for one large value, and is not kept.
+const LARGEST: usize = 16 << 20;
+
+/// It keeps as many buffers as were in use at once. Clones share them.
+#[derive(Clone, Default)]
+pub struct BufferPool(Arc<Mutex<Vec<Vec<u8>>>>);
+
+struct Loan {
+    buffer: Vec<u8>,
+    pool: BufferPool,
+}
+
+impl BufferPool {
+    fn spare(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An empty buffer with room for so many bytes.
+    pub fn take(&self, bytes: usize) -> Vec<u8> {
+        let mut buffer = self.spare().pop().unwrap_or_default();
+        buffer.clear();
+        buffer.reserve_exact(bytes);
+        buffer
+    }
+
+    /// The buffer returns to the pool when the last slice of the result is dropped.
+    pub fn share(&self, buffer: Vec<u8>) -> Bytes {
+        let pool = self.clone();
+        Bytes::from_owner(Loan { buffer, pool })
+    }
+
+    /// Frees the buffers that are not in use.
+    pub fn release(&self) {
+        self.spare().clear();
+    }
+}
+
+impl AsRef<[u8]> for Loan {
+    fn as_ref(&self) -> &[u8] {
+        &self.buffer
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        if self.buffer.capacity() <= LARGEST {
+            self.pool.spare().push(std::mem::take(&mut self.buffer));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffer_returns_empty_after_its_last_slice() {
+        let pool = BufferPool::default();
+        let slice = pool.share(vec![1; 100]).slice(..1);
+        assert_eq!(pool.take(0).capacity(), 0);
+        drop(slice);
+        let again = pool.take(0);
+        assert_eq!((again.len(), again.capacity()), (0, 100));
+    }
+
+    #[test]
+    fn huge_and_released_buffers_are_freed() {
+        let pool = BufferPool::default();
+        drop(pool.share(pool.take(LARGEST + 1)));
+        assert_eq!(pool.take(0).capacity(), 0);
+        drop(pool.share(pool.take(100)));
+        pool.release();
+        assert_eq!(pool.take(0).capacity(), 0);
+    }
+}

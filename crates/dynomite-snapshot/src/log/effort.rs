@@ -1,0 +1,48 @@
+//! How hard the segments of a busy ring are compressed.
+//!
+//! Compression is most of the archive's work, and an archive that falls behind gets a gap. Values that
+//! are compressed or encrypted already repay little of that work.
+
+/// A smaller segment shows that the uploads keep up easily.
+const BUSY_BYTES: usize = 2 << 20;
+
+/// After so many light segments, one shows again how well the values compress.
+const LIGHT_SEGMENTS: u8 = 31;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Effort {
+    light_segments_left: u8,
+}
+
+impl Effort {
+    /// Whether the next segment, with so many bytes of effects, is compressed only lightly.
+    pub fn is_light(self, raw: usize) -> bool {
+        raw >= BUSY_BYTES && self.light_segments_left > 0
+    }
+
+    pub fn note_segment(&mut self, raw: usize, stored: usize) {
+        if self.is_light(raw) {
+            self.light_segments_left -= 1;
+        } else if raw >= BUSY_BYTES && stored > raw / 2 {
+            self.light_segments_left = LIGHT_SEGMENTS;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_segments_that_hardly_shrink_are_light() {
+        for (raw, stored, expected) in [(8 << 20, 6 << 20, 62), (8 << 20, 2 << 20, 0), (99, 99, 0)]
+        {
+            let (mut effort, mut light) = (Effort::default(), 0);
+            for _ in 0..64 {
+                light += u8::from(effort.is_light(raw));
+                effort.note_segment(raw, stored);
+            }
+            assert_eq!(light, expected, "{raw} to {stored}");
+        }
+    }
+}
