@@ -15,6 +15,7 @@ use dynomite_rig::{
 use rustix::process::Pid;
 use workshop::process::BackgroundProcess;
 
+use crate::applied::Replicas;
 use crate::credentials::Credentials;
 use crate::machine::seconds;
 use crate::programs::Nutcracker;
@@ -27,6 +28,9 @@ pub const ONE_NODE: &str = "one node";
 pub const THREE_RACKS: &str = "three racks";
 pub const PRIMARY: &str = "primary";
 
+/// See [`Replicas::marker`].
+const MARKER: &str = "applied";
+
 /// The time of a message between far racks, in one direction.
 pub const BETWEEN_RACKS: Duration = Duration::from_millis(1);
 
@@ -35,6 +39,8 @@ pub struct Candidate {
     pub name: &'static str,
     /// Where clients connect.
     pub address: SocketAddr,
+    /// Further nodes, which share the connections of a uniform load with `address`.
+    pub further_addresses: Vec<SocketAddr>,
     pub protocol: Protocol,
     /// The processes between clients and stores. The process at `address` comes first.
     pub proxies: Vec<Pid>,
@@ -43,6 +49,8 @@ pub struct Candidate {
     pub credentials: Option<Rc<Credentials>>,
     /// The databases that the connections of a uniform load take in turn.
     pub databases: &'static [u8],
+    /// Connects to all stores that replicate.
+    pub replicas: Rc<dyn Fn() -> Vec<Replicas>>,
     /// The processes and directories, which end with the candidate.
     _running: Rc<dyn Any>,
 }
@@ -110,14 +118,26 @@ impl Candidate {
                 dir,
             )
         });
+        let (addresses, login) = (
+            stores.each_ref().map(|it| it.0.address()),
+            credentials.cloned(),
+        );
+        let replicas = move || {
+            vec![Replicas {
+                marker: MARKER.to_owned(),
+                stores: addresses.map(|it| connect(it, login.as_deref())).into(),
+            }]
+        };
         let primary = Self {
             name: PRIMARY,
-            address: stores[0].0.address(),
+            address: addresses[0],
+            further_addresses: Vec::new(),
             protocol: Protocol::RedisWithWait,
             proxies: Vec::new(),
             stores: stores.iter().map(|(store, _)| store.pid()).collect(),
             credentials: credentials.cloned(),
             databases: &[0],
+            replicas: Rc::new(replicas),
             _running: Rc::new(stores),
         };
         let mut client = primary.client();
@@ -149,15 +169,38 @@ impl Candidate {
     }
 
     pub fn at_rack(name: &'static str, ring: &Rc<Ring>, rack: usize) -> Self {
-        let racks = [vec![rack], ring.racks_without(rack)].concat();
+        Self::of_nodes(name, ring, &[vec![rack], ring.racks_without(rack)].concat())
+    }
+
+    /// Clients are spread over all nodes, as a Service spreads them.
+    pub fn at_all_nodes(name: &'static str, ring: &Rc<Ring>) -> Self {
+        let nodes = ring.nodes();
+        Self {
+            further_addresses: nodes[1..].iter().map(|it| ring.node(*it).clients).collect(),
+            ..Self::of_nodes(name, ring, &nodes)
+        }
+    }
+
+    /// Clients connect to the first of the nodes.
+    fn of_nodes(name: &'static str, ring: &Rc<Ring>, nodes: &[usize]) -> Self {
+        let shared = Rc::clone(ring);
+        let replicas = move || {
+            let of_token = |nodes: Vec<usize>| Replicas {
+                marker: shared.key_of(nodes[0], MARKER),
+                stores: nodes.iter().map(|it| shared.store(*it)).collect(),
+            };
+            shared.replicas().map(of_token).collect()
+        };
         Self {
             name,
-            address: ring.node(rack).clients,
+            address: ring.node(nodes[0]).clients,
+            further_addresses: Vec::new(),
             protocol: Protocol::Redis,
-            proxies: racks.iter().map(|it| ring.node(*it).pid()).collect(),
-            stores: racks.iter().map(|it| ring.store_pid(*it)).collect(),
+            proxies: nodes.iter().map(|it| ring.node(*it).pid()).collect(),
+            stores: nodes.iter().map(|it| ring.store_pid(*it)).collect(),
             credentials: None,
             databases: &[0],
+            replicas: Rc::new(replicas),
             _running: Rc::<Ring>::clone(ring),
         }
     }
@@ -214,11 +257,13 @@ impl Candidate {
         let candidate = Self {
             name,
             address,
+            further_addresses: Vec::new(),
             protocol: Protocol::Redis,
             proxies: proxy.into_iter().collect(),
             stores: vec![store.pid()],
             credentials: None,
             databases: &[0],
+            replicas: Rc::new(Vec::new),
             _running: Rc::new((store, running)),
         };
         candidate.once_writable(program)
@@ -236,10 +281,15 @@ impl Candidate {
     }
 
     pub fn client(&self) -> Connection {
-        match &self.credentials {
-            Some(credentials) => credentials.log_in(self.address),
-            None => Connection::to(self.address).unwrap(),
-        }
+        connect(self.address, self.credentials.as_deref())
+    }
+
+    /// Connects to each address in turn, without end.
+    pub fn clients(&self) -> impl Iterator<Item = Connection> {
+        let addresses = std::iter::once(&self.address).chain(&self.further_addresses);
+        addresses
+            .cycle()
+            .map(|it| connect(*it, self.credentials.as_deref()))
     }
 
     /// The same candidate, once it requires these credentials.
@@ -273,6 +323,13 @@ impl Candidate {
             stores: each(after[1] - before[1]),
             client: each(served.client),
         }
+    }
+}
+
+fn connect(address: SocketAddr, credentials: Option<&Credentials>) -> Connection {
+    match credentials {
+        Some(credentials) => credentials.log_in(address),
+        None => Connection::to(address).unwrap(),
     }
 }
 

@@ -4,12 +4,13 @@
 //! - `writes`, `durability`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
-//! - `uniform_load`, `redis_benchmark`: the clients
+//! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
 //! - `machine`: the processors; `samples`, `page`: the results
 //!
 //! The program has no tests, so that a test run need not compile it. Like the rig, it panics when a
 //! request fails.
 
+mod applied;
 mod archive;
 mod candidate;
 mod cluster;
@@ -51,7 +52,7 @@ struct Common {
     /// Uses the development build, which builds sooner and runs slower. The page stays as it is.
     #[arg(long, global = true)]
     quick: bool,
-    /// Number of rounds, of which the medians are reported. The default is 15 for `writes`, 5 for
+    /// Number of rounds, of which the medians are reported. The default is 7 for `writes`, 5 for
     /// `stores` and `durability`, and otherwise 3.
     #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
     rounds: Option<u32>,
@@ -75,8 +76,8 @@ impl Common {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time, and
-    /// latency.
+    /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time, memory
+    /// and latency. Then a failover, and rings of 12 and 48 nodes.
     Writes(writes::WritesOptions),
     /// A ring with `durability: Disk` against a primary with `WAITAOF` and against etcd: writes a second on
     /// this machine's disk, and with syncs of 2 ms.

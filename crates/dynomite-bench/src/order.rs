@@ -1,10 +1,10 @@
 //! One order against the classical mode and an earlier release, on loopback.
 
 use std::rc::Rc;
-use std::time::Instant;
 
 use anyhow::Result;
 use dynomite_rig::{Ring, Shape};
+use rustix::process::Signal;
 
 use crate::candidate::{BETWEEN_RACKS, Candidate, Cost};
 use crate::machine::circumstances;
@@ -12,6 +12,7 @@ use crate::page::table;
 use crate::redis_benchmark::RedisBenchmark;
 use crate::samples::{Samples, median};
 use crate::uniform_load::Workload;
+use crate::writes::failover;
 use crate::{Common, programs};
 
 /// This release has only the classical mode.
@@ -109,11 +110,10 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                 }
             }
         }
-        failovers.push(failover(&Ring::start(
-            &engine,
-            &store,
-            Shape::THREE_AT_QUORUM,
-        )));
+        let ring = Ring::start(&engine, &store, Shape::THREE_AT_QUORUM);
+        let mut follower = ring.client(ring.racks_without(ring.leader())[0]);
+        follower.expect("SET before 1", "+OK");
+        failovers.push(failover::pause(&ring, follower, Signal::KILL));
     }
 
     let (mut rates, mut latencies) = (Vec::new(), Vec::new());
@@ -160,15 +160,4 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
     );
     println!("\n{section}");
     Ok(())
-}
-
-/// Kills the leader, and returns the seconds of the next write at another node.
-fn failover(ring: &Ring) -> f64 {
-    let leader = ring.leader();
-    let mut client = ring.client(ring.racks_without(leader)[0]);
-    client.expect("INCR failover", ":1");
-    let start = Instant::now();
-    ring.kill(leader);
-    client.expect("INCR failover", ":2");
-    start.elapsed().as_secs_f64()
 }

@@ -1,18 +1,26 @@
 //! The same load in the protocols of Redis and of memcached. It checks every reply.
 //!
-//! Each connection repeats one prepared pipeline, so the client is fast without optimisation.
+//! Each connection repeats a few prepared pipelines, so the client is fast without optimisation.
 
 use std::fmt;
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use dynomite_rig::{Connection, usage};
 use rustix::thread::gettid;
 
+use crate::applied::wait_until_applied;
 use crate::candidate::{Candidate, Cost, Served};
 
 pub const CONNECTIONS: u32 = 48;
+
+/// The command of a load whose clients write a key, wait for the reply, and then read the new value.
+pub const SET_THEN_GET: &str = "SET, GET";
+
+/// In a ring of many nodes, a client takes so many sets of keys in turn, which belong to different nodes.
+const KEY_SETS: u32 = 16;
 
 /// It has no timeout, so its reply counts one replica or both.
 pub const WAIT: &str = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
@@ -63,11 +71,20 @@ pub enum Protocol {
 impl Protocol {
     /// A request and its reply.
     pub fn exchange(self, command: &str, key: u32, bytes: usize) -> (String, String) {
-        let (key, value) = (format!("key:{key:012}"), "x".repeat(bytes));
+        self.exchange_of(command, key, &"x".repeat(bytes))
+    }
+
+    /// The reply to `INCR` varies, and is left empty.
+    fn exchange_of(self, command: &str, key: u32, value: &str) -> (String, String) {
+        let (key, bytes) = (format!("key:{key:012}"), value.len());
         match (self, command) {
             (Self::Redis | Self::RedisWithWait, "SET") => (
                 format!("*3\r\n$3\r\nSET\r\n$16\r\n{key}\r\n${bytes}\r\n{value}\r\n"),
                 "+OK\r\n".to_owned(),
+            ),
+            (Self::Redis | Self::RedisWithWait, "INCR") => (
+                format!("*2\r\n$4\r\nINCR\r\n$18\r\nn:{key}\r\n"),
+                String::new(),
             ),
             (Self::Redis | Self::RedisWithWait, _) => (
                 format!("*2\r\n$3\r\nGET\r\n$16\r\n{key}\r\n"),
@@ -85,46 +102,76 @@ impl Protocol {
     }
 
     pub fn accepts_write(self, address: SocketAddr) -> bool {
-        let client = Connection::to(address).map(|it| Client::new(it, self.exchange("SET", 0, 1)));
+        let client = Connection::to(address)
+            .map(|it| Client::new(it, vec![Pipeline::new(self, "SET", 0..1, "x")]));
         client
             .and_then(|mut it| it.send().and_then(|()| it.receive()))
             .is_ok()
     }
 }
 
-struct Client {
-    stream: Connection,
+struct Pipeline {
     requests: String,
     replies: String,
+    /// How many positive numbers follow `replies`. They answer `INCR` and `WAIT`.
+    numbers: usize,
+}
+
+impl Pipeline {
+    fn new(protocol: Protocol, command: &str, keys: Range<u32>, value: &str) -> Self {
+        let counters = if command == "INCR" { keys.len() } else { 0 };
+        let waits = protocol == Protocol::RedisWithWait && command != "GET";
+        let (requests, replies): (String, String) = keys
+            .map(|key| protocol.exchange_of(command, key, value))
+            .unzip();
+        Self {
+            requests: requests + if waits { WAIT } else { "" },
+            replies,
+            numbers: counters + usize::from(waits),
+        }
+    }
+}
+
+struct Client {
+    stream: Connection,
+    pipelines: Vec<Pipeline>,
+    /// The index of the first pipeline without replies.
+    next: usize,
     buffer: Vec<u8>,
 }
 
 impl Client {
-    fn new(stream: Connection, (requests, replies): (String, String)) -> Self {
+    fn new(stream: Connection, pipelines: Vec<Pipeline>) -> Self {
+        let longest = pipelines.iter().map(|it| it.replies.len()).max();
         Self {
             stream,
-            buffer: vec![0; replies.len()],
-            requests,
-            replies,
+            pipelines,
+            next: 0,
+            buffer: vec![0; longest.unwrap_or_default()],
         }
-    }
-
-    fn append_wait(&mut self) {
-        self.requests += WAIT;
-        self.buffer.extend(b":1\r\n");
     }
 
     fn send(&mut self) -> io::Result<()> {
-        self.stream.write(&self.requests)
+        self.stream.write(&self.pipelines[self.next].requests)
     }
 
     fn receive(&mut self) -> io::Result<()> {
-        self.stream.reader().read_exact(&mut self.buffer)?;
-        let of_wait = self.buffer.strip_prefix(self.replies.as_bytes());
-        if matches!(of_wait, Some(b"" | b":1\r\n" | b":2\r\n")) {
-            return Ok(());
+        let wrong = |reply: &[u8]| Err(io::Error::other(String::from_utf8_lossy(reply)));
+        let (pipeline, reader) = (&self.pipelines[self.next], self.stream.reader());
+        self.next = (self.next + 1) % self.pipelines.len();
+        let replies = &mut self.buffer[..pipeline.replies.len()];
+        reader.read_exact(replies)?;
+        if replies != pipeline.replies.as_bytes() {
+            return wrong(replies);
         }
-        Err(io::Error::other(String::from_utf8_lossy(&self.buffer)))
+        for _ in 0..pipeline.numbers {
+            let mut line = Vec::new();
+            reader.read_until(b'\n', &mut line)?;
+            if !matches!(line[..], [b':', b'1'..=b'9', ..]) {
+                return wrong(&line);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -141,17 +188,52 @@ impl UniformLoad {
         warm_up: Duration,
         time: Duration,
     ) -> Cost {
-        Self::connect(
-            candidate,
-            Workload {
-                command: "SET",
-                ..workload
-            },
-        )
-        .run(Duration::ZERO);
-        let mut load = Self::connect(candidate, workload);
-        load.run(warm_up);
+        let mut load = Self::warmed_up(candidate, workload, warm_up);
         candidate.cost_of(|| load.run(time))
+    }
+
+    /// Like [`Self::measure`], but time and processor time count until all stores have applied the writes.
+    pub fn measure_until_applied(
+        candidate: &Candidate,
+        workload: Workload,
+        time: Duration,
+    ) -> Cost {
+        if workload.command == "GET" {
+            return Self::measure(candidate, workload, time / 5, time);
+        }
+        let (mut client, mut replicas) = (candidate.client(), (candidate.replicas)());
+        let mut load = Self::warmed_up(candidate, workload, time / 5);
+        wait_until_applied(&mut client, &mut replicas);
+        candidate.cost_of(|| {
+            let (began, served) = (Instant::now(), load.run(time));
+            wait_until_applied(&mut client, &mut replicas);
+            let rate = f64::from(served.requests) / began.elapsed().as_secs_f64();
+            Served { rate, ..served }
+        })
+    }
+
+    fn warmed_up(candidate: &Candidate, workload: Workload, time: Duration) -> Self {
+        if workload.command == "GET" {
+            let mut writes = Self::connect(
+                candidate,
+                Workload {
+                    command: "SET",
+                    ..workload
+                },
+            );
+            for _ in 0..writes.clients[0].pipelines.len() {
+                writes.run(Duration::ZERO);
+            }
+        }
+        let mut load = Self::connect(candidate, workload);
+        // Half of the clients go one pipeline ahead, so that some clients read while others write.
+        for client in load.clients.iter_mut().step_by(2) {
+            if workload.command == SET_THEN_GET {
+                client.send().and_then(|()| client.receive()).unwrap();
+            }
+        }
+        load.run(time);
+        load
     }
 
     /// A `GET` load needs the keys of an earlier `SET` load with the same sizes.
@@ -162,21 +244,33 @@ impl UniformLoad {
             pipeline,
             bytes,
         } = workload;
-        let connect = |(client, database): (u32, &u8)| {
-            let keys = client * pipeline..(client + 1) * pipeline;
-            let exchanges = keys.map(|key| candidate.protocol.exchange(command, key, bytes));
-            let mut client = Client::new(candidate.client(), exchanges.unzip());
-            if *database != 0 {
-                client.stream.expect(&format!("SELECT {database}"), "+OK");
-            }
-            if candidate.protocol == Protocol::RedisWithWait && command == "SET" {
-                client.append_wait();
-            }
-            client
+        let steps: &[_] = match command {
+            // The value changes, so that a stale read fails.
+            SET_THEN_GET => &[("SET", "x"), ("GET", "x"), ("SET", "y"), ("GET", "y")],
+            _ => &[(command, "x")],
         };
+        let key_sets = if candidate.further_addresses.is_empty() {
+            1
+        } else {
+            KEY_SETS
+        };
+        let prepare = |((client, mut stream), database): ((u32, Connection), &u8)| {
+            if *database != 0 {
+                stream.expect(&format!("SELECT {database}"), "+OK");
+            }
+            let mut pipelines = Vec::new();
+            for set in client * key_sets..(client + 1) * key_sets {
+                pipelines.extend(steps.iter().map(|(command, letter)| {
+                    let keys = set * pipeline..(set + 1) * pipeline;
+                    Pipeline::new(candidate.protocol, command, keys, &letter.repeat(bytes))
+                }));
+            }
+            Client::new(stream, pipelines)
+        };
+        let streams = (0..connections).zip(candidate.clients());
         let databases = candidate.databases.iter().cycle();
         Self {
-            clients: (0..connections).zip(databases).map(connect).collect(),
+            clients: streams.zip(databases).map(prepare).collect(),
             pipeline,
         }
     }

@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use dynomite_local::kind_of;
 use dynomite_protocol::access::AccessFile;
+use dynomite_protocol::hash::Hash;
 use dynomite_protocol::home::HomeWish;
 use dynomite_protocol::order::{
     BacklogSize, FEED_HEADER, LOG_DIR_VARIABLE, ORDER_HEADER, OrderFacts, OrderRole, OrderWish,
 };
 use dynomite_protocol::rescale::{RESCALE_HEADER, RescaleFacts, RescaleWish};
+use dynomite_protocol::ring_map::Owners;
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use dynomite_protocol::token::Token;
 use rustix::process::{Pid, Signal};
@@ -200,13 +202,22 @@ impl Ring {
     }
 
     /// For each token, its nodes that were not killed.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = Vec<usize>> {
+    pub fn replicas(&self) -> impl Iterator<Item = Vec<usize>> {
         self.shape.tokens.iter().map(|token| {
             let nodes = self.nodes().into_iter();
             nodes
                 .filter(|it| self.members[*it].token == *token)
                 .collect()
         })
+    }
+
+    /// A key with this prefix that the node's store holds, in a ring that was not rescaled.
+    pub fn key_of(&self, node: usize, prefix: &str) -> String {
+        let owners = Owners::of_ids(self.shape.tokens.iter().copied().map(Token)).unwrap();
+        let owner = |key: &str| owners.group_of(Hash::default().token(key.as_bytes()));
+        let mut keys = (0..u32::MAX).map(|it| format!("{prefix}{it}"));
+        keys.find(|it| owner(it).0 == self.members[node].token)
+            .unwrap()
     }
 
     pub fn node(&self, node: usize) -> &Node {
@@ -414,6 +425,29 @@ impl Ring {
             let follows = |it: &OrderFacts| it.leader == *rack && it.majority && it.admitted;
             facts.iter().all(follows).then_some(leader)
         })
+    }
+
+    /// Lets each token's preferred rack lead now. Otherwise those elections come half a minute later.
+    /// A starved replica declines the lead, so each token gets only one attempt.
+    pub fn spread_leaders(&self) {
+        let misplaced = self.replicas().enumerate().filter_map(|(place, replicas)| {
+            let leader = self.leader_among(&replicas);
+            (leader != replicas[place % replicas.len()]).then_some((leader, replicas))
+        });
+        let misplaced: Vec<_> = misplaced.collect();
+        for (leader, _) in &misplaced {
+            self.node(*leader).get("/state/standby").unwrap();
+        }
+        for (leader, replicas) in &misplaced {
+            eventually("another rack leads", || {
+                let mut others = replicas.iter().filter(|it| *it != leader);
+                others.any(|it| self.facts(*it).role == OrderRole::Leader)
+            });
+            self.node(*leader).get("/state/normal").unwrap();
+        }
+        for (_, replicas) in &misplaced {
+            self.leader_among(replicas);
+        }
     }
 
     /// Waits until every rack has executed the same entries, without a copy of a store.

@@ -1,0 +1,173 @@
+//! What a quorum write costs, beside a primary with two replicas and `WAIT 1`, and beside earlier engines.
+//!
+//! - `requests`, `latency`, `failover`, `widths`: the parts
+//! - `servers`: starts the rings and the primary
+//! - `comparison`: the table of all engines
+
+mod comparison;
+pub mod failover;
+mod latency;
+mod requests;
+mod servers;
+mod widths;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use clap::builder::PossibleValuesParser;
+use clap::{ValueEnum, value_parser};
+use dynomite_rig::Engine;
+use workshop::image::Name;
+
+use crate::candidate::PRIMARY;
+use crate::machine::circumstances;
+use crate::page::Page;
+use crate::{Common, programs};
+use servers::Settings;
+
+const RING: &str = "ring";
+const KVROCKS: &str = "ring of Kvrocks";
+
+/// After this time without requests, the engines of a ring count as idle.
+const UNTIL_IDLE: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Throughput and memory without files, TLS and a password.
+    Bare,
+    /// The same for README's ring.
+    Requests,
+    /// The latency of README's ring at a steady rate.
+    Latency,
+    /// The pause after a leader is frozen or killed.
+    Failover,
+    /// The processor time of a write in rings of several widths.
+    Wide,
+    /// The processor time and the memory of those rings without clients.
+    Idle,
+}
+
+#[derive(clap::Args)]
+pub struct WritesOptions {
+    /// Adds the rings of an earlier commit, of a `dynomite` that is already built, or of a script that ends
+    /// with `exec dynomite`. That engine must have leaders and TLS. The option can be repeated.
+    #[arg(long, value_name = "COMMIT|PATH")]
+    from: Vec<String>,
+    /// Runs only these parts, and leaves out Kvrocks unless the page is written.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Writes the page despite `--from` or `--only`. The page never shows earlier engines.
+    #[arg(long, conflicts_with_all = ["loads", "nodes", "redis", "databases"])]
+    publish: bool,
+    /// Runs only these loads in `bare` and `requests`. The page stays as it is.
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(requests::LOADS.map(|it| it.id)))]
+    loads: Vec<String>,
+    /// The widths for `wide` and `idle`, instead of 3,12,48. The page stays as it is.
+    #[arg(long, value_delimiter = ',', value_parser = widths::parse)]
+    nodes: Vec<u32>,
+    /// Takes Debian's Redis instead of Valkey 8, for ring and primary. The page stays as it is.
+    #[arg(long)]
+    redis: bool,
+    /// Adds the ring's throughput with all clients in database 1, and with every other client there. The
+    /// page stays as it is.
+    #[arg(long)]
+    databases: bool,
+    /// The length of one turn, milliseconds. A round of all parts takes about 150 times as long.
+    #[arg(long, default_value_t = 150, value_parser = value_parser!(u64).range(10..=60_000))]
+    millis: u64,
+}
+
+impl WritesOptions {
+    fn has(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+
+    fn writes_page(&self) -> bool {
+        let is_whole = self.only.is_empty() && self.loads.is_empty() && self.nodes.is_empty();
+        self.publish || is_whole && self.from.is_empty() && !self.redis && !self.databases
+    }
+}
+
+/// The programs of a ring, and its name in tables.
+#[derive(Clone)]
+struct Contender {
+    name: &'static str,
+    engine: Engine,
+    store: PathBuf,
+}
+
+struct WritesBench<'a> {
+    options: &'a WritesOptions,
+    /// The present engine, and then the earlier engines.
+    engines: Vec<Contender>,
+    kvrocks: Option<Contender>,
+    rounds: u32,
+    turn: Duration,
+    page: Page,
+}
+
+pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
+    let engines = engines(options, common)?;
+    let has_kvrocks = options.only.is_empty() || options.publish;
+    let kvrocks = has_kvrocks.then(|| programs::store(Name::Kvrocks, "kvrocks"));
+    let bench = &WritesBench {
+        options,
+        kvrocks: kvrocks.transpose()?.map(|store| Contender {
+            name: KVROCKS,
+            engine: engines[0].engine.clone(),
+            store,
+        }),
+        engines,
+        rounds: common.rounds_or(7),
+        turn: Duration::from_millis(options.millis),
+        page: common.page().unless(!options.writes_page()),
+    };
+    let began = Instant::now();
+    for &part in Part::value_variants().iter().filter(|it| options.has(**it)) {
+        println!("\n## {part:?}, after {} s", began.elapsed().as_secs());
+        match part {
+            Part::Bare => requests::run(bench, &Settings::Bare)?,
+            Part::Requests => requests::run(bench, &Settings::of_readme())?,
+            Part::Latency => latency::run(bench)?,
+            Part::Failover => failover::run(bench)?,
+            Part::Wide => widths::run_writes(bench)?,
+            Part::Idle => widths::run_idle(bench)?,
+        }
+    }
+    println!(
+        "{} Medians of {} rounds, in {} s.",
+        circumstances(),
+        bench.rounds,
+        began.elapsed().as_secs()
+    );
+    Ok(())
+}
+
+fn engines(options: &WritesOptions, common: &Common) -> Result<Vec<Contender>> {
+    let store = if options.redis {
+        programs::redis()?
+    } else {
+        programs::default_store()?
+    };
+    let contender = |name, engine| Contender {
+        name,
+        engine,
+        store: store.clone(),
+    };
+    let mut engines = vec![contender(RING, programs::engine(common)?)];
+    for from in &options.from {
+        let is_free = |name: &str| name != PRIMARY && engines.iter().all(|it| it.name != name);
+        let file = Path::new(from).file_name().and_then(|it| it.to_str());
+        let name = file.filter(|it| is_free(it)).unwrap_or(from);
+        ensure!(
+            is_free(name),
+            "two candidates have the name {name}: give `--from` another path"
+        );
+        engines.push(contender(
+            name.to_owned().leak(),
+            programs::earlier_engine(from)?,
+        ));
+    }
+    Ok(engines)
+}
