@@ -33,7 +33,11 @@ impl Archive {
 
     /// Returns when each group has a chain.
     pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
-        let archive = Self(Dir::fresh());
+        Self::start_in(Dir::fresh(), ring, interval_seconds)
+    }
+
+    pub fn start_in(dir: Dir, ring: &mut SidecarRing, interval_seconds: u32) -> Self {
+        let archive = Self(dir);
         fs::create_dir(archive.file("")).unwrap();
         fs::write(archive.0.join("away"), "").unwrap();
         let order = ArchiveOrder {

@@ -12,9 +12,13 @@ pub struct Dir(PathBuf);
 impl Dir {
     /// The path is short, because a socket's path has at most 107 bytes.
     pub fn fresh() -> Self {
+        Self::fresh_in(&std::env::temp_dir())
+    }
+
+    pub fn fresh_in(parent: &Path) -> Self {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("dyn-{}-{number}", std::process::id()));
+        let dir = parent.join(format!("dyn-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).unwrap();
         Self(dir)

@@ -3,12 +3,13 @@
 mod commands;
 mod replay;
 
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::value_parser;
-use dynomite_rig::{Archive, Connection, NodeProcess, Programs, SidecarRing, usage};
+use dynomite_rig::{Archive, Connection, Dir, NodeProcess, Programs, SidecarRing, usage};
 use jiff::Timestamp;
 use rustix::process::Pid;
 
@@ -31,6 +32,9 @@ const LOADS: [Workload; 3] = [
 const REPORT_PAUSE: Duration = Duration::from_millis(400);
 /// The default of a volume of 10 GiB.
 const BACKLOG_BYTES: u64 = 512 << 20;
+
+/// In memory, because a real bucket does not make the stores wait for their disk.
+const BUCKETS: &str = "/dev/shm";
 
 #[derive(clap::Args)]
 pub struct ArchiveOptions {
@@ -118,7 +122,8 @@ fn start_ring(programs: &Programs) -> SidecarRing {
 /// Each measurement has a new ring, because a peak of memory stays with its process.
 fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bool) -> Sample {
     let mut ring = start_ring(programs);
-    let archive = archives.then(|| Archive::start(&mut ring, interval));
+    let archive =
+        archives.then(|| Archive::start_in(Dir::fresh_in(Path::new(BUCKETS)), &mut ring, interval));
     let follower = ring.nodes().find(|it| !ring.leads(*it)).unwrap();
     let address = ring.node(follower).site().clients();
     let [sidecars, stores, engines] =
