@@ -188,44 +188,56 @@ impl UniformLoad {
         warm_up: Duration,
         time: Duration,
     ) -> Cost {
-        let mut load = Self::warmed_up(candidate, workload, warm_up);
+        let mut load = Self::warmed_up(candidate, workload, warm_up, &mut Vec::new());
         candidate.cost_of(|| load.run(time))
     }
 
     /// Like [`Self::measure`], but time and processor time count until all stores have applied the writes.
+    /// The load borrows its connections from `pool`, because TLS handshakes would take longer than the load.
     pub fn measure_until_applied(
         candidate: &Candidate,
         workload: Workload,
         time: Duration,
+        pool: &mut Vec<Connection>,
     ) -> Cost {
-        if workload.command == "GET" {
-            return Self::measure(candidate, workload, time / 5, time);
-        }
         let (mut client, mut replicas) = (candidate.client(), (candidate.replicas)());
-        let mut load = Self::warmed_up(candidate, workload, time / 5);
+        let mut load = Self::warmed_up(candidate, workload, time / 5, pool);
         wait_until_applied(&mut client, &mut replicas);
-        candidate.cost_of(|| {
+        let cost = candidate.cost_of(|| {
             let (began, served) = (Instant::now(), load.run(time));
-            wait_until_applied(&mut client, &mut replicas);
+            if workload.command != "GET" {
+                wait_until_applied(&mut client, &mut replicas);
+            }
             let rate = f64::from(served.requests) / began.elapsed().as_secs_f64();
             Served { rate, ..served }
-        })
+        });
+        load.give_back(pool);
+        cost
     }
 
-    fn warmed_up(candidate: &Candidate, workload: Workload, time: Duration) -> Self {
+    /// The connections keep their order, and so their databases.
+    fn give_back(self, pool: &mut Vec<Connection>) {
+        pool.extend(self.clients.into_iter().rev().map(|it| it.stream));
+    }
+
+    fn warmed_up(
+        candidate: &Candidate,
+        workload: Workload,
+        time: Duration,
+        pool: &mut Vec<Connection>,
+    ) -> Self {
         if workload.command == "GET" {
-            let mut writes = Self::connect(
-                candidate,
-                Workload {
-                    command: "SET",
-                    ..workload
-                },
-            );
+            let of_keys = Workload {
+                command: "SET",
+                ..workload
+            };
+            let mut writes = Self::from_pool(candidate, of_keys, pool);
             for _ in 0..writes.clients[0].pipelines.len() {
                 writes.run(Duration::ZERO);
             }
+            writes.give_back(pool);
         }
-        let mut load = Self::connect(candidate, workload);
+        let mut load = Self::from_pool(candidate, workload, pool);
         // Half of the clients go one pipeline ahead, so that some clients read while others write.
         for client in load.clients.iter_mut().step_by(2) {
             if workload.command == SET_THEN_GET {
@@ -238,6 +250,11 @@ impl UniformLoad {
 
     /// A `GET` load needs the keys of an earlier `SET` load with the same sizes.
     pub fn connect(candidate: &Candidate, workload: Workload) -> Self {
+        Self::from_pool(candidate, workload, &mut Vec::new())
+    }
+
+    /// Opens the connections that the pool lacks.
+    fn from_pool(candidate: &Candidate, workload: Workload, pool: &mut Vec<Connection>) -> Self {
         let Workload {
             command,
             connections,
@@ -267,7 +284,8 @@ impl UniformLoad {
             }
             Client::new(stream, pipelines)
         };
-        let streams = (0..connections).zip(candidate.clients());
+        let streams =
+            (0..connections).zip(std::iter::from_fn(|| pool.pop()).chain(candidate.clients()));
         let databases = candidate.databases.iter().cycle();
         Self {
             clients: streams.zip(databases).map(prepare).collect(),

@@ -1,5 +1,6 @@
 //! Throughput, processor time and memory of three racks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -119,7 +120,7 @@ pub(super) fn run(bench: &WritesBench<'_>, settings: &Settings) -> Result<()> {
 }
 
 fn measure(bench: &WritesBench<'_>, servers: &Servers, loads: &[Load]) -> Samples<Cost> {
-    let mut costs = Samples::new();
+    let (mut costs, mut pools) = (Samples::new(), BTreeMap::new());
     for round in 0..bench.rounds {
         for (row, load) in loads.iter().enumerate() {
             servers.set_read_level(load.read_level);
@@ -129,7 +130,10 @@ fn measure(bench: &WritesBench<'_>, servers: &Servers, loads: &[Load]) -> Sample
                 all.push(all[0].in_databases(TWO_DATABASES, &[0, 1]));
             }
             for it in rotated(all, round) {
-                let cost = UniformLoad::measure_until_applied(&it, load.workload, bench.turn);
+                let pool = pools
+                    .entry((it.name, it.address, load.read_level))
+                    .or_default();
+                let cost = UniformLoad::measure_until_applied(&it, load.workload, bench.turn, pool);
                 costs.add(row, it.name, cost);
             }
         }

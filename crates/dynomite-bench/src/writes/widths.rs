@@ -42,7 +42,8 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) -> Result<()> {
             for ((_, load), costs) in LOADS.into_iter().zip(&mut costs) {
                 for (it, _) in rotated(rings.to_vec(), round) {
                     // The wait for many stores must remain a small part of a turn.
-                    let cost = UniformLoad::measure_until_applied(&it, load, 2 * bench.turn);
+                    let (turn, pool) = (2 * bench.turn, &mut Vec::new());
+                    let cost = UniformLoad::measure_until_applied(&it, load, turn, pool);
                     costs.add(row, it.name, cost);
                 }
             }
