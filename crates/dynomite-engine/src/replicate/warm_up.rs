@@ -39,8 +39,11 @@ impl Replication {
         check_counted(view)?;
         let mut received = self.classical.received(now);
         received.position = self.ordered.replica().position();
-        self.classical
-            .mark_silent_sources(now, view.sessions, &mut received);
+        // Under one order no numbered write is in flight, and an idle coordinator is silent.
+        if received.position.is_none() {
+            self.classical
+                .mark_silent_sources(now, view.sessions, &mut received);
+        }
         Ok(received)
     }
 

@@ -230,6 +230,7 @@ impl Peer {
             echo_age: now.uptime().since(self.status_at),
             earlier_serial: self.starts.earlier_serial(),
             repairs_rejections: true,
+            knows_receipts: true,
             ..Status::default()
         })
     }
