@@ -114,6 +114,8 @@ pub struct Replica<S, E> {
     resume: Resume,
     /// The log of a store that has died without entries that were confirmed on receipt, until the next log begins.
     kept_log: Option<Box<Log>>,
+    /// Whether the present log has taken over the entries of a kept log.
+    has_continued_log: bool,
     pending: Pending,
     ancestry: Ancestry,
     extension: Option<Box<E>>,
@@ -156,6 +158,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             volume: None,
             resume: Resume::Off,
             kept_log: None,
+            has_continued_log: false,
             pending: Pending::default(),
             ancestry: Ancestry::default(),
             extension: None,

@@ -202,6 +202,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             && let Some(log) = self.life.log_mut()
         {
             log.commit(kept.committed());
+            self.has_continued_log = true;
         }
     }
 

@@ -6,7 +6,7 @@
 use dynomite_protocol::order::Term;
 
 use crate::group::Peer;
-use crate::store::StorePhase;
+use crate::store::{StorePhase, Syncing};
 use crate::view::View;
 
 /// The term whose entries this replica may confirm on receipt.
@@ -17,6 +17,8 @@ pub(crate) fn term(view: &View) -> Option<Term> {
         .config
         .desired
         .is_some_and(|it| !it.is_durable && it.home.is_none());
+    // Whoever pays for a sync of each write expects answered writes in the files.
+    let syncs = view.health.syncing == Syncing::Always;
     let is_ready = view.config.serves
         && view.admission.is_granted()
         && view.phase == StorePhase::Following
@@ -30,5 +32,6 @@ pub(crate) fn term(view: &View) -> Option<Term> {
                 && it.state.store_rank() == view.health.rank
         })
     };
-    (term.is_elected() && is_plain && is_ready && view.group.peers().all(agrees)).then_some(term)
+    (term.is_elected() && is_plain && !syncs && is_ready && view.group.peers().all(agrees))
+        .then_some(term)
 }

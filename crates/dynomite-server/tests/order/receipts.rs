@@ -46,6 +46,25 @@ fn direct_reads_see_each_answered_write_and_no_store_rejects_a_listed_effect() {
 }
 
 #[test]
+fn a_store_that_syncs_each_write_has_it_before_the_answer() {
+    let Some(program) = stores::first() else {
+        return;
+    };
+    let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    ring.configure_stores("appendfsync", "always");
+    let follower = ring.racks_without(ring.leader())[0];
+    let (mut client, mut store) = (ring.client(follower), ring.store(follower));
+    // The engine reads the setting within a second.
+    eventually("the follower answers only after its store", || {
+        (0..100).all(|it| {
+            let value = it.to_string();
+            client.ask(&["SET", "k", &value]);
+            store.ask(&["GET", "k"]) == Reply::of(&value)
+        })
+    });
+}
+
+#[test]
 fn a_write_survives_the_store_that_never_executed_it() {
     let Some(program) = stores::first() else {
         return;
