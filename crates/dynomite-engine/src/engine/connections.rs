@@ -180,8 +180,7 @@ impl Engine {
     }
 
     /// Replaces the connection to a peer by a new connection. No request fails by that.
-    pub fn renew_link(&mut self, now: Now, id: LinkId) {
-        self.note_activity(now);
+    pub fn renew_link(&mut self, _now: Now, id: LinkId) {
         self.links.renew(id);
     }
 

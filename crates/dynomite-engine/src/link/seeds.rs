@@ -57,7 +57,6 @@ impl Links {
         for id in &gone {
             self.remove_peer(now, *id);
         }
-        self.choose_watched(&settings.rack);
         (members, has_added || !gone.is_empty())
     }
 

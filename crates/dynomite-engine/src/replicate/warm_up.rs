@@ -39,11 +39,8 @@ impl Replication {
         check_counted(view)?;
         let mut received = self.classical.received(now);
         received.position = self.ordered.replica().position();
-        // Under one order no numbered write is in flight, and an idle coordinator is silent.
-        if received.position.is_none() {
-            self.classical
-                .mark_silent_sources(now, view.sessions, &mut received);
-        }
+        self.classical
+            .mark_silent_sources(now, view.sessions, &mut received);
         Ok(received)
     }
 

@@ -174,13 +174,9 @@ impl Rescale {
         self.announce(cx);
     }
 
-    pub(crate) fn has_work(&self) -> bool {
-        !matches!(self.task, Task::None) || self.held.is_some()
-    }
-
     /// Something has happened that the task must look at before the next output.
     pub(crate) fn touch(&mut self, now: Now) {
-        if self.has_work() {
+        if !matches!(self.task, Task::None) || self.held.is_some() {
             (self.now, self.is_due) = (now, true);
         }
     }

@@ -230,7 +230,6 @@ impl Peer {
             echo_age: now.uptime().since(self.status_at),
             earlier_serial: self.starts.earlier_serial(),
             repairs_rejections: true,
-            knows_receipts: true,
             ..Status::default()
         })
     }

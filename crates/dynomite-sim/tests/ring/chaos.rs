@@ -10,7 +10,7 @@ use dynomite_engine::{Engine, Protection, RunState};
 use dynomite_order::Protection as Rule;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{OrderRole, OrderWish};
-use dynomite_sim::history::{Checker, Mix, check, judge, judge_dc_one};
+use dynomite_sim::history::{Checker, check, judge, judge_dc_one};
 use dynomite_sim::mutation::Without;
 use dynomite_sim::random::Random;
 use dynomite_sim::ring::{Freeze, SEVERAL_DATABASES};
@@ -324,25 +324,6 @@ fn random_faults_keep_equal_keys_of_several_databases_apart() {
             failures.push(format!("seed {seed}: {fault}\n{}", chaos.world.report()));
         }
         if let Some(checker) = checker.as_mut().filter(|_| is_quorum) {
-            checker.add(seed, &chaos.world);
-        }
-    }
-    failures.extend(checker.iter_mut().flat_map(Checker::check));
-    expect_none(failures);
-}
-
-#[test]
-fn random_faults_lose_no_write_that_was_confirmed_on_receipt() {
-    let mut checker = Checker::from_environment();
-    let mut failures = Vec::new();
-    for seed in testbed::seeds(32, 2 * SHORT_SEEDS) {
-        let mut chaos = Chaos::new(seed, None);
-        chaos.load.set_mix(Mix::infallible());
-        chaos.pass(500, 600);
-        if let Err(fault) = chaos.run() {
-            failures.push(format!("seed {seed}: {fault}\n{}", chaos.world.report()));
-        }
-        if let Some(checker) = &mut checker {
             checker.add(seed, &chaos.world);
         }
     }

@@ -4,7 +4,6 @@ mod datacenters;
 mod disk;
 mod extension;
 mod judge;
-mod receipts;
 mod rejections;
 mod slowness;
 mod stamps;

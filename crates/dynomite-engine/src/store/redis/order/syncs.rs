@@ -19,12 +19,9 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    /// A ring that becomes durable changes the settings, so an earlier "no" must not count then.
-    pub(super) fn note_settings(&mut self, answer: &Bytes, must_sync: bool) {
+    pub(super) fn note_settings(&mut self, answer: &Bytes) {
         let wanted = StoreKind::Redis.sync_settings();
-        self.is_set = has_settings(answer, wanted)
-            .or(self.is_set)
-            .filter(|is_set| *is_set || must_sync);
+        self.is_set = has_settings(answer, wanted).or(self.is_set);
     }
 
     pub(super) fn note_info(&mut self, info: &Info<'_>) {
@@ -43,7 +40,7 @@ impl Syncs {
 
 impl Redis {
     pub(super) fn ask_for_syncs(&mut self, links: &mut StoreLinks) {
-        if links.must_sync() || !self.syncs.has_no_file {
+        if links.must_sync() {
             self.ask(links, &["CONFIG", "GET", "*appendfsync*"], Expected::Syncs);
         } else {
             self.syncs.is_set = None;
