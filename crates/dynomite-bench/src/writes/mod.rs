@@ -29,7 +29,7 @@ use servers::Settings;
 const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
 
-/// After this time without requests, the engines of a ring count as idle.
+/// An idle ring has had no request for so long, which leaves time for the work of its start.
 const UNTIL_IDLE: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

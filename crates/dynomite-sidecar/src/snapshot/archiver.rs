@@ -114,6 +114,7 @@ impl Archiver {
                     () = patience => tracing::warn!("the bucket has not taken the archive's last writes"),
                 }
                 (self.writer, self.snapshots.results().archive) = (None, None);
+                self.backlog.release_buffers();
             }
             if has_ended {
                 return;
