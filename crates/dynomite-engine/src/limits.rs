@@ -79,6 +79,15 @@ pub const SHARE_IDLE: Duration = Duration::from_secs(10);
 
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a node must have had no work to count as idle. It spans two rounds of probes.
+pub const IDLE_AFTER: Duration = Duration::from_secs(2);
+
+/// Silence of a watched peer with unanswered requests before the idle nodes are alarmed.
+pub const ALARM_AFTER: Duration = Duration::from_millis(100);
+
+/// How often an idle node's heartbeats tell their time. Peers need that time only for requests.
+pub const IDLE_TIME_STEP: Duration = Duration::from_secs(10);
+
 /// Longest silence of a link with unanswered requests before reads go elsewhere.
 pub const SUSPECT_AFTER_MAX: Duration = Duration::from_secs(1);
 
@@ -90,6 +99,9 @@ pub const SILENCE_MIN: Duration = Duration::from_secs(2);
 
 /// How often to call [`crate::Engine::handle_tick`].
 pub const TICK: Duration = dynomite_order::limits::TICK;
+
+/// A postponed tick that is this late is dropped: the process was stopped, and must read its input first.
+pub const POSTPONED_TICK_KEPT: Duration = Duration::from_millis(150);
 
 pub const MAX_CLIENT_NAME: usize = 256;
 

@@ -22,7 +22,7 @@
 //! | pre-vote, `RequestVote`, its reply | the `PeerState` in heartbeats, which all replicas send | `message/peer_state.rs` |
 //! | when a replica votes, and wins | | `rules/election.rs` |
 //! | `AppendEntries`, its reply | `Join` and `Welcome` once, then `Append` and `Confirm` | `message/` |
-//! | `nextIndex`, `matchIndex` | `sent`, and `confirmed`: what the follower's store has executed | `leader/progress.rs` |
+//! | `nextIndex`, `matchIndex` | `sent`, and `confirmed`: what the follower's store has executed, or is sure to execute | `leader/progress.rs` |
 //! | when an entry commits, and a client is answered | | `request/verdict.rs` |
 //! | persistent state | `HardState`, `AppliedPosition`, the backlog | `volume/` |
 //! | learner | a member that is no voter, or a *reader* in another datacenter | `group/`, `remote/` |

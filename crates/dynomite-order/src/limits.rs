@@ -14,6 +14,8 @@ pub(crate) const SILENT: u32 = 10;
 pub(crate) const MOST_PATIENCE: u32 = 4 * SILENT;
 /// Ticks without leader or majority after which a replica goes on alone, at `DC_ONE`.
 pub(crate) const ALONE: u32 = 20;
+/// Ticks in which a process that was stopped reads the heartbeats that have waited for it.
+pub(crate) const OLD_HEARTBEATS: u32 = 2;
 /// Ticks in a second.
 pub const SECOND: u32 = 20;
 /// Ticks for which the preferred replica must have followed before it leads again.
@@ -69,6 +71,17 @@ pub(crate) const REPAIR_KEYS: usize = 100_000;
 /// After reading the values for a repair entry, a leader serves its clients so many times as long. So a replica
 /// that no commit waits for takes a tenth of the leader's time at most, however often its store rejects.
 pub(crate) const REPAIR_REST: u32 = 9;
+
+/// Infallible entries that a store must execute in a row, without a read, before its follower confirms on receipt.
+/// The end of a run costs one exchange with the store, so a mixed load is quicker without runs. Safety does not
+/// depend on this number, and the schedules of this crate's tests are too short for it.
+pub(crate) const INFALLIBLE_RUN: u64 = if cfg!(test) { 0 } else { 16 };
+/// For how long, and up to how many bytes, such entries are collected for one batch of the store.
+pub(crate) const FEED_PAUSE: Duration = Duration::from_millis(2);
+pub(crate) const FEED_BYTES: u64 = 256 << 10;
+/// A store that is behind by more time or more bytes stops the confirmations on receipt.
+pub(crate) const OVERDUE_STORE: Duration = Duration::from_millis(50);
+pub(crate) const UNAPPLIED_BYTES: u64 = SPARE_LOG_BYTES;
 
 /// Local requests and builds of overlays in a store at a time, and writes in one delivery.
 pub(crate) const LOCAL_TRANSACTIONS: usize = 256;

@@ -14,6 +14,7 @@
 //! they had never arrived. But its store cannot undo them. So it *salvages* them: it replaces them by one
 //! unelected entry with its store's own values of their keys. That is an ordinary uncommitted suffix. A leader
 //! with a longer log [repairs](crate::repair) it, and if this replica wins, all stores get its values.
+//! A replica that has confirmed an entry in doubt [on receipt](crate::rules::receipts) gives up its store instead.
 
 use std::collections::BTreeSet;
 

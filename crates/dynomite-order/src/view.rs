@@ -41,6 +41,8 @@ pub(crate) struct View<'a> {
     pub health: StoreHealth,
     pub is_leader_pinned: bool,
     pub applied: LogIndex,
+    /// The same or a later entry, which was confirmed on receipt.
+    pub confirmed: LogIndex,
     pub deviates: bool,
     /// The store has rejected an effect, and its keys are not repaired yet.
     pub is_damaged: bool,

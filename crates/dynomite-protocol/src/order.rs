@@ -130,6 +130,13 @@ pub struct OrderPosition {
     pub unconfirmed: u64,
     /// Whether the replica leads, or gets its leader's entries without delay.
     pub level: bool,
+    /// In a report of received writes: the last entry that was confirmed on receipt, while the store lacks it.
+    #[cfg_attr(
+        feature = "serde",
+        serde(default, skip_serializing_if = "Option::is_none")
+    )]
+    pub confirmed: Option<LogIndex>,
+
     #[cfg_attr(
         feature = "serde",
         serde(default, skip_serializing_if = "Tally::is_empty")

@@ -252,6 +252,18 @@ impl Received {
         awaited.sum()
     }
 
+    /// The same report for the moment at which the store has every write that its node has confirmed.
+    #[must_use]
+    pub fn with_confirmed(mut self) -> Self {
+        if let Some(at) = &mut self.position
+            && let Some(confirmed) = at.confirmed.take()
+        {
+            // Entries that are confirmed on receipt continue the store's elected term.
+            (at.last, at.elected.number) = (confirmed, confirmed);
+        }
+        self
+    }
+
     /// Whether this node has received the write, or never will.
     pub fn is_past(&self, incarnation: &str, number: u64) -> bool {
         let source = self.sources.get(incarnation);

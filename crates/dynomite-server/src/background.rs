@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::driver_event::{DriverEvent, EventSender};
+use crate::limits::IDLE_POLL_INTERVAL;
 
 /// Starts the thread. It ends with the process.
 pub(crate) fn start() -> anyhow::Result<Handle> {
@@ -20,13 +22,39 @@ pub(crate) fn start() -> anyhow::Result<Handle> {
     Ok(handle)
 }
 
-/// A timer for a poll, with a first tick at once. Such timers count from one origin, so that they
-/// wake the thread together.
-pub(crate) fn poll_timer(period: Duration) -> Interval {
+/// The next multiple of `period`. All polls count from one origin, so that they wake the thread together.
+pub(crate) fn next_poll(period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let mut timer = interval_at(*ORIGIN, period);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    timer
+    let (origin, now) = (*ORIGIN, Instant::now());
+    let passed = (now - origin).as_nanos() % period.as_nanos();
+    now + period.saturating_sub(Duration::from_nanos(passed.try_into().unwrap_or(0)))
+}
+
+/// Paces the polls that are rarer while the engine is idle.
+#[derive(Clone, Default)]
+pub(crate) struct Polls {
+    is_idle: watch::Sender<bool>,
+}
+
+impl Polls {
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.is_idle
+            .send_if_modified(|it| std::mem::replace(it, is_idle) != is_idle);
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        *self.is_idle.borrow()
+    }
+
+    /// Waits for the next poll. The end of the idleness ends the longer pause at once.
+    pub(crate) async fn pause(&self, period: Duration) {
+        if self.is_idle() {
+            let mut is_idle = self.is_idle.subscribe();
+            let _ = timeout_at(next_poll(IDLE_POLL_INTERVAL), is_idle.wait_for(|it| !it)).await;
+        } else {
+            sleep_until(next_poll(period)).await;
+        }
+    }
 }
 
 /// Reports SIGTERM and SIGINT. Ignores the signals that control the log of Netflix's engine; by

@@ -40,6 +40,7 @@ use tokio::task::AbortHandle;
 
 use crate::access_file::{Access, AccessSource};
 use crate::admin::{self, AdminAnswer, Reply};
+use crate::background::Polls;
 use crate::clock::Clock;
 use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::environment::{log_dir, settings};
@@ -81,6 +82,7 @@ pub(crate) fn run(
         clock,
         pool_name: config.pool_name.clone(),
         background: background.clone(),
+        polls: Polls::default(),
         events: events.clone(),
         incoming,
         listeners: Listeners::new(poll.registry().try_clone()?),
@@ -104,9 +106,10 @@ pub(crate) fn run(
     // Nobody is accepted before the loop runs.
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
-    background.spawn(source.watch(events.clone()));
+    background.spawn(source.watch(driver.polls.clone(), events.clone()));
     if driver.engine.lifts_store_limits() {
-        background.spawn(store_limits::watch(config.server.clone(), events.clone()));
+        let (store, polls) = (config.server.clone(), driver.polls.clone());
+        background.spawn(store_limits::watch(store, polls, events.clone()));
     }
     if config.seed_provider == SeedProvider::Florida {
         let provider = seeds_provider::Florida::from_env();
@@ -126,6 +129,7 @@ struct Driver {
     clock: Clock,
     pool_name: String,
     background: Handle,
+    polls: Polls,
     events: EventSender,
     incoming: Receiver<DriverEvent>,
     listeners: Listeners,
@@ -164,6 +168,7 @@ impl Driver {
             self.engine.set_processor_use(used);
         }
         self.engine.handle_tick(self.clock.now());
+        self.polls.set_idle(self.engine.is_idle());
         self.listeners.retry();
         self.connections.end_lingering(now);
         self.end_forbidden(now);
@@ -252,7 +257,7 @@ impl Driver {
                 // Before the peers, so that no write is distributed in a ring with one order.
                 self.engine.set_order(now, known.order, known.feed);
                 self.engine.set_rescale(now, known.rescale.map(|it| *it));
-                self.engine.handle_seeds(now, known.seeds);
+                self.engine.handle_seeds(now, known.seeds.to_vec());
             }
             DriverEvent::Volume(event) => self.engine.handle_volume(now, event),
             DriverEvent::Access(access) => self.change_access(access),

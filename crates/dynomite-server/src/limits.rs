@@ -59,8 +59,12 @@ pub(crate) const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) const ACCESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the store is asked for its limits: well within the shortest `timeout`, one second.
+/// How often the store is asked for its limits: well within the shortest `timeout`, one second. An idle
+/// engine has no request to lose with its connection.
 pub(crate) const STORE_LIMITS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often an idle engine reads the access file and the store's limits.
+pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) const MAX_ACCESS_FILE: usize = 4 * 1024 * 1024;
 

@@ -1,6 +1,7 @@
 //! The florida seeds provider: an HTTP server, usually the sidecar, that knows the ring.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -13,6 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::background::next_poll;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::{EMPTY_SEEDS, MAX_SEEDS_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
 use crate::listener;
@@ -24,7 +26,7 @@ const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 12
 /// peers without knowing which racks count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvidedRing {
-    pub(crate) seeds: Vec<Seed>,
+    pub(crate) seeds: Arc<[Seed]>,
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,
     pub(crate) order: Option<OrderWish>,
@@ -60,7 +62,8 @@ impl Florida {
         }
     }
 
-    async fn ask(&self) -> anyhow::Result<ProvidedRing> {
+    /// Takes the seeds from `parsed` if the list is unchanged.
+    async fn ask(&self, parsed: &mut (String, Arc<[Seed]>)) -> anyhow::Result<ProvidedRing> {
         let mut stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.write_all(self.request.as_bytes()).await?;
         let mut answer = Vec::new();
@@ -70,8 +73,12 @@ impl Florida {
             let count = limited.read(&mut chunk).await?;
             answer.extend_from_slice(&chunk[..count]);
             if let Some(list) = body(&answer, count == 0)? {
+                if list != parsed.0 {
+                    let seeds = parse_list(&list).context("the list is not usable")?;
+                    *parsed = (list, seeds.into());
+                }
                 return Ok(ProvidedRing {
-                    seeds: parse_list(&list).context("the list is not usable")?,
+                    seeds: Arc::clone(&parsed.1),
                     quorum_racks: quorum_racks(&answer),
                     order: header(&answer, ORDER_HEADER).and_then(|it| OrderWish::parse(&it)),
                     // Seeds without their map would give keys to the wrong nodes.
@@ -160,8 +167,9 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
     let mut empty = 0;
     let mut complained = false;
     let mut feed = None;
+    let mut parsed = Default::default();
     loop {
-        let asked = timeout(SEEDS_TIMEOUT, provider.ask()).await;
+        let asked = timeout(SEEDS_TIMEOUT, provider.ask(&mut parsed)).await;
         match asked.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer in time"))) {
             Ok(mut known) => {
                 if let Some(wanted) = known.feed.take().filter(|_| feed.is_none()) {
@@ -191,7 +199,7 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
         } else {
             usual
         };
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep_until(next_poll(pause)).await;
     }
 }
 

@@ -180,7 +180,8 @@ impl Engine {
     }
 
     /// Replaces the connection to a peer by a new connection. No request fails by that.
-    pub fn renew_link(&mut self, _now: Now, id: LinkId) {
+    pub fn renew_link(&mut self, now: Now, id: LinkId) {
+        self.note_activity(now);
         self.links.renew(id);
     }
 

@@ -26,6 +26,7 @@ impl Engine {
             return;
         }
         self.counters.seeds_applied += 1;
+        self.note_activity(now);
         self.ring.set_peers(&peers);
         self.take_link_events(now);
         let (replication, mut cx) = self.replication(now);

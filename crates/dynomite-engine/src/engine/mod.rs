@@ -5,11 +5,13 @@
 //! | `mod` | requests, replies, outputs and the tick |
 //! | `connections` | sessions and links that begin and end |
 //! | `control` | what the sidecar and the admin port change |
+//! | `idleness` | when a node without work does less |
 //! | `moves` | the ring map, and the range that is held |
 //! | `report` | what they read |
 
 mod connections;
 mod control;
+mod idleness;
 #[cfg(test)]
 mod inspection;
 mod moves;
@@ -20,6 +22,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use dynomite_protocol::database::Database;
 
+use self::idleness::{Idleness, is_work};
 use crate::answer::Merge;
 use crate::buffer::inbox;
 use crate::command::Catalog;
@@ -60,6 +63,7 @@ pub struct Engine {
     last_errand: u64,
     protections: Protections,
     features: Features,
+    idleness: Idleness,
     counters: Counters,
     /// The sizes of requests.
     payload: Histogram,
@@ -83,6 +87,7 @@ impl Engine {
             last_errand: 0,
             protections: Protections::default(),
             features: Features::new(&settings.store, &catalog),
+            idleness: Idleness::default(),
             catalog,
             counters: Counters::default(),
             payload: Histogram::default(),
@@ -149,7 +154,11 @@ impl Engine {
                 self.deliver_answers(now);
             }
             let (load, in_lane) = (self.links.load(), self.replication.waiting_bytes(id));
-            match self.sessions.next_input(&self.settings, id, load, in_lane) {
+            let input = self.sessions.next_input(&self.settings, id, load, in_lane);
+            if input.as_ref().is_some_and(is_work) {
+                self.note_activity(now);
+            }
+            match input {
                 None => return,
                 Some(Input::Request(sequence, request, header)) => {
                     self.payload.record(request.bytes() as u64);
@@ -271,6 +280,9 @@ impl Engine {
     }
 
     fn take_link_event(&mut self, now: Now, event: LinkEvent) {
+        if !matches!(event, LinkEvent::Answered(..)) {
+            self.note_activity(now);
+        }
         let (replication, mut cx) = self.replication(now);
         match event {
             LinkEvent::Notice(id, notice) => {
@@ -321,12 +333,14 @@ impl Engine {
 
     /// When to call [`send_deferred`](Self::send_deferred), as a time since the start.
     pub fn deferred_until(&self) -> Option<Duration> {
-        self.links.deferred_until()
+        let feed = self.replication.order().collects_until();
+        self.links.deferred_until().into_iter().chain(feed).min()
     }
 
     /// Turns the messages that have waited long enough into outputs.
     pub fn send_deferred(&mut self, now: Now) {
         self.links.send_deferred(now);
+        self.replication.replica_io().feed_collected(now);
     }
 
     /// Whether a leader's heartbeat will wake the driver about once in each tick.
@@ -336,6 +350,7 @@ impl Engine {
 
     /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
     pub fn handle_tick(&mut self, now: Now) {
+        self.review_idleness(now);
         self.links.tick(now, self.timeout, &mut self.counters);
         self.take_link_events(now);
         self.sessions

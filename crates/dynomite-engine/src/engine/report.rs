@@ -28,6 +28,9 @@ pub struct Report<'a> {
     /// Why this replica counts as slow, and how often it has given up the lead for that.
     pub bottleneck: Option<Bottleneck>,
     pub slow_handovers: u64,
+    /// Entries that this replica has confirmed before its store had executed them.
+    pub confirmed_on_receipt: u64,
+
     pub timeout_factor: u32,
     pub clients: usize,
     pub peer_sessions: usize,
@@ -72,6 +75,8 @@ impl Engine {
             order: self.order_facts(),
             bottleneck: order.bottleneck(),
             slow_handovers: order.slow_handovers(),
+            confirmed_on_receipt: order.confirmed_on_receipt(),
+
             timeout_factor: self.timeout_factor,
             clients: self.sessions.clients(),
             peer_sessions: self.sessions.peers().count(),

@@ -246,6 +246,14 @@ impl Features {
         self.tracker.end(cx, id);
     }
 
+    /// Such clients need exact ticks, and peers take the probes of their node as a sign of life.
+    pub(crate) fn have_waiting_clients(&self) -> bool {
+        self.blocking.has_clients()
+            || self.waits.has_clients()
+            || self.topics.has_clients()
+            || self.tracker.has_clients()
+    }
+
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.blocking.tick(cx);
         self.waits.tick(cx);

@@ -269,7 +269,8 @@ impl UsedKeys {
             .take_if(|it| it.asked_at + HOME_KEPT < cx.now.since_start);
         if cx.ring.topology().racks().len() < 2 && !leads_home(cx) {
             self.basis = None;
-        } else if cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {
+        } else if !cx.links.is_idle() && cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {
+            // The first read ends the idleness, so a new policy misses the reads of two ticks at most.
             self.ask_for_policy_if_due(cx.now.since_start);
             cx.links.flush(&mut self.store);
         }

@@ -241,6 +241,10 @@ impl Waits {
         self.by_client.remove(&id);
     }
 
+    pub(super) fn has_clients(&self) -> bool {
+        !self.by_client.is_empty()
+    }
+
     pub(super) fn tick(&self, cx: &mut Context<'_>) {
         for id in self.by_client.keys() {
             cx.sessions.wake(*id);

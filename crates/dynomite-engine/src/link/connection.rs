@@ -290,7 +290,7 @@ impl Link {
 
     /// Sends a message. `id` and `kind` concern peers only.
     pub(crate) fn send(&mut self, message: InFlight, kind: Kind, payload: &Bytes) {
-        self.tell_time(message.sent);
+        self.tell_time(message.sent, TICK);
         if self.peer.is_some() {
             let tag = match message.tag {
                 Some(tag) if self.counts() => {
@@ -324,9 +324,10 @@ impl Link {
         Some(said + since.saturating_sub(since / 100))
     }
 
-    /// Tells the peer, at most once per tick, the send time of the next messages by its own clock.
-    pub(super) fn tell_time(&mut self, now: Duration) {
-        let is_due = self.counts() && now.saturating_sub(self.timed) >= TICK;
+    /// Tells the peer, at most once in each `step`, the send time of the next messages by its own clock.
+    /// The peer answers each time.
+    pub(super) fn tell_time(&mut self, now: Duration, step: Duration) {
+        let is_due = self.counts() && now.saturating_sub(self.timed) >= step;
         if let Some(time) = self.their_time(now).filter(|_| is_due) {
             self.timed = now;
             let sent = Tag::Sent(millis(time));

@@ -10,7 +10,7 @@
 //! | `connection`, `codec`, `renewal` | one link, its bytes, and its move to a new connection |
 //! | `message`, `order_message`, `notice` | what links carry |
 //! | `deferral` | messages that wait for a larger write |
-//! | `seeds` | which peers there are |
+//! | `seeds`, `watchers` | which peers there are, and which of them an idle node probes |
 //! | `statistics` | latencies and failures by the kind of link |
 //! | `health`, `load`, `busy_store` | links that are silent or full, and a store that runs a long script |
 
@@ -27,6 +27,7 @@ mod order_message;
 mod renewal;
 mod seeds;
 mod statistics;
+mod watchers;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,12 +39,13 @@ use dynomite_protocol::token::Token;
 use self::busy_store::BusyStore;
 use self::connection::{Heard, LinkState};
 use self::deferral::Deferrals;
+use self::watchers::Watchers;
 use crate::answer::is_missed_write;
 use crate::command::Access;
 use crate::command::split_database;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
-use crate::limits::PEER_RETRY_MIN;
+use crate::limits::{IDLE_TIME_STEP, PEER_RETRY_MIN, TICK};
 use crate::store::{SideConnection, SideEvent, is_block};
 
 pub(crate) use self::connection::Link;
@@ -100,6 +102,7 @@ pub(crate) struct Links {
     /// Further connections to the store that were out of step.
     side_faults: u64,
     deferrals: Deferrals,
+    watchers: Watchers,
     /// The connections that have bytes to send.
     listed: Vec<(LinkId, Attempt)>,
     outputs: VecDeque<Output>,
@@ -118,6 +121,7 @@ impl Links {
             busy: BusyStore::new(settings.store.clone()),
             side_faults: 0,
             deferrals: Deferrals::new(settings.deferral),
+            watchers: Watchers::default(),
             listed: Vec::new(),
             outputs: VecDeque::new(),
             events: VecDeque::new(),
@@ -237,12 +241,13 @@ impl Links {
 
     /// Returns whether the link has taken the message.
     fn write_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) -> bool {
+        let step = if self.is_idle() { IDLE_TIME_STEP } else { TICK };
         let link = self.get_mut(id).filter(|link| link.takes_order_messages());
         let is_notice = matches!(message, OrderMessage::Notice(..));
         let Some(link) = link.filter(|link| is_notice || !link.is_between_connections()) else {
             return false;
         };
-        link.tell_time(now.since_start);
+        link.tell_time(now.since_start, step);
         let before = link.out.unsent();
         message.write(&mut link.out);
         link.counters.request_bytes += (link.out.unsent() - before) as u64;
@@ -474,7 +479,8 @@ impl Links {
 
     /// Reconnects the links that are due, and looks for silent ones.
     pub(crate) fn tick(&mut self, now: Now, timeout: Duration, counters: &mut Counters) {
-        for id in self.ids_where(|_| true) {
+        let attended: Vec<LinkId> = self.attended().map(|(id, _)| id).collect();
+        for id in attended {
             self.connect_if_due(now, id);
             self.watch(now, id, timeout, counters);
         }

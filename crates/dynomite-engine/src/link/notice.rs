@@ -53,6 +53,8 @@ pub(crate) enum Notice {
     /// A client's whole `CLIENT KILL`. `Clients` with this number has the lines of the killed clients.
     KillClients(u64, Bytes),
     Clients(u64, Bytes),
+    /// A node may have failed, so an idle receiver must probe all its peers.
+    Alarm,
 }
 
 impl Notice {
@@ -65,6 +67,7 @@ impl Notice {
             Ability::ClientList,
             Ability::Effects,
             Ability::ClientControl,
+            Ability::Alarms,
         ]
         .into_iter()
         .chain(flush);
@@ -100,6 +103,7 @@ impl Notice {
             Self::ListClients(number) => ("list-clients", number, Vec::new()),
             Self::KillClients(number, request) => ("kill-clients", number, vec![request]),
             Self::Clients(number, lines) => ("clients", number, vec![lines]),
+            Self::Alarm => ("alarm", 0, Vec::new()),
             Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
@@ -145,6 +149,7 @@ impl Notice {
             (b"list-clients", _) => Self::ListClients(number),
             (b"kill-clients", [request, ..]) => Self::KillClients(number, request.clone()),
             (b"clients", [lines, ..]) => Self::Clients(number, lines.clone()),
+            (b"alarm", _) => Self::Alarm,
             (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
             (b"wake", _) => Self::Wake(number),
@@ -174,6 +179,8 @@ pub(crate) enum Ability {
     Effects = 16,
     /// It takes part in `MONITOR` and `CLIENT KILL`.
     ClientControl = 32,
+    /// It sends [`Notice::Alarm`] for the peers that it watches.
+    Alarms = 64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -57,6 +57,7 @@ impl Links {
         for id in &gone {
             self.remove_peer(now, *id);
         }
+        self.choose_watched(&settings.rack);
         (members, has_added || !gone.is_empty())
     }
 

@@ -224,11 +224,16 @@ impl Replication {
 
     /// The time of the last event, if the order has work for [`advance`](Self::advance).
     pub(crate) fn due_at(&self) -> Option<Now> {
-        self.ordered.due_at()
+        self.ordered
+            .due_at()
+            .or_else(|| self.classical.reads_due_at())
     }
 
     /// Lets the order do all that the last events have made possible. Returns the keys that the store has changed.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> ChangedKeys {
+        if self.classical.take_direct_read() {
+            self.replica_io().note_direct_read();
+        }
         self.ordered.advance(cx);
         while let Some(event) = self.ordered.next_event(cx) {
             self.take_own_progress();
@@ -243,6 +248,7 @@ impl Replication {
         }
         self.take_own_progress();
         self.remote.release(cx);
+        self.classical.release_reads(cx, self.ordered.replica());
         self.classical.release_held(cx, self.ordered.replica());
         self.close_when_handed_over(cx);
         self.ordered.take_changed_keys()

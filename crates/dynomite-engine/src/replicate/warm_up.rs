@@ -38,9 +38,12 @@ impl Replication {
     pub(crate) fn received(&self, now: Now, view: View<'_>) -> Result<Received, NotCounted> {
         check_counted(view)?;
         let mut received = self.classical.received(now);
-        received.position = self.ordered.replica().position();
-        self.classical
-            .mark_silent_sources(now, view.sessions, &mut received);
+        received.position = self.ordered.replica().received();
+        // Under one order no numbered write is in flight, and an idle coordinator is silent.
+        if received.position.is_none() {
+            self.classical
+                .mark_silent_sources(now, view.sessions, &mut received);
+        }
         Ok(received)
     }
 

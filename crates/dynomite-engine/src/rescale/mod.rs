@@ -174,9 +174,13 @@ impl Rescale {
         self.announce(cx);
     }
 
+    pub(crate) fn has_work(&self) -> bool {
+        !matches!(self.task, Task::None) || self.held.is_some()
+    }
+
     /// Something has happened that the task must look at before the next output.
     pub(crate) fn touch(&mut self, now: Now) {
-        if !matches!(self.task, Task::None) || self.held.is_some() {
+        if self.has_work() {
             (self.now, self.is_due) = (now, true);
         }
     }

@@ -117,8 +117,8 @@ fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
     let known = cx.record.account.as_ref().map_or(0, |old| old.keys);
     let mut received = engine.facts.received.clone();
     if let Some(position) = received.as_mut().and_then(|it| it.position.as_mut()) {
-        // No recovery needs it, so it stays out of the record's format.
-        position.tally = Tally::default();
+        // No recovery needs these, so they stay out of the record's format.
+        (position.tally, position.confirmed) = (Tally::default(), None);
     }
     Some(Account {
         since: Some(since),

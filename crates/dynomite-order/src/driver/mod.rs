@@ -2,17 +2,20 @@
 
 mod bookmark;
 mod damage;
+mod receipts;
 mod recovery;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::applied_position::AppliedPosition;
-use dynomite_protocol::order::{LogIndex, OrderPosition};
+use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
 use self::bookmark::Bookmark;
 pub(crate) use self::bookmark::Label;
 pub(crate) use self::damage::{Damage, Stage};
+use self::receipts::Receipts;
 use self::recovery::Recovery;
 use crate::interface::{Attempt, CutId, Now, Operation, Protection, Protections};
 use crate::log::{Log, Span};
@@ -27,6 +30,9 @@ pub(crate) struct Driver<S> {
     /// The last entry that the store was sent, and the last that it has executed.
     fed: LogIndex,
     applied: LogIndex,
+    receipts: Receipts,
+    confirmed_on_receipt: u64,
+
     bookmark: Bookmark,
     /// The last request id of each coordinator that is in the store and not yet in the log.
     taken: BTreeMap<u64, u64>,
@@ -51,6 +57,9 @@ impl<S: Store> Driver<S> {
             store,
             fed: LogIndex::ZERO,
             applied: LogIndex::ZERO,
+            receipts: Receipts::default(),
+            confirmed_on_receipt: 0,
+
             bookmark: Bookmark::default(),
             taken: BTreeMap::new(),
             waiting_cuts: Vec::new(),
@@ -75,6 +84,35 @@ impl<S: Store> Driver<S> {
         self.applied
     }
 
+    /// The last entry for which this replica counts as a holder. The store may still lack it.
+    pub(crate) fn confirmed(&self) -> LogIndex {
+        self.receipts.confirmed().unwrap_or(self.applied)
+    }
+
+    /// Confirms the infallible entries of `term` on receipt. It must precede each [`steer`](Self::steer).
+    pub(crate) fn take_receipts(&mut self, now: Now, log: &Log, term: Option<Term>) {
+        let Some(term) = term else {
+            return self.interrupt_receipts(log.last());
+        };
+        let before = self.confirmed();
+        self.receipts.examine(self.store.effect_format(), log, term);
+        self.receipts
+            .confirm(now.since_start, log, self.applied, self.fed);
+        self.confirmed_on_receipt += self.confirmed().since(before);
+    }
+
+    pub(crate) fn confirmed_on_receipt(&self) -> u64 {
+        self.confirmed_on_receipt
+    }
+
+    pub(crate) fn interrupt_receipts(&mut self, last: LogIndex) {
+        self.receipts.interrupt(last);
+    }
+
+    pub(crate) fn collects_until(&self) -> Option<Duration> {
+        self.receipts.collects_until()
+    }
+
     pub(crate) fn feed_state(&self, last: LogIndex) -> Feed {
         if self.applied < self.fed {
             Feed::Busy
@@ -89,6 +127,7 @@ impl<S: Store> Driver<S> {
         if self.damage().is_none() {
             self.applied = self.store.applied().unwrap_or(self.applied);
             self.recovery.note_applied(self.applied);
+            self.receipts.note_applied(self.applied);
             self.bookmark
                 .note_progress(self.applied, self.store.is_idle());
         }
@@ -96,6 +135,7 @@ impl<S: Store> Driver<S> {
 
     pub(crate) fn attach(&mut self, applied: LogIndex) {
         (self.fed, self.applied) = (applied, applied);
+        self.receipts = Receipts::after(applied);
         self.deviates = false;
         self.bookmark.forget();
         self.recovery.note_copy();
@@ -142,11 +182,12 @@ impl<S: Store> Driver<S> {
             after: self.fed,
             last: self.fed,
         };
-        if let Some(number) = log.repair_of(here) {
+        let barrier = self.receipts.barrier();
+        if let Some(number) = log.repair_of(here).filter(|_| barrier.is_none()) {
             let effects = shortcut(self.store.effect_format(), log, here, number);
             return (effects.into(), number);
         }
-        let stop = log.repairs_after(self.fed).map(|it| it.after).min();
+        let stop = barrier.or_else(|| log.repairs_after(self.fed).map(|it| it.after).min());
         let effects: Vec<Bytes> = log
             .piece_after(self.fed)
             .take_while(|entry| stop.is_none_or(|it| entry.id.number <= it))
@@ -166,6 +207,7 @@ impl<S: Store> Driver<S> {
     pub(crate) fn detach(&mut self, out: &mut Outbox) {
         self.store.reset();
         self.recovery.abandon();
+        self.receipts = Receipts::default();
         for cut in self.waiting_cuts.drain(..).chain(self.asked_cuts.drain(..)) {
             out.push(Output::Cut(cut, None));
         }
@@ -178,11 +220,12 @@ impl<S: Store> Driver<S> {
         let awaits_cut = !self.waiting_cuts.is_empty() || !self.asked_cuts.is_empty();
         match self.store.phase() {
             StorePhase::Following if awaits_cut || self.damage().is_some() => {}
+            StorePhase::Following if self.collects_until().is_some() => {}
             StorePhase::Following if owes(self) => {
-                while owes(self) {
+                while owes(self) && self.receipts.barrier().is_none_or(|it| self.fed < it) {
                     self.feed(log, label);
+                    self.read_progress();
                 }
-                self.read_progress();
             }
             StorePhase::Following | StorePhase::Leading if log.has_ended() => return true,
             StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
@@ -255,6 +298,7 @@ impl<S: Store> Driver<S> {
         let last = log.last();
         self.store.rewind_to(common);
         (self.applied, self.fed) = (common, last);
+        self.receipts = Receipts::after(last);
         let marking = self.bookmark.lower(log, common);
         self.recovery.note_suffix_repair(last, &values);
         self.store.feed(vec![commands, values], last, marking);

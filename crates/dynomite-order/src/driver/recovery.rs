@@ -7,6 +7,7 @@ use dynomite_protocol::order::{LogIndex, Rejections};
 
 use super::Driver;
 use super::damage::{Damage, Stage};
+use super::receipts::Receipts;
 use crate::interface::Now;
 use crate::log::{Log, Span};
 use crate::rejection::shortcut;
@@ -149,6 +150,7 @@ impl<S: Store> Driver<S> {
     /// store, because the values lack what had expired by its clock.
     pub(crate) fn feed_salvaged(&mut self, checked: LogIndex, values: Bytes) {
         self.store.rewind_to(checked);
+        self.receipts = Receipts::after(checked + 1);
         self.feed_values(vec![values], checked + 1);
     }
 

@@ -1,4 +1,4 @@
-//! The follower: joins its leader, takes entries, and confirms those that its store has executed.
+//! The follower: joins its leader, takes entries, and confirms them.
 
 mod backfill;
 mod lag;
@@ -153,29 +153,31 @@ impl Follower {
         self.term.is_elected() && self.end_after_join.is_some_and(|end| end <= applied)
     }
 
-    /// Whether an admitted follower knows that the entry `applied` is committed: the leader has it
+    /// Whether an admitted follower knows that the entry `number` is committed: the leader has it
     /// too, and two replicas are a majority. As in Raft, only entries of the present term are counted.
-    pub(crate) fn completes_majority(&self, group: &Group, log: &Log, applied: LogIndex) -> bool {
+    pub(crate) fn completes_majority(&self, group: &Group, log: &Log, number: LogIndex) -> bool {
         let both_vote = group.votes() && self.leader_in(group).is_some_and(Peer::votes);
         self.has_joined()
             && group.majority() == 2
             && both_vote
             && self.term.is_elected()
-            && log.term_at(applied) == self.term
+            && log.term_at(number) == self.term
     }
 
     pub(crate) fn note_awaited(&mut self, number: LogIndex) {
         self.awaited = number;
     }
 
-    /// Tells the leader how far the store is, if that is news.
-    pub(crate) fn confirm(
-        &mut self,
-        applied: LogIndex,
-        group: &Group,
-        lag: &mut Lag,
-        out: &mut Outbox,
-    ) {
+    pub(crate) fn note_progress(&mut self, applied: LogIndex, lag: &mut Lag) {
+        if self.has_joined()
+            && let Some((_, at)) = self.goal.take_if(|(number, _)| applied >= *number)
+        {
+            lag.note_in_sync(at);
+        }
+    }
+
+    /// Confirms the entries up to `number`, if that is news to the leader.
+    pub(crate) fn confirm(&mut self, number: LogIndex, group: &Group, out: &mut Outbox) {
         let Stage::Joined {
             attempt,
             ref mut confirmed,
@@ -183,14 +185,11 @@ impl Follower {
         else {
             return;
         };
-        if let Some((_, at)) = self.goal.take_if(|(number, _)| applied >= *number) {
-            lag.note_in_sync(at);
-        }
         let may_wait = *confirmed >= Some(self.awaited);
-        if confirmed.replace(applied) != Some(applied) {
+        if confirmed.replace(number) != Some(number) {
             let status = self.leader_in(group).and_then(Peer::status);
             let echo = status.map_or(Uptime(0), |it| it.sent_at);
-            let confirmation = Body::Confirm(attempt, applied, echo);
+            let confirmation = Body::Confirm(attempt, number, echo);
             out.send_or_defer(self.leader, confirmation, may_wait);
         }
     }

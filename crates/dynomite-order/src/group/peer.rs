@@ -8,7 +8,7 @@ use super::starts::Starts;
 use crate::interface::{
     CallerId, Config, Member, NodeId, Now, PeerId, Uptime, WallTime, identify_bytes,
 };
-use crate::limits::{SILENT, TICK};
+use crate::limits::{RECENTLY_HEARD, SILENT, TICK};
 use crate::log::Log;
 use crate::message::{PeerState, Status};
 use crate::volume::PeerSerial;
@@ -183,6 +183,11 @@ impl Peer {
         self.echo
     }
 
+    /// Whether the peer has answered a heartbeat that this replica has sent recently.
+    pub(crate) fn has_heard_recently(&self, now: Now) -> bool {
+        now.uptime().since(self.echo) <= RECENTLY_HEARD
+    }
+
     pub(crate) fn note_echo(&mut self, echo: Uptime) {
         self.echo = self.echo.max(echo);
     }
@@ -230,6 +235,7 @@ impl Peer {
             echo_age: now.uptime().since(self.status_at),
             earlier_serial: self.starts.earlier_serial(),
             repairs_rejections: true,
+            knows_receipts: true,
             ..Status::default()
         })
     }

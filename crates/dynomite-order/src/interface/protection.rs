@@ -19,6 +19,8 @@ pub enum Protection {
     RequestKeys,
     /// The entry with a store's salvaged values has the ids of the requests behind them.
     SalvagedIds,
+    /// No salvage drops an entry that was confirmed on receipt.
+    ConfirmedEntries,
     /// A restarted replica keeps the promise in its hard state.
     SavedVote,
     /// A restarted replica counts only when it has all entries that it may have confirmed.

@@ -18,10 +18,9 @@ use self::repair_requests::RepairRequests;
 use crate::driver::Driver;
 use crate::group::{Group, Peer};
 use crate::interface::{
-    Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, millis,
-    streak,
+    Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, streak,
 };
-use crate::limits::{ALONE, LARGE_BYTES, RECENTLY_HEARD, WINDOW_BYTES};
+use crate::limits::{ALONE, LARGE_BYTES, WINDOW_BYTES};
 use crate::log::Log;
 use crate::message::RepairRequest;
 use crate::output::Outbox;
@@ -151,7 +150,7 @@ impl Leader {
 
     /// Whether it executes requests, and answers those at `DC_ONE` without a confirmation.
     ///
-    /// A leader that no majority has heard for [`RECENTLY_HEARD`] pauses, because it may just have been deposed.
+    /// A leader that no majority has heard recently pauses, because it may just have been deposed.
     /// After [`ALONE`] such ticks, or if all peers are away, it goes on so that `DC_ONE` works in a minority.
     pub(crate) fn may_execute(&self, now: Now, group: &Group) -> bool {
         self.unheard >= ALONE
@@ -162,8 +161,7 @@ impl Leader {
     /// Whether a majority has heard this leader recently. Another leader is then unlikely. This is no lease,
     /// because a broken connection allows an election at once.
     fn is_recently_heard(&self, now: Now, group: &Group) -> bool {
-        let since = Uptime(millis(now.since_start.saturating_sub(RECENTLY_HEARD)));
-        group.is_majority(|peer| self.confirmed_by(peer).is_some() && peer.echo() >= since)
+        group.is_majority(|peer| self.confirmed_by(peer).is_some() && peer.has_heard_recently(now))
     }
 
     pub(crate) fn progress(&self, peer: PeerId) -> Option<&Progress> {

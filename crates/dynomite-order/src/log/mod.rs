@@ -287,6 +287,8 @@ impl Log {
             committed: self.committed.min(number),
             unconfirmed: 0,
             level: false,
+            confirmed: None,
+
             tally: self.tally_at(number),
         }
     }

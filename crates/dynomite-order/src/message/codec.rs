@@ -107,7 +107,8 @@ impl Field for Status {
             .field(&(self.unapplied, self.repairs_rejections))
             .field(&self.delays)
             .field(&(state.databases.known, state.databases.known_by_peers))
-            .field(&state.databases.first_group.map(|it| u64::from(it.0)));
+            .field(&state.databases.first_group.map(|it| u64::from(it.0)))
+            .field(&self.knows_receipts);
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -149,6 +150,7 @@ impl Field for Status {
         (state.databases.known, state.databases.known_by_peers) = later(from);
         let first_group: Option<u64> = later(from);
         state.databases.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
+        status.knows_receipts = later(from);
         Some(status)
     }
 }

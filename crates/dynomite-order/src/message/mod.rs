@@ -48,6 +48,7 @@ pub(crate) struct DirectAnswer {
 
 /// The heartbeat between the replicas of a token.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub(crate) struct Status {
     pub state: PeerState,
     /// The end of its log; `None` without a log.
@@ -75,6 +76,8 @@ pub(crate) struct Status {
     pub repairs_rejections: bool,
     /// How quick it would be as the leader; `None` while it lags, and from earlier engines.
     pub delays: Option<Delays>,
+    /// False for engines that take each [`Body::Confirm`] for the progress of a store.
+    pub knows_receipts: bool,
 }
 
 impl Status {
@@ -172,7 +175,7 @@ pub(crate) enum Body {
     /// Leader to follower: answers that wait for this entry.
     Direct(Attempt, LogIndex, Vec<DirectAnswer>),
     /// Follower to leader, as the reply to `AppendEntries`: the last entry that the follower's store has
-    /// executed, and the leader's last [`Status::sent_at`].
+    /// executed or is sure to execute, and the leader's last [`Status::sent_at`].
     Confirm(Attempt, LogIndex, Uptime),
     /// Follower to leader.
     Forward(Attempt, Vec<Operation>),

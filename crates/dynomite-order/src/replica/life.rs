@@ -88,6 +88,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     fn start_at(&mut self, position: &OrderPosition) {
         self.life = Life::Ordered(Log::at(position));
+        (self.kept_log, self.has_continued_log) = (None, false);
         self.resume = Resume::Off;
         let lineage = self.incarnation.unique();
         self.set_lineage(lineage);
@@ -120,8 +121,18 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if overrun && self.role.leader().is_some() {
             self.pending.give_up_heavy::<S::Dialect>();
         }
+        // A store that has resumed from a kept log lacks committed entries, but has no receipts.
+        let lacks_commits = self
+            .life
+            .log()
+            .is_some_and(|it| it.committed() > self.driver.applied());
+        let is_ahead = self.is_ahead_of_store() || lacks_commits && self.has_continued_log;
+        let log = self.drop_log();
         // A store that was never attached has lost nothing.
-        let had_data = self.drop_log().is_some_and(|log| log.has_base());
+        let had_data = log.as_ref().is_some_and(Log::has_base);
+        if is_ahead && self.view().saves_position() {
+            self.kept_log = log.map(Box::new);
+        }
         if had_data && self.config.serves {
             tracing::warn!(why, "the store has left the order and must warm up");
             self.life = Life::Lost { overrun };
@@ -179,6 +190,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     pub(super) fn leave_order(&mut self) {
         tracing::info!("one order of writes has ended");
+        self.kept_log = None;
         let log = self.drop_log();
         let position = log.as_ref().map(Log::position).unwrap_or_default();
         self.out.push(Output::Ended(position));

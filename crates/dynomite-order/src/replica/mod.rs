@@ -1,6 +1,7 @@
 //! One replica: it owns the parts, and passes events between them.
 
 mod channels;
+mod idleness;
 mod life;
 mod pace;
 mod queries;
@@ -63,6 +64,7 @@ macro_rules! view {
             health: $replica.driver.store().health(),
             is_leader_pinned: $replica.is_leader_pinned,
             applied: $replica.driver.applied(),
+            confirmed: $replica.driver.confirmed(),
             deviates: $replica.driver.deviates(),
             is_damaged: $replica.driver.damage().is_some(),
             protections: $replica.protections,
@@ -110,6 +112,10 @@ pub struct Replica<S, E> {
     driver: Driver<S>,
     volume: Option<Volume>,
     resume: Resume,
+    /// The log of a store that has died without entries that were confirmed on receipt, until the next log begins.
+    kept_log: Option<Box<Log>>,
+    /// Whether the present log has taken over the entries of a kept log.
+    has_continued_log: bool,
     pending: Pending,
     ancestry: Ancestry,
     extension: Option<Box<E>>,
@@ -151,6 +157,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             driver: Driver::new(store),
             volume: None,
             resume: Resume::Off,
+            kept_log: None,
+            has_continued_log: false,
             pending: Pending::default(),
             ancestry: Ancestry::default(),
             extension: None,
@@ -181,8 +189,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.review_roles();
 
         // 3. Bring the store towards the log. A finished repair lets entries flow again, and a replica
-        // fetches or joins only when its store has executed its whole log.
+        // fetches or joins only when its store has executed its whole log. The receipts must come first, because they
+        // limit what the store is fed.
         self.advance_repair();
+        self.take_receipts();
         self.steer_store();
         self.fetch();
         self.join_leader();

@@ -1,7 +1,9 @@
 //! What a host may ask a replica.
 
+use std::time::Duration;
+
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::{OrderFacts, OrderPosition, Term};
+use dynomite_protocol::order::{LogIndex, OrderFacts, OrderPosition, Term};
 
 use super::Replica;
 use crate::extension::Extension;
@@ -115,23 +117,59 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.view().position()
     }
 
+    /// Whether the store may lack a write that this replica has answered. A direct read must wait until that
+    /// ends, and [`note_direct_read`](Self::note_direct_read) ends it soon.
+    pub fn is_ahead_of_store(&self) -> bool {
+        self.driver.confirmed() > self.driver.applied()
+    }
+
+    /// The store's position, with the last confirmed entry if the store lacks it.
+    pub fn received(&self) -> Option<OrderPosition> {
+        Some(OrderPosition {
+            confirmed: self.is_ahead_of_store().then(|| self.driver.confirmed()),
+            ..self.position()?
+        })
+    }
+
+    /// How many entries it has confirmed before its store had executed them.
+    pub fn confirmed_on_receipt(&self) -> u64 {
+        self.driver.confirmed_on_receipt()
+    }
+
+    /// When the store's next batch needs a turn, as a time since the start.
+    pub fn collects_until(&self) -> Option<Duration> {
+        self.driver.collects_until()
+    }
+
     /// The committed entries; `None` outside the order, and before its first commit.
     pub fn reader(&self) -> Option<LogReader<'_>> {
         LogReader::of(self.life.log()?)
     }
 
-    /// The numbers of the last entry that the store has executed, and of the last committed entry.
+    /// The numbers of the last entry that an answer may have come from, and of the last committed entry.
     pub fn executed_and_committed(&self) -> Option<(u64, u64)> {
-        Some((self.driver.applied().0, self.life.last_log()?.committed().0))
+        Some((
+            self.driver.confirmed().0,
+            self.life.last_log()?.committed().0,
+        ))
     }
 
-    /// What the store has, with the starts of the last `terms` terms; `None` outside the order. Call it
+    /// What the replica has confirmed, with the starts of the last `terms` terms; `None` outside the order. Call it
     /// directly after [`advance`](Self::advance) to learn which entries that turn's answers have come from.
     pub fn holding(&self, terms: usize) -> Option<Holding> {
-        let (log, applied) = (self.life.based_log()?, self.driver.applied());
-        let committed = log.position_at(applied.min(log.committed()));
+        self.holding_at(self.driver.confirmed(), terms)
+    }
+
+    /// The same for the entries that the store has executed.
+    pub fn applied_holding(&self, terms: usize) -> Option<Holding> {
+        self.holding_at(self.driver.applied(), terms)
+    }
+
+    fn holding_at(&self, last: LogIndex, terms: usize) -> Option<Holding> {
+        let log = self.life.based_log()?;
+        let committed = log.position_at(last.min(log.committed()));
         Some(Holding {
-            executed: log.position_at(applied).into(),
+            executed: log.position_at(last).into(),
             committed: committed.into(),
             is_elected_leader: self.role.elected_leader().is_some(),
             is_reader: self.is_reader(),

@@ -91,6 +91,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.out.send_to(leader, Body::Repair(request));
             }
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
+            // A salvage would drop entries that a commit may have counted. A lost store leaves a debt for them.
+            if self.is_ahead_of_store() && self.protections.has(Protection::ConfirmedEntries) {
+                return self
+                    .give_up_repair("its leader is gone, and the write was confirmed already");
+            }
             let ticket = self.incarnation.unique();
             if !self
                 .life

@@ -12,7 +12,7 @@ use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
 use crate::log::Entry;
 use crate::request::{Situation, Submission, answers};
-use crate::rules::{admission, durability, epoch, handover};
+use crate::rules::{admission, durability, epoch, handover, receipts};
 use crate::state::Role;
 use crate::store::{Requester, Store, StorePhase};
 use crate::volume::Volume;
@@ -229,6 +229,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         true
     }
 
+    pub(super) fn take_receipts(&mut self) {
+        // The steps of a move, and the extension, expect answered writes in the store.
+        let is_free = self.map_epoch.is_some() && self.extension.is_none();
+        let term = receipts::term(&self.view()).filter(|_| is_free);
+        if let Some(log) = self.life.log() {
+            self.driver.take_receipts(self.now, log, term);
+        }
+    }
+
+    /// A client reads the store directly. The next turn feeds the store all confirmed entries, and for a while
+    /// further entries are confirmed only after the store has executed them.
+    pub fn note_direct_read(&mut self) {
+        self.driver.interrupt_receipts(self.life.last());
+    }
+
     pub(super) fn steer_store(&mut self) {
         if self.waiting_cuts() > 0
             && let Some(position) = self.position()
@@ -263,11 +278,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log_mut()) else {
             return;
         };
-        let applied = self.driver.applied();
-        if self.admission.is_granted() && follower.completes_majority(&self.group, log, applied) {
-            log.commit(applied);
+        let confirmed = self.driver.confirmed();
+        if self.admission.is_granted() && follower.completes_majority(&self.group, log, confirmed) {
+            log.commit(confirmed);
         }
-        follower.confirm(applied, &self.group, &mut self.lag, &mut self.out);
+        follower.note_progress(self.driver.applied(), &mut self.lag);
+        follower.confirm(confirmed, &self.group, &mut self.out);
     }
 
     /// Draws the conclusions from the confirmations: which entries commit, and who is admitted.

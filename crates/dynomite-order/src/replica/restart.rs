@@ -9,7 +9,7 @@ use crate::backlog::Finding;
 use crate::extension::{Event, Extension};
 use crate::interface::{PeerId, Protection, Recipient};
 use crate::limits::NEW_SERIAL;
-use crate::log::{Cursor, Entry, Run};
+use crate::log::{Cursor, Entry, Log, Run};
 use crate::message::Body;
 use crate::output::VolumeEvent;
 use crate::rules::{durability, resume};
@@ -170,7 +170,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                     entry = found.position.last.0,
                     "the store resumes from its files"
                 );
+                let kept = self.kept_log.take();
                 self.adopt(&position);
+                if let Some(kept) = kept {
+                    self.continue_with(&kept, position.into());
+                }
                 if found.lineage == lineage {
                     self.set_lineage(lineage);
                 }
@@ -188,6 +192,18 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 }
             }
         };
+    }
+
+    /// Takes back the entries that the last store has not executed. No other running replica may have them.
+    fn continue_with(&mut self, kept: &Log, files: Cursor) {
+        if kept.history() == files.history
+            && kept.reaches(files.entry)
+            && self.append(kept.after(files.entry.number).cloned().collect(), 0)
+            && let Some(log) = self.life.log_mut()
+        {
+            log.commit(kept.committed());
+            self.has_continued_log = true;
+        }
     }
 
     pub(super) fn watch_resume(&mut self) {

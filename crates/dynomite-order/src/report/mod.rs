@@ -14,8 +14,8 @@ use crate::state::Role;
 use crate::store::Store;
 use crate::view::View;
 
-/// Ticks of silence after which a replica that answers has dropped this node. An engine probes all
-/// its peers every second.
+/// Ticks of silence after which a replica that answers has dropped this node. An engine probes its
+/// token's replicas every second.
 const DROPPED: u32 = 5 * SECOND;
 
 pub(crate) fn facts(

@@ -14,7 +14,8 @@ const MAX_TERMS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub struct Holding {
-    /// The last entry that the store has executed. No answer has come from a later entry.
+    /// The last entry that the store has executed. Beside answers it is the last confirmed entry, so no answer
+    /// has come from a later entry.
     pub executed: Cursor,
     /// The last of these entries that is committed. No answer at quorum has come from a later entry.
     pub committed: Cursor,

@@ -4,16 +4,17 @@
 //!
 //! | operation | gets its store's answer when |
 //! |---|---|
-//! | at quorum, or through a reader | this replica's store has executed the entry, and the replica knows that the entry is committed |
+//! | at quorum, or through a reader | this replica has confirmed the entry, and knows that the entry is committed |
 //! | at `DC_ONE` | the same; or before the commit, at a follower that has joined its leader, at a leader that [may execute](crate::leader::Leader::may_execute), or after the order has ended |
 //!
-//! An entry is committed when the stores of a majority of the voters, all admitted, have executed it and the
+//! A replica confirms an entry when its store has executed it, or [on receipt](crate::rules::receipts).
+//! An entry is committed when a majority of the voters, all admitted, have confirmed it and the
 //! first entry of the leader's elected term. Only the stores of a durable ring sync first. The [leader](crate::leader::Leader::commit)
 //! counts confirmations, and tells its followers. With two or three voters, a
 //! [follower](crate::follower::Follower::completes_majority) need not be told.
 //!
 //! For example, A leads B and C, and a quorum `SET` arrives at B. A executes it as entry 42. B answers as soon as
-//! its own store has executed 42, because A and B are a majority. With five voters, B waits for A's commit.
+//! it has confirmed 42, because A and B are a majority. With five voters, B waits for A's commit.
 //!
 //! A read waits for the entry of its batch in the same way, in place of Raft's read index.
 //!
@@ -71,7 +72,7 @@ enum Prospect {
 /// The facts about a replica from which all verdicts follow.
 #[derive(Debug)]
 pub(crate) struct Situation {
-    applied: LogIndex,
+    confirmed: LogIndex,
     committed: LogIndex,
     prospect: Prospect,
     /// False while an uncommitted entry is likely to be dropped: between two leaders, and at a leader
@@ -99,7 +100,7 @@ impl Situation {
         // The order is about to begin if all engines want it, even if it has just ended.
         let stays_off = view.config.desired.is_none() || has_ended && view.config.is_opposed;
         Self {
-            applied: view.applied,
+            confirmed: view.confirmed,
             committed,
             prospect,
             answers_tentatively: match view.role {
@@ -120,7 +121,7 @@ impl Situation {
 
     /// The last entry whose answers are final.
     pub(super) fn last_answered(&self) -> LogIndex {
-        self.applied.min(self.committed)
+        self.confirmed.min(self.committed)
     }
 
     fn is_ordered(&self) -> bool {
@@ -135,9 +136,9 @@ impl Situation {
         outcome: Option<&'a (LogIndex, Bytes)>,
         last_id: u64,
     ) -> Verdict<'a> {
-        // No answer leaves before the own store has the entry, so a client reads its own writes here.
-        let applied = outcome.filter(|(number, _)| *number <= self.applied);
-        if let Some((number, reply)) = applied {
+        // Direct reads wait until the own store has all confirmed entries, so a client reads its own writes here.
+        let confirmed = outcome.filter(|(number, _)| *number <= self.confirmed);
+        if let Some((number, reply)) = confirmed {
             if *number <= self.committed {
                 return Verdict::Final(reply);
             }
@@ -162,7 +163,7 @@ impl Situation {
             return Verdict::Failed(Failure::UnknownOutcome);
         }
         // An operation that lacks only its commit must not hold up later operations at `DC_ONE`.
-        if applied.is_some() || self.may_overtake {
+        if confirmed.is_some() || self.may_overtake {
             Verdict::Waits
         } else {
             Verdict::Blocks
@@ -186,13 +187,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_committed_and_applied_entry_answers_at_quorum() {
+    fn only_a_committed_and_confirmed_entry_answers_at_quorum() {
         let reply = Bytes::from("OK");
         let (no_quorum, unknown) = (
             || Failed(Failure::NoQuorum),
             || Failed(Failure::UnknownOutcome),
         );
-        // Prospect, the operation's entry, applied, committed, last id; at quorum, and at `DC_ONE`.
+        // Prospect, the operation's entry, confirmed, committed, last id; at quorum, and at `DC_ONE`.
         let cases = [
             (Commit, Some(5), 5, 5, 1, [Final(&reply), Final(&reply)]),
             (
@@ -217,9 +218,9 @@ mod tests {
                 [no_quorum(), Tentative(LogIndex(5), &reply)],
             ),
         ];
-        for (prospect, entry, applied, committed, last_id, expected) in cases {
+        for (prospect, entry, confirmed, committed, last_id, expected) in cases {
             let situation = Situation {
-                applied: LogIndex(applied),
+                confirmed: LogIndex(confirmed),
                 committed: LogIndex(committed),
                 prospect: prospect.clone(),
                 answers_tentatively: true,

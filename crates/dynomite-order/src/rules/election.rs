@@ -33,7 +33,7 @@ use super::{admission, announcement, durability, epoch};
 use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
-use crate::limits::{ALONE, SILENT, SLOW_VOTE};
+use crate::limits::{ALONE, OLD_HEARTBEATS, SILENT, SLOW_VOTE};
 use crate::log::Log;
 use crate::message::{Majority, PeerState};
 use crate::state::{Role, Source};
@@ -153,7 +153,15 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     }
     let promises = view.group.states().map(|state| state.promised);
     let highest = promises.fold(election.promised(), Term::max);
-    (is_best(view, Peer::votes) || election.ticks_electable() >= SILENT).then_some(Term {
+    let wait = if !is_best(view, Peer::votes) {
+        SILENT
+    } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
+        0
+    } else {
+        // A process that was stopped reads old heartbeats first. Their election may have a winner by now.
+        OLD_HEARTBEATS
+    };
+    (election.ticks_electable() >= wait).then_some(Term {
         counter: epoch::next_counter(view, highest)?,
         leader: view.id.0,
     })

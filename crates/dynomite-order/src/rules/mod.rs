@@ -8,6 +8,7 @@
 //! | `durability` | what the files of a durable ring say of themselves |
 //! | `announcement` | what its heartbeats say |
 //! | `following`, `reading` | whose entries it takes, in the home and outside |
+//! | `receipts` | when a follower confirms entries before its store has executed them |
 //! | `handover` | when a leader resigns |
 //! | `slowness` | when a replica is much slower than its peers |
 //! | `epoch` | which datacenter may elect a leader |
@@ -21,5 +22,6 @@ pub(crate) mod epoch;
 pub(crate) mod following;
 pub(crate) mod handover;
 pub(crate) mod reading;
+pub(crate) mod receipts;
 pub(crate) mod resume;
 pub(crate) mod slowness;

@@ -21,6 +21,11 @@ pub trait EffectFormat {
         false
     }
 
+    /// Whether a store of their author's release executes these effects, whatever its keys hold.
+    fn is_infallible(&self, _effects: &[u8]) -> bool {
+        false
+    }
+
     /// Whether these effects would be wrong in a store that has loaded a backup from before them.
     fn changes_layout(&self, _effects: &[u8]) -> bool {
         false

@@ -11,7 +11,7 @@ use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
 use dynomite_protocol::acl::{User, parse_users};
 use dynomite_protocol::hidden::without_value;
 
-use crate::background::poll_timer;
+use crate::background::Polls;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
@@ -105,10 +105,9 @@ impl AccessSource {
     }
 
     /// Reports every change. It compares the content, because a file's times can repeat.
-    pub(crate) async fn watch(mut self, events: EventSender) {
-        let mut timer = poll_timer(ACCESS_INTERVAL);
+    pub(crate) async fn watch(mut self, polls: Polls, events: EventSender) {
         loop {
-            timer.tick().await;
+            polls.pause(ACCESS_INTERVAL).await;
             let found = self.read();
             if found != self.seen {
                 self.seen = found;

@@ -275,6 +275,11 @@ impl Page {
             "Times that this replica gave up the lead because it was slow.",
             report.slow_handovers,
         );
+        self.counter(
+            "order_confirmed_on_receipt_total",
+            "Entries that this replica confirmed before its store had executed them.",
+            report.confirmed_on_receipt,
+        );
     }
 
     /// A node that moved briefly has two links; their values are summed.

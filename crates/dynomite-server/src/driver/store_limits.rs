@@ -10,7 +10,7 @@ use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::lifted_limits::{ClientLimits, PATTERN, lift_all};
 
 use super::dialer::ask;
-use crate::background::poll_timer;
+use crate::background::Polls;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::STORE_LIMITS_INTERVAL;
 use crate::socket::{AsyncSocket, Socket};
@@ -58,23 +58,30 @@ pub(super) async fn take_over(
 
 /// Follows `CONFIG SET` at the store, which announces no change. The connection stays open, because
 /// a lowered `maxclients` would refuse a new connection.
-pub(super) async fn watch(endpoint: Endpoint, events: EventSender) {
+pub(super) async fn watch(endpoint: Endpoint, polls: Polls, events: EventSender) {
     loop {
-        if let Err(error) = watch_connection(&endpoint, &events).await {
+        if let Err(error) = watch_connection(&endpoint, &polls, &events).await {
             tracing::trace!(%error, "cannot ask the store for its limits");
         }
         tokio::time::sleep(dynomite_engine::limits::STORE_RETRY).await;
     }
 }
 
-async fn watch_connection(endpoint: &Endpoint, events: &EventSender) -> io::Result<()> {
+async fn watch_connection(
+    endpoint: &Endpoint,
+    polls: &Polls,
+    events: &EventSender,
+) -> io::Result<()> {
     let store = AsyncSocket::new(Socket::connect(endpoint).await?)?;
     let mut rejected = RejectedLifts::new();
-    let mut timer = poll_timer(STORE_LIMITS_INTERVAL);
+    let mut last = None;
     loop {
-        timer.tick().await;
         if let Some(limits) = take_over(&store, &mut rejected).await? {
-            events.send(DriverEvent::StoreLimits(limits)).await;
+            // A new link to the store reports limits too, so only an idle engine is sure to have the last.
+            if last.replace(limits) != Some(limits) || !polls.is_idle() {
+                events.send(DriverEvent::StoreLimits(limits)).await;
+            }
         }
+        polls.pause(STORE_LIMITS_INTERVAL).await;
     }
 }

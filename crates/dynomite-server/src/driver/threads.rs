@@ -13,6 +13,7 @@ use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
+use dynomite_engine::limits::TICK;
 use mio::{Events, Poll};
 
 use super::Driver;
@@ -248,7 +249,11 @@ impl<'a> Worker<'a> {
             }
             return self.shared.sleep(state);
         };
-        let slack = TICK_SLACK * u32::from(state.driver.engine.expects_heartbeat());
+        let engine = &state.driver.engine;
+        // With several threads, work could begin while this thread sleeps.
+        let postpones = state.awake == 1 && state.count.wanted() == 1 && engine.may_postpone_tick();
+        let slack =
+            TICK_SLACK * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
         let mut wait = (state.ticks.next + slack).saturating_duration_since(Instant::now());
         wait = wait.min(state.driver.deferral().unwrap_or(wait));
         if has_work || state.driver.listeners.have_callers() {
@@ -264,6 +269,9 @@ impl<'a> Worker<'a> {
         })?;
         polled.map_err(End::Failed)?;
         state.poll = Some(poll);
+        if postpones && state.ticks.take_postponed(Instant::now()) {
+            state.driver.tick(Instant::now());
+        }
         state.driver.take_in(&self.ready);
         Ok(state)
     }

@@ -3,9 +3,12 @@
 //! The engine counts ticks to find silent peers. So ticks must not run ahead of input that has
 //! arrived, and that a stalled thread has not handed over yet.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use dynomite_engine::limits::TICK;
+use dynomite_engine::limits::{POSTPONED_TICK_KEPT, TICK};
+
+/// The tick after a postponed tick may come this early, so that it stays with the leader's heartbeat.
+const EARLY: Duration = Duration::from_millis(10);
 
 pub(super) struct Ticks {
     pub(super) next: Instant,
@@ -49,6 +52,18 @@ impl Ticks {
         self.stalled + self.working > 0
     }
 
+    /// Whether to make up for a tick that the thread has slept through. The sleep delays no later tick.
+    pub(super) fn take_postponed(&mut self, now: Instant) -> bool {
+        let is_due = (self.next..self.next + POSTPONED_TICK_KEPT).contains(&now);
+        if is_due {
+            self.next += TICK;
+            if self.next <= now + EARLY {
+                self.next = now;
+            }
+        }
+        is_due
+    }
+
     /// Whether to tick now. `is_shared`: several threads serve.
     pub(super) fn take(&mut self, now: Instant, is_shared: bool) -> bool {
         if now < self.next {
@@ -70,6 +85,23 @@ impl Ticks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_postponed_tick_is_made_up_for_unless_the_process_was_stopped() {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        for (woken, given, next) in [
+            (20, [false, false], 50),
+            (70, [true, false], 100),
+            (95, [true, true], 145),
+            (101, [true, true], 151),
+            (900, [false, true], 950),
+        ] {
+            let (mut ticks, now) = (Ticks::new(at(50)), at(woken));
+            assert_eq!([ticks.take_postponed(now), ticks.take(now, false)], given);
+            assert_eq!(ticks.next, at(next));
+        }
+    }
 
     #[test]
     fn at_most_one_tick_overtakes_a_stalled_thread() {

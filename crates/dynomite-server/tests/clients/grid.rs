@@ -88,6 +88,8 @@ impl Grid {
             let mut tags = (0..200).map(|number| format!("{{t{number}}}"));
             let found = tags.find(|tag| {
                 client.expect(&format!("SET {tag} 1"), "+OK");
+                // A direct read waits until the stores of this rack have the write.
+                client.ask(&["DBSIZE"]);
                 let is_there =
                     self.per_rack == 1 || self.store(node).ask(&["GET", tag]).text() == "1";
                 client.expect(&format!("DEL {tag}"), ":1");

@@ -17,6 +17,7 @@ mod load;
 mod local_writes;
 mod out_of_step;
 mod races;
+mod receipts;
 mod rejections;
 mod rescale;
 mod store_faults;

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Any two majorities overlap. This node therefore asks enough replicas to form a majority with
-//! them: one of these nodes has each write that a majority acknowledged.
+//! them: one of these nodes has confirmed each write that a majority acknowledged. That may be this
+//! node, whose store may still lack the write.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -84,7 +85,7 @@ impl CatchUp<'_> {
             let (doubt, pause) = match &others {
                 None => {
                     at = Timestamp::now();
-                    match self.ask_others().await {
+                    match self.ask_replicas().await {
                         Ok(received) => {
                             others = Some(received);
                             // No pause: this node most likely has all writes already.
@@ -115,9 +116,8 @@ impl CatchUp<'_> {
         Ok(Moment { at, doubt })
     }
 
-    /// The writes that the other replicas have received. Fails unless they form a majority with
-    /// this node.
-    async fn ask_others(&self) -> Result<Vec<(String, Received)>, Doubt> {
+    /// The writes that each replica has confirmed. Fails unless a majority answers, this node included.
+    async fn ask_replicas(&self) -> Result<Vec<(String, Received)>, Doubt> {
         let Some(client) = self.client else {
             return Ok(Vec::new());
         };
@@ -136,9 +136,14 @@ impl CatchUp<'_> {
         let answers: Vec<_> = answers.into_iter().flatten().collect();
         let (have, all) = (answers.len() + 1, others + 1);
         if have > all / 2 {
-            let numbered = answers.into_iter();
+            let here = (
+                own.name.clone(),
+                engine_rest::read_received(self.admin).await?,
+            );
+            let numbered = answers.into_iter().chain([here]);
+
             return Ok(numbered
-                .filter_map(|(name, it)| Some((name, it?)))
+                .filter_map(|(name, it)| Some((name, it?.with_confirmed())))
                 .collect());
         }
         Err(Doubt::NoMajority { have, all })

@@ -28,6 +28,7 @@ struct Series {
 pub struct Mix {
     series: BTreeMap<SeriesName, Series>,
     is_wide: bool,
+    is_infallible: bool,
 }
 
 impl Mix {
@@ -35,6 +36,14 @@ impl Mix {
     pub fn wide() -> Self {
         Self {
             is_wide: true,
+            ..Self::default()
+        }
+    }
+
+    /// A mix with long runs of the writes that followers confirm on receipt.
+    pub fn infallible() -> Self {
+        Self {
+            is_infallible: true,
             ..Self::default()
         }
     }
@@ -56,7 +65,12 @@ impl Mix {
         let expiring = format!("e{set}{}", ring.random.below(3));
         let expiring = join(database, &expiring);
         let ending = join(database, set);
-        match ring.random.below(22) {
+        let kind = if self.is_infallible && !ring.random.one_in(50) {
+            ring.random.choose(&[6, 7, 9, 10, 12, 18, 19, 20])
+        } else {
+            ring.random.below(22)
+        };
+        match kind {
             0..=3 => format!("INCR {}", self.written(ring, counter)),
             4..=5 => format!("GET {}", self.read(ring, counter)),
             6..=8 => format!("GET {}", self.read(ring, register)),

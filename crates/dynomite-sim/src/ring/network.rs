@@ -67,6 +67,8 @@ pub struct Network {
     pub(super) blocked: BTreeSet<(usize, usize)>,
     /// Ways with a longer delay than the usual delay.
     pub slow: BTreeMap<(usize, usize), Duration>,
+    /// How often any process has written to a connection.
+    pub messages: usize,
     wires: Vec<Wire>,
     ends: HashMap<(usize, Conn), (usize, usize)>,
     /// Ends with packets that are overdue.
@@ -238,6 +240,7 @@ impl Ring {
     }
 
     pub(super) fn send(&mut self, wire: usize, from: usize, mut bytes: Bytes) {
+        self.network.messages += 1;
         if bytes.len() > 1 && self.random.one_in(16) {
             let length = 1 + self.random.below(bytes.len() as u64 - 1);
             let first = bytes.split_to(usize::try_from(length).unwrap());

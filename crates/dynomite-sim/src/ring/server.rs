@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     ConsistencyLevel, EngineFacts, EngineState, NodeDesired, Persistence, Received,
 };
+use dynomite_engine::limits::POSTPONED_TICK_KEPT;
 use dynomite_engine::{Backlog, Committed, Engine, LinkId, Now, RunState, Settings, VolumeJob};
 use dynomite_lifecycle::{Command, EngineInfo, PingAnswer, ProcessName};
 use dynomite_protocol::config::Config;
@@ -41,6 +42,8 @@ pub(super) struct Server {
     pub(super) volume_jobs: Vec<VolumeJob>,
     started: Duration,
     seeds_at: Duration,
+    /// When an idle engine slept through a tick.
+    postponed_tick: Option<Duration>,
     provided: Option<Provided>,
     /// After `SIGTERM`: when open requests are given up.
     stop_by: Option<Duration>,
@@ -123,6 +126,7 @@ impl Ring {
             volume_jobs: Vec::new(),
             started: self.now,
             seeds_at: self.now,
+            postponed_tick: None,
             provided: None,
             stop_by: None,
         }));
@@ -155,6 +159,13 @@ impl Ring {
         if self.now >= server.seeds_at {
             self.read_seeds(node);
         }
+        if let Some(server) = &mut self.nodes[node].server
+            && server.postponed_tick.is_none()
+            && server.engine.may_postpone_tick()
+        {
+            server.postponed_tick = Some(self.now);
+            return;
+        }
         let store_works = self.is_store_runnable(node);
         let used = self.processor_use(node);
         self.with_engine(node, |engine, now| {
@@ -183,6 +194,10 @@ impl Ring {
         act: impl FnOnce(&mut Engine, Now) -> T,
     ) -> Option<T> {
         let now = self.clock(node);
+        let postponed = self.nodes[node].server.as_mut()?.postponed_tick.take();
+        if postponed.is_some_and(|at| self.now < at + POSTPONED_TICK_KEPT) {
+            self.nodes[node].engine_mut()?.handle_tick(now);
+        }
         let result = act(self.nodes[node].engine_mut()?, now);
         while let Some(output) = self.nodes[node].engine_mut()?.poll_output() {
             self.perform(node, output);

@@ -98,6 +98,8 @@ pub struct Store {
     pub(crate) complaints: Vec<String>,
     /// The rejected effects of [`FAULTY_KEY`], which are no complaints.
     rejected: usize,
+    /// How many commands it has executed.
+    pub commands: usize,
     random: Random,
     clock: i64,
     id: String,
@@ -142,6 +144,7 @@ impl Store {
             refusal: None,
             complaints: Vec::new(),
             rejected: 0,
+            commands: 0,
             random: Random::new(seed),
             clock: 0,
             id: String::new(),
@@ -400,6 +403,7 @@ impl Store {
     }
 
     fn execute(&mut self, id: usize, request: &Request, effects: &mut Vec<Effect>) -> Bytes {
+        self.commands += 1;
         let selected = self.connections.get(&id).map_or(0, |it| it.database);
         let name = name(request);
         let mut words = words(request);

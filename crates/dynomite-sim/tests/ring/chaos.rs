@@ -10,7 +10,7 @@ use dynomite_engine::{Engine, Protection, RunState};
 use dynomite_order::Protection as Rule;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{OrderRole, OrderWish};
-use dynomite_sim::history::{Checker, check, judge, judge_dc_one};
+use dynomite_sim::history::{Checker, Mix, check, judge, judge_dc_one};
 use dynomite_sim::mutation::Without;
 use dynomite_sim::random::Random;
 use dynomite_sim::ring::{Freeze, SEVERAL_DATABASES};
@@ -329,6 +329,29 @@ fn random_faults_keep_equal_keys_of_several_databases_apart() {
     }
     failures.extend(checker.iter_mut().flat_map(Checker::check));
     expect_none(failures);
+}
+
+#[test]
+fn random_faults_lose_no_write_that_was_confirmed_on_receipt() {
+    let mut checker = Checker::from_environment();
+    let mut failures = Vec::new();
+    let mut with_receipts = 0;
+    for seed in testbed::seeds(32, 2 * SHORT_SEEDS) {
+        let mut chaos = Chaos::new(seed, None);
+        chaos.load.set_mix(Mix::infallible());
+        chaos.pass(500, 600);
+        if let Err(fault) = chaos.run() {
+            failures.push(format!("seed {seed}: {fault}\n{}", chaos.world.report()));
+        }
+        with_receipts += u32::from(chaos.world.confirmed_on_receipt() > 0);
+        if let Some(checker) = &mut checker {
+            checker.add(seed, &chaos.world);
+        }
+    }
+    failures.extend(checker.iter_mut().flat_map(Checker::check));
+    expect_none(failures);
+
+    assert!(with_receipts > 0, "no follower has confirmed on receipt");
 }
 
 /// Distributed writes promise no equal stores under faults, so only the roles are judged.

@@ -185,6 +185,22 @@ fn a_read_that_is_executed_again_sees_no_later_write_of_its_pipeline() {
 }
 
 #[test]
+fn a_leader_that_wakes_up_does_not_depose_its_successor() {
+    for seed in 1..=24 {
+        let (mut world, leader) = ring(Plan {
+            seed,
+            ..Plan::racks(3)
+        });
+        let before = term(&world, leader);
+        world.freeze(leader);
+        world.run(ms(700));
+        world.thaw(leader);
+        world.run(ms(300));
+        assert_eq!(term(&world, leader), before + 1, "seed {seed}");
+    }
+}
+
+#[test]
 fn leaders_that_stall_again_and_again_cause_few_elections() {
     let (mut world, leader) = ring(Plan::racks(3));
     let before = term(&world, leader);

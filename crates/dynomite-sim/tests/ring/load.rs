@@ -49,6 +49,10 @@ impl Load {
         }
     }
 
+    pub(super) fn set_mix(&mut self, mix: Mix) {
+        self.mix = mix;
+    }
+
     pub(super) fn run(&mut self, world: &mut Testbed, time: Duration) {
         let end = world.now + time;
         while world.now < end {

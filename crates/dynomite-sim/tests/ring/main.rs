@@ -4,8 +4,9 @@
 //! | files | contents |
 //! |---|---|
 //! | `testbed`, `clients`, `load` | the ring with its documents, and its clients |
-//! | `races`, `failures`, `heavy_requests`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
+//! | `races`, `failures`, `heavy_requests`, `receipts`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
+//! | `idle` | the work of an idle ring, and its failures |
 //! | `archive` | the stamped entries in the backlogs |
 //! | `chaos` | random faults in one order |
 //! | `cut/` | random faults around the exact cut of the classical mode |
@@ -17,8 +18,10 @@ mod clients;
 mod cut;
 mod failures;
 mod heavy_requests;
+mod idle;
 mod load;
 mod races;
+mod receipts;
 mod rejections;
 mod renewal;
 mod reported_facts;

@@ -423,6 +423,11 @@ impl Testbed {
         assert_eq!(self.complaints, [""; 0]);
     }
 
+    pub(super) fn confirmed_on_receipt(&self) -> u64 {
+        let engines = self.nodes.iter().filter_map(Node::engine);
+        engines.map(|it| it.report().confirmed_on_receipt).sum()
+    }
+
     /// The state of the ring, for the message of a failed test.
     pub(super) fn report(&self) -> String {
         let mut lines = vec![format!("{:?} in {:?}", self.now, self.plan)];

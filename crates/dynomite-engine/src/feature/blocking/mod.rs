@@ -318,6 +318,10 @@ impl Blocking {
         }
     }
 
+    pub(crate) fn has_clients(&self) -> bool {
+        !self.by_ticket.is_empty()
+    }
+
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
         // Without tracking and without the order, nothing reports changes.

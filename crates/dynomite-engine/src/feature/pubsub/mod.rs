@@ -190,6 +190,10 @@ impl Topics {
         }
     }
 
+    pub(crate) fn has_clients(&self) -> bool {
+        !self.subscribers.is_empty()
+    }
+
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         if cx.replication.order().has_home() {
             for (kind, name) in [

@@ -231,6 +231,10 @@ impl Tracker {
         cx.sessions.push_invalidation(target, &message);
     }
 
+    pub(crate) fn has_clients(&self) -> bool {
+        !self.clients.is_empty()
+    }
+
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.connect_reporter(cx);
         if self.clients.is_empty() {

@@ -64,7 +64,11 @@ impl Classical {
             {
                 refuse(cx, message.access)
             }
-            Admission::Send => self.send_to_store(cx, replica, message),
+            Admission::Send if is_write => self.send_to_store(cx, replica, message),
+            Admission::Send => self
+                .reads
+                .hold(cx.now, replica, message)
+                .unwrap_or_else(|| self.send_to_store(cx, replica, message)),
         };
         match (message.tag, &vote) {
             // For a local write, `ask_numbered` records the loss once the number is used.

@@ -5,7 +5,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | sending a part, and counting the replies |
-//! | `gate`, `held_writes`, `cuts` | which requests reach the own store; the exact copy of a warm-up |
+//! | `gate`, `held_reads`, `held_writes`, `cuts` | which requests reach the own store; the exact copy of a warm-up |
 //! | `numbers`, `late_writes` | detecting missed and late writes |
 //! | `staleness` | which replica answers a read |
 //! | `deciders` | which replica of memcached decides a write |
@@ -13,6 +13,7 @@
 mod cuts;
 mod deciders;
 mod gate;
+mod held_reads;
 mod held_writes;
 mod late_writes;
 mod numbers;
@@ -27,6 +28,7 @@ use dynomite_protocol::received::{Received, Source};
 use dynomite_protocol::token::Token;
 
 use self::cuts::Cuts;
+use self::held_reads::HeldReads;
 use self::held_writes::HeldWrites;
 use self::late_writes::RecentWrites;
 use self::numbers::Numbers;
@@ -49,6 +51,7 @@ pub(crate) use self::numbers::Capture;
 pub(crate) struct Classical {
     state: RunState,
     held: HeldWrites,
+    reads: HeldReads,
     numbers: Numbers,
     newest: RecentWrites,
     staleness: Staleness,
@@ -65,6 +68,7 @@ impl Classical {
         Self {
             state: settings.start_state,
             held: HeldWrites::default(),
+            reads: HeldReads::default(),
             numbers: Numbers::new(&settings.incarnation),
             newest: RecentWrites::default(),
             staleness: Staleness::default(),
@@ -266,11 +270,15 @@ impl Classical {
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context<'_>, replica: &Replica) {
+        self.numbers.prune(cx.now.since_start);
+        if cx.links.is_idle() {
+            return;
+        }
         if self.protections.has(Protection::Given) {
             cx.links.tell_given(|token| self.numbers.given(token));
         }
-        self.numbers.prune(cx.now.since_start);
         self.note_stale_stores(cx, replica);
+        self.watch_reads(cx, replica);
     }
 
     /// Tells a peer, over a new connection, the number of the last write before it.

@@ -67,6 +67,9 @@ impl Classical {
             });
             peers.chain([(LinkId::STORE, cx.settings.token, missing)])
         };
+        if reports().all(|(.., missing)| missing == 0) {
+            return self.staleness.stale.clear();
+        }
         let mut fewest = BTreeMap::new();
         for (_, token, missing) in
             reports().filter(|(id, ..)| self.is_trusted(cx.links, replica, *id))

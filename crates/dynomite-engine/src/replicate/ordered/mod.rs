@@ -156,6 +156,10 @@ impl Ordered {
         self.is_due = false;
         self.routes.send(cx, &mut self.replica);
         self.renew_stamp();
+        // `WAIT` counts stores, so no entry may wait for a larger batch.
+        if self.holders.is_asked() {
+            self.replica.note_direct_read();
+        }
         self.replica.advance();
     }
 

@@ -69,6 +69,22 @@ impl ReplicaIo<'_> {
         self.0.replica.note_bytes(id.into());
     }
 
+    pub(crate) fn note_direct_read(self) {
+        self.0.replica.note_direct_read();
+    }
+
+    /// Gives the replica a turn, if the entries that it collects for its store have waited long enough.
+    pub(crate) fn feed_collected(self, now: Now) {
+        if self
+            .0
+            .replica
+            .collects_until()
+            .is_some_and(|it| it <= now.since_start)
+        {
+            self.0.touch(now);
+        }
+    }
+
     pub(crate) fn set_processor_use(self, used: ProcessorUse) {
         self.0.replica.set_processor_use(used);
     }

@@ -1,7 +1,9 @@
 //! What the features and the reports may ask the order.
 
+use std::time::Duration;
+
 use dynomite_order::{Bottleneck, Store as _, StorePhase};
-use dynomite_protocol::order::Term;
+use dynomite_protocol::order::{LogIndex, Term};
 
 use super::Ordered;
 use crate::command::Access;
@@ -26,8 +28,24 @@ impl<'a> OrderView<'a> {
         self.0.replica.bottleneck()
     }
 
+    pub(crate) fn collects_until(self) -> Option<Duration> {
+        self.0.replica.collects_until()
+    }
+
+    pub(crate) fn confirmed_on_receipt(self) -> u64 {
+        self.0.replica.confirmed_on_receipt()
+    }
+
     pub(crate) fn slow_handovers(self) -> u64 {
         self.0.replica.slow_handovers()
+    }
+
+    pub(crate) fn steady_end(self) -> Option<LogIndex> {
+        self.0.replica.steady_end().filter(|_| self.0.is_agreed())
+    }
+
+    pub(crate) fn may_postpone_tick(self) -> bool {
+        self.0.replica.may_postpone_tick()
     }
 
     pub(crate) fn expects_heartbeat(self) -> bool {

@@ -42,7 +42,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn rank(&self) -> u32;
     /// Whether other stores or a backup replicate it.
     fn is_copied(&self) -> bool;
-    /// Known only while [`StoreLinks::must_sync`].
+    /// It may stay unknown unless [`StoreLinks::must_sync`].
     fn syncing(&self) -> Syncing;
     /// After how many ticks of silence the store counts as stuck.
     fn stuck_after_ticks(&self) -> u32;

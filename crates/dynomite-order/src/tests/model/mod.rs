@@ -1,6 +1,7 @@
 //! An exhaustive model of the order. `docs/internals/consensus.md` says what it leaves out.
 
 mod durability;
+mod receipts;
 mod restart;
 mod state;
 mod step;
@@ -184,6 +185,35 @@ fn each_rule_for_restarts_is_needed() {
             Some(harm),
             "without {rule:?}"
         );
+    }
+}
+
+#[test]
+fn no_death_of_an_engine_or_a_store_loses_an_entry_that_was_confirmed_on_receipt() {
+    let bounds = |requests, terms, restarts| Bounds {
+        requests,
+        ..one_write(Memory::Receipts, terms, restarts, None)
+    };
+    assert_eq!(search::<3>(&bounds(&[Write(0)], 2, 1)), None);
+    assert_eq!(search::<3>(&bounds(TWO_WRITES, 2, 0)), None);
+    if super::is_long_run() {
+        assert_eq!(search::<3>(&bounds(TWO_WRITES, 2, 1)), None);
+    }
+}
+
+#[test]
+fn each_rule_for_receipts_is_needed() {
+    use Violation::{LeaderLacksAcknowledgedWrite as Lost, NotLinearizable};
+    for (rule, requests, restarts, harm) in [
+        (Rule::ReceivedDebt, &TWO_WRITES[..1], 1, Lost),
+        (Rule::ConfirmedEntries, &TWO_WRITES[..1], 1, Lost),
+        (Rule::ApplyBeforeLead, TWO_WRITES, 0, NotLinearizable),
+    ] {
+        let bounds = Bounds {
+            requests,
+            ..one_write(Memory::Receipts, 2, restarts, Some(rule))
+        };
+        assert_eq!(search::<3>(&bounds), Some(harm), "without {rule:?}");
     }
 }
 

@@ -11,6 +11,10 @@ pub(super) enum Restart {
     Stop(u8),
     /// The same without the end of the log.
     Crash(u8),
+    /// Only the store dies, and its files have so many entries.
+    Store(u8),
+    /// The store rejects an entry that was confirmed on receipt, and no leader repairs it.
+    Rejection,
     /// The volume is that of the first state.
     OldVolume,
     /// The power fails during a copy of this replica, in a durable ring.
@@ -37,6 +41,15 @@ impl<const N: usize> State<N> {
             return;
         }
         offer(Restart::Empty);
+        if bounds.memory == Memory::Receipts {
+            let applied = own.applied_log().length();
+            // An engine that dies alone leaves its store as it is.
+            offer(Restart::Crash(applied));
+            (0..=applied).map(Restart::Store).for_each(&mut offer);
+            if own.applied.is_some() {
+                offer(Restart::Rejection);
+            }
+        }
         if has_volume {
             offer(Restart::OldVolume);
             for length in 0..=own.log.length() {
@@ -63,6 +76,11 @@ impl<const N: usize> State<N> {
         };
         match restart {
             Restart::Empty => {}
+            Restart::Store(length) => return own.without_store(bounds, length),
+            Restart::Rejection if bounds.has(Rule::ConfirmedEntries) => {
+                return own.without_store(bounds, 0);
+            }
+            Restart::Rejection => return own.without_receipts(),
             Restart::HalfCopied(donor) => {
                 return self.half_copied(bounds, own, &self.replicas[donor]);
             }

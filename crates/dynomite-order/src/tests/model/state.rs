@@ -68,6 +68,12 @@ pub(super) enum Rule {
     DonorPosition,
     /// A vote does not raise a debt that is paid, so whole files stay whole.
     PaidVote,
+    /// A replica whose store dies owes all that it has received, and not only what that store had executed.
+    ReceivedDebt,
+    /// No salvage drops an entry that was confirmed on receipt.
+    ConfirmedEntries,
+    /// A store executes all received entries before it leads.
+    ApplyBeforeLead,
 }
 
 /// What a replica may keep through a restart. It may always lose everything.
@@ -76,6 +82,8 @@ pub(super) enum Memory {
     Nothing,
     Volume,
     CleanShutdown,
+    /// A volume. Followers confirm on receipt, and engine and store die separately.
+    Receipts,
     /// The synced files of a durable ring.
     Disk,
 }
@@ -243,6 +251,8 @@ pub(super) struct Replica {
     /// Empty between a restart and the copy.
     pub(super) log: List<Entry>,
     pub(super) store: Store,
+    /// How many entries the store has executed, while it lacks entries that were confirmed on receipt.
+    pub(super) applied: Option<u8>,
     /// Keys whose values it has yet to fetch, without [`Rule::AtomicRepair`].
     pub(super) damaged: [bool; KEYS],
     /// Its messages in each term, which outlast a restart: whether it was admitted when it voted,
@@ -385,8 +395,12 @@ impl<const N: usize> State<N> {
         // A run without a rule goes on past these two invariants, until the harm shows.
         // Without `Start` or a rule for restarts, that would take too many states.
         let is_strict = matches!(bounds.without, None | Some(Rule::Start))
-            || bounds.memory != Memory::Nothing && bounds.has(Rule::AppliedPosition);
-        if is_strict && self.count(|it| bounds.apply(Store::default(), &it.log) != it.store) > 0 {
+            || bounds.memory != Memory::Nothing
+                && bounds.has(Rule::AppliedPosition)
+                && bounds.has(Rule::ApplyBeforeLead);
+        if is_strict
+            && self.count(|it| bounds.apply(Store::default(), &it.applied_log()) != it.store) > 0
+        {
             return Some(Violation::StoreDiffersFromLog);
         }
         let answered = || {

@@ -22,6 +22,10 @@ pub(super) enum Step {
         term: u8,
         length: u8,
     },
+    /// Confirms the next entry of its leader on receipt.
+    Receive,
+    /// Its store executes the next of those entries.
+    Apply,
     /// Takes the log of another replica that leads unelected.
     FollowUnelected(usize),
     /// Fetches the values of damaged keys.
@@ -51,6 +55,21 @@ pub(super) enum Step {
 impl<const N: usize> State<N> {
     /// Calls `offer` with each step that a replica can take.
     pub(super) fn steps(&self, bounds: &Bounds, index: usize, mut offer: impl FnMut(Step)) {
+        let own = &self.replicas[index];
+        if self.may_receive(bounds, own) {
+            offer(Step::Receive);
+        }
+        if own.applied.is_some() {
+            offer(Step::Apply);
+        }
+        self.usual_steps(bounds, index, |step| {
+            if !own.awaits_store(bounds, step) {
+                offer(step);
+            }
+        });
+    }
+
+    fn usual_steps(&self, bounds: &Bounds, index: usize, mut offer: impl FnMut(Step)) {
         let mut when = |is_possible: bool, step| {
             if is_possible {
                 offer(step);
@@ -58,7 +77,10 @@ impl<const N: usize> State<N> {
         };
         let own = &self.replicas[index];
         let others = self.replicas.iter().enumerate().filter(|(at, it)| {
-            *at != index && !it.log.is_empty() && it.bookmark != Bookmark::BeforeTerm
+            *at != index
+                && !it.log.is_empty()
+                && it.bookmark != Bookmark::BeforeTerm
+                && it.applied.is_none()
         });
         if own.log.is_empty() {
             return others.for_each(|(at, _)| when(true, Step::Copy(at)));
@@ -189,21 +211,9 @@ impl<const N: usize> State<N> {
         let own = &mut next.replicas[index];
         match step {
             Step::Execute(id) => next.execute(bounds, index, id),
-            Step::Take { term, length } => {
-                let its = &self.terms[usize::from(term)];
-                take_log(
-                    bounds,
-                    own,
-                    its.log.prefix(length),
-                    its.store_at(bounds, length),
-                );
-                (own.promised, own.role) = (own.promised.max(term), Role::Follower);
-                if own.is_admitted() && (length > its.start || !bounds.has(Rule::Start)) {
-                    let confirmed = &mut own.confirmed[usize::from(term)];
-                    *confirmed = length.max(*confirmed);
-                    next.answer_committed(bounds, term);
-                }
-            }
+            Step::Take { term, length } => next.take(bounds, index, term, length),
+            Step::Receive => next.receive(bounds, index),
+            Step::Apply => own.apply_next(bounds),
             Step::FollowUnelected(other) | Step::Copy(other) => {
                 if bounds.is_durable() && step == Step::Copy(other) {
                     own.begin_copy(bounds);
@@ -245,6 +255,7 @@ impl<const N: usize> State<N> {
             }
             Step::Win => {
                 (own.role, own.admission) = (Role::Leader, Admission::Granted);
+                own.applied = None;
                 let its = &mut next.terms[usize::from(own.promised)];
                 (its.start, its.base) = (own.log.length(), own.store);
                 its.leaders += 1;
@@ -277,6 +288,22 @@ impl<const N: usize> State<N> {
             Step::Admitted => own.admission = Admission::Granted,
         }
         next
+    }
+
+    fn take(&mut self, bounds: &Bounds, index: usize, term: u8, length: u8) {
+        let (own, its) = (&mut self.replicas[index], &self.terms[usize::from(term)]);
+        take_log(
+            bounds,
+            own,
+            its.log.prefix(length),
+            its.store_at(bounds, length),
+        );
+        (own.promised, own.role) = (own.promised.max(term), Role::Follower);
+        if own.is_admitted() && (length > its.start || !bounds.has(Rule::Start)) {
+            let confirmed = &mut own.confirmed[usize::from(term)];
+            *confirmed = length.max(*confirmed);
+            self.answer_committed(bounds, term);
+        }
     }
 
     fn execute(&mut self, bounds: &Bounds, index: usize, id: u8) {
@@ -319,7 +346,7 @@ impl<const N: usize> State<N> {
     }
 
     /// A request is answered as soon as a majority has its entry, with what the entry's author saw.
-    fn answer_committed(&mut self, bounds: &Bounds, term: u8) {
+    pub(super) fn answer_committed(&mut self, bounds: &Bounds, term: u8) {
         let log = self.terms[usize::from(term)].log;
         for (number, entry) in (1..).zip(log.iter()) {
             let (Content::Write(id) | Content::Read(id)) = entry.content else {

@@ -38,6 +38,10 @@ impl EffectFormat for Pairs {
         true
     }
 
+    fn is_infallible(&self, effects: &[u8]) -> bool {
+        effects.chunks(2).all(|it| it[0] < LOST)
+    }
+
     fn may_lose_keys(&self, _: &[u8]) -> bool {
         true
     }

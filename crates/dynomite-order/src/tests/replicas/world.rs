@@ -53,6 +53,7 @@ pub(super) enum Fault {
     Cut(usize, usize),
     Isolate(usize),
     Freeze(usize),
+    FreezeStore(usize),
     Standby(usize),
     /// With a volume, this is a power cut.
     Restart(usize),
@@ -83,6 +84,7 @@ struct Connection {
 struct Node {
     replica: Replica<ListStore, Inert>,
     is_frozen: bool,
+    is_store_frozen: bool,
     incoming: Vec<Connection>,
     disk: Option<Disk>,
     old_disk: Option<Disk>,
@@ -103,6 +105,8 @@ pub(super) struct World {
     remote_outputs: Vec<Output>,
     /// When the clock was stopped. No heartbeat and no timer sends deferred messages after that.
     stopped_at: Option<u32>,
+    /// Stores know their release, so followers confirm on receipt.
+    has_receipts: bool,
     without: Option<Protection>,
 }
 
@@ -140,6 +144,17 @@ impl World {
         world
     }
 
+    pub(super) fn with_receipts(mut self) -> Self {
+        // The leader comes last, or it would hand over to an older store.
+        for index in 1..self.size {
+            self.replica(index).store_mut().rank = 1;
+        }
+        self.run(4).unwrap();
+        self.has_receipts = true;
+        self.run(8).unwrap();
+        self
+    }
+
     pub(super) fn of_datacenter(
         name: &str,
         first_id: u64,
@@ -157,6 +172,7 @@ impl World {
             first_id,
             remote_outputs: Vec::new(),
             stopped_at: None,
+            has_receipts: false,
             without,
         };
         for index in 0..size {
@@ -173,6 +189,7 @@ impl World {
                 home: None,
                 archives: false,
                 is_frozen: false,
+                is_store_frozen: false,
                 incoming: vec![Connection::default(); size],
             });
         }
@@ -343,6 +360,7 @@ impl World {
             Fault::Cut(a, b) => self.connect(a, b, false),
             Fault::Isolate(a) => self.others(a).for_each(|b| self.connect(a, b, false)),
             Fault::Freeze(a) => self.nodes[a].is_frozen = true,
+            Fault::FreezeStore(a) => self.nodes[a].is_store_frozen = true,
             Fault::Standby(a) => self.nodes[a].configure(STANDBY),
             Fault::Restart(a) | Fault::CrashStore(a) | Fault::Stop(a) | Fault::OldVolume(a)
                 if !self.may_forget(a) => {}
@@ -370,6 +388,7 @@ impl World {
                 for (own, other) in [(a, b), (b, a)] {
                     let node = &mut self.nodes[own];
                     (node.is_frozen, node.incoming[other].is_delayed) = (false, false);
+                    node.is_store_frozen = false;
                     node.configure(CONFIG);
                 }
             }
@@ -509,7 +528,10 @@ impl World {
     fn take_turn(&mut self, index: usize) {
         let now = self.now();
         let Node {
-            replica, incoming, ..
+            replica,
+            incoming,
+            is_store_frozen,
+            ..
         } = &mut self.nodes[index];
         replica.set_time(now);
         for (from, connection) in (0..).zip(incoming).filter(|(_, it)| !it.is_delayed) {
@@ -521,7 +543,11 @@ impl World {
                 replica.receive(CallerId(from), message);
             }
         }
-        replica.store_mut().work();
+        let store = replica.store_mut();
+        store.rank = store.rank.max(self.has_receipts.into());
+        if !*is_store_frozen {
+            store.work();
+        }
         if self.round.is_multiple_of(ROUNDS_PER_TICK) && self.stopped_at.is_none() {
             replica.tick(now);
         }

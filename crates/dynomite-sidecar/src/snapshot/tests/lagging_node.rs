@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use dynomite_api::contract::{NodeDesired, Peer};
+use dynomite_protocol::order::{LogIndex, OrderPosition};
 use serde_json::json;
 
 use super::PATIENCE;
@@ -116,6 +117,33 @@ async fn a_node_that_lacks_writes_leaves_the_snapshot_to_others_and_the_last_one
         doubt.starts_with("2 writes that node ring-dc1-a-0 has"),
         "{doubt}"
     );
+}
+
+#[tokio::test]
+async fn a_snapshot_needs_the_entries_that_any_node_has_confirmed_on_receipt() {
+    let ring = ReplicaPair::new(3);
+    let confirms = |engine: &Pages, confirmed| {
+        let position = OrderPosition {
+            last: LogIndex(7),
+            confirmed,
+            ..OrderPosition::default()
+        };
+        let info = json!({"received": {"@order": position}}).to_string();
+        engine
+            .lock()
+            .expect("nobody panics")
+            .insert("/info", (200, info));
+    };
+    for [ahead, level] in [
+        [&ring.own, &ring.replica.pages],
+        [&ring.replica.pages, &ring.own],
+    ] {
+        confirms(ahead, Some(LogIndex(9)));
+        confirms(level, None);
+        let broken = ring.catch_up(0, Duration::ZERO).await;
+        let broken = broken.expect_err("no store has the last entries");
+        assert!(broken.message.starts_with("2 writes"), "{broken:?}");
+    }
 }
 
 #[tokio::test]

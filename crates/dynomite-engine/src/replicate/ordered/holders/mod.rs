@@ -158,6 +158,11 @@ impl Holders {
             .take_question(now, Waiter::Caller(from.into()), epoch);
     }
 
+    /// Whether a client has waited for the own store lately.
+    pub(super) fn is_asked(&self) -> bool {
+        self.reports.is_asked()
+    }
+
     pub(super) fn has_new_question(&self) -> bool {
         self.reports.has_new_question()
     }

@@ -33,6 +33,10 @@ impl Reports {
         });
     }
 
+    pub(super) fn is_asked(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
     pub(super) fn has_new_question(&self) -> bool {
         self.questions.iter().any(|it| !it.is_answered)
     }
@@ -47,10 +51,10 @@ impl Reports {
         if self.questions.is_empty() {
             return due;
         }
-        let holding = replica.holding(1);
+        let holding = replica.applied_holding(1);
         self.questions.retain_mut(|it| {
             if !std::mem::replace(&mut it.is_answered, true) {
-                due.push((it.from, it.epoch, replica.holding(usize::MAX)));
+                due.push((it.from, it.epoch, replica.applied_holding(usize::MAX)));
             } else if holding != self.last {
                 due.push((it.from, it.epoch, holding.clone()));
             }

@@ -8,7 +8,7 @@ use dynomite_protocol::resp::Request;
 
 use super::bookmark::{EXEC, MULTI};
 use super::databases::{located, select, target_of, within};
-use super::{rejection, strays};
+use super::{infallible, rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
 
@@ -78,6 +78,10 @@ impl EffectFormat for Commands {
 
     fn is_repairable(&self, effects: &[u8]) -> bool {
         rejection::is_repairable(effects)
+    }
+
+    fn is_infallible(&self, effects: &[u8]) -> bool {
+        infallible::is_infallible(effects)
     }
 
     fn changes_layout(&self, effects: &[u8]) -> bool {

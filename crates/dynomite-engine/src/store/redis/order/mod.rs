@@ -8,6 +8,7 @@ mod effect_stream;
 mod effects;
 pub(in crate::store) mod faults;
 mod feed;
+mod infallible;
 mod info;
 mod local_format;
 mod rejection;
@@ -41,6 +42,12 @@ use crate::store::carrier::Recipient;
 use crate::store::own::limits::{SECOND, STORE_BYTES};
 use crate::store::own::{Backend, StoreLinks, Strays, WrittenKeys};
 
+/// The sections that a check reads.
+const CHECK: &[&str] = &["INFO", "memory", "persistence", "replication", "keyspace"];
+
+/// Ticks between two signs of life in an idle feed. A real primary sends them half as often.
+const KEEP_ALIVE: u32 = 5 * SECOND;
+
 pub(in crate::store) fn backend() -> Box<dyn Backend> {
     Box::<Redis>::default()
 }
@@ -52,6 +59,8 @@ struct Redis {
     expected: VecDeque<Expected>,
     feed: Feed,
     stream: EffectStream,
+    /// The offset of the stream that the store was last told.
+    acknowledged: u64,
     replication_id: String,
     /// The last entry that the store has when it begins to follow.
     attached_at: u64,
@@ -97,7 +106,10 @@ impl Redis {
         ) {
             let leads = self.phase == StorePhase::Leading;
             links.ask_if_it_can_save();
-            self.ask(links, &["INFO"], Expected::Check { leads });
+            // Redis 6.2 takes one section at most, and the release is unknown until the store is attached.
+            let takes_sections = !self.is_before_redis_7 && self.phase != StorePhase::Attaching;
+            let question = if takes_sections { CHECK } else { &["INFO"] };
+            self.ask(links, question, Expected::Check { leads });
             self.ask_for_limit(links);
             self.ask_for_syncs(links);
         }
@@ -157,10 +169,16 @@ impl Backend for Redis {
         if ticks.is_multiple_of(SECOND) && !self.awaits(|it| matches!(it, Expected::Check { .. })) {
             self.check(links);
         }
-        if ticks.is_multiple_of(SECOND / 4) && self.stream.flows() {
+        let has_news = self.acknowledged != self.stream.offset();
+        let period = if has_news { SECOND / 4 } else { SECOND };
+        if ticks.is_multiple_of(period) && self.stream.flows() {
+            self.acknowledged = self.stream.offset();
             links.send_on_stream(&["REPLCONF", "ACK", &self.stream.offset().to_string()]);
         }
-        if ticks.is_multiple_of(SECOND) && self.phase == StorePhase::Following && self.is_idle() {
+        // This also reads the count of rejections, whose reset must be seen before it rises again.
+        let has_rejected = self.rejected_effects > 0;
+        let period = if has_rejected { SECOND } else { KEEP_ALIVE };
+        if ticks.is_multiple_of(period) && self.phase == StorePhase::Following && self.is_idle() {
             self.feed
                 .send(Vec::new(), self.feed.applied(), links.outputs());
         }

@@ -97,7 +97,7 @@ impl Redis {
             Expected::Offset(end) => self.note_offset(links, end, answer),
             Expected::Restated => self.note_restatement(answer),
             Expected::Strays => self.note_strays(answer),
-            Expected::Syncs => self.syncs.note_settings(answer),
+            Expected::Syncs => self.syncs.note_settings(answer, links.must_sync()),
             Expected::Limit => self.note_limit(links, answer),
             Expected::Copies => self.end_slow_copies(links, answer),
 

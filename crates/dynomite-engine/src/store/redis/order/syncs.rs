@@ -19,9 +19,12 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    pub(super) fn note_settings(&mut self, answer: &Bytes) {
+    /// A ring that becomes durable changes the settings, so an earlier "no" must not count then.
+    pub(super) fn note_settings(&mut self, answer: &Bytes, must_sync: bool) {
         let wanted = StoreKind::Redis.sync_settings();
-        self.is_set = has_settings(answer, wanted).or(self.is_set);
+        self.is_set = has_settings(answer, wanted)
+            .or(self.is_set)
+            .filter(|is_set| *is_set || must_sync);
     }
 
     pub(super) fn note_info(&mut self, info: &Info<'_>) {
@@ -40,7 +43,7 @@ impl Syncs {
 
 impl Redis {
     pub(super) fn ask_for_syncs(&mut self, links: &mut StoreLinks) {
-        if links.must_sync() {
+        if links.must_sync() || !self.syncs.has_no_file {
             self.ask(links, &["CONFIG", "GET", "*appendfsync*"], Expected::Syncs);
         } else {
             self.syncs.is_set = None;

@@ -1,0 +1,93 @@
+//! A follower may answer a write before its store has executed it. Direct reads wait here until the store has.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::Classical;
+use crate::command::is_named;
+use crate::interface::Now;
+use crate::job::{JobPart, Vote};
+use crate::limits::{SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
+use crate::link::{Leg, Message};
+use crate::replicate::context::Context;
+use crate::replicate::ordered::Replica;
+
+#[derive(Debug, Default)]
+pub(super) struct HeldReads {
+    legs: VecDeque<Leg>,
+    /// Since when reads have waited for the store.
+    since: Option<Duration>,
+    /// The store is late, so other racks are asked too.
+    is_overdue: bool,
+    /// A read has arrived since the replica's last turn.
+    has_read: bool,
+    /// When the first held read arrived, until the replica has had a turn.
+    due_at: Option<Now>,
+}
+
+impl HeldReads {
+    /// Returns the vote of a read that must wait. No read overtakes a held read, except for the probes of peers.
+    pub(super) fn hold(&mut self, now: Now, replica: &Replica, read: Message<'_>) -> Option<Vote> {
+        let leg = read
+            .purpose
+            .leg()
+            .filter(|_| !is_named(read.payload, &["ping"]))?;
+        self.has_read = true;
+        if self.since.is_none() {
+            if !replica.is_ahead_of_store() {
+                return None;
+            }
+            (self.since, self.due_at) = (Some(now.since_start), Some(now));
+        }
+        self.legs.push_back(leg);
+        Some(if self.is_overdue {
+            Vote::Doubtful
+        } else {
+            Vote::Pending
+        })
+    }
+}
+
+fn is_open(cx: &Context<'_>, leg: Leg) -> bool {
+    cx.jobs.part(leg.part()).is_some_and(JobPart::is_open)
+}
+
+impl Classical {
+    pub(crate) fn reads_due_at(&self) -> Option<Now> {
+        self.reads.due_at
+    }
+
+    /// Whether a read waits, or has arrived since the last call.
+    pub(crate) fn take_direct_read(&mut self) -> bool {
+        self.reads.due_at = None;
+        std::mem::take(&mut self.reads.has_read) || self.reads.since.is_some()
+    }
+
+    /// The reads pass the gate again, because the store may be lost by now.
+    pub(crate) fn release_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
+        if self.reads.since.is_none() || replica.is_ahead_of_store() {
+            return;
+        }
+        for leg in std::mem::take(&mut self.reads).legs {
+            if is_open(cx, leg) {
+                self.ask(cx, replica, leg, None);
+                self.settle_part(cx, replica, leg.part());
+            }
+        }
+    }
+
+    /// Held reads turn to other racks after the same time as the reads on a silent link.
+    pub(super) fn watch_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
+        let Some(since) = self.reads.since else {
+            return;
+        };
+        self.reads.legs.retain(|leg| is_open(cx, *leg));
+        let patience = (cx.timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX);
+        if cx.now.since_start >= since + patience && !self.reads.is_overdue {
+            self.reads.is_overdue = true;
+            for leg in self.reads.legs.clone() {
+                self.vote(cx, replica, leg, Vote::Doubtful);
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The entries that a follower confirms on receipt, before its store has executed them.
+//!
+//! ```text
+//!   log   ... 40 41 42 43 44 45 46       41 to 45 are infallible, and 46 is not
+//!              │     │        └ confirmed
+//!              │     └ fed
+//!              └ applied
+//! ```
+//!
+//! The store gets 46 only after it was checked at 45. So a rejection of 46 puts no confirmed entry in doubt.
+//! [`rules::receipts`](crate::rules::receipts) says which followers work in this way.
+
+use std::time::Duration;
+
+use dynomite_protocol::order::{LogIndex, Term};
+
+use crate::limits::{FEED_BYTES, FEED_PAUSE, INFALLIBLE_RUN, OVERDUE_STORE, UNAPPLIED_BYTES};
+use crate::log::{Entry, Log};
+use crate::store::EffectFormat;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Receipts {
+    /// The last entry that was confirmed on receipt, until the store has executed it.
+    confirmed: Option<LogIndex>,
+    /// The entries after `run_after`, up to `examined`, are infallible.
+    run_after: LogIndex,
+    examined: LogIndex,
+    /// A confirmed entry, and the time by which the store must have executed it.
+    deadline: Option<(LogIndex, Duration)>,
+    /// Until then, confirmed entries are collected for the next batch.
+    next_feed: Duration,
+    is_collecting: bool,
+}
+
+impl Receipts {
+    /// For a log that was replaced, and now ends at `last`.
+    pub(super) fn after(last: LogIndex) -> Self {
+        let mut new = Self::default();
+        new.interrupt(last);
+        new
+    }
+
+    pub(super) fn confirmed(&self) -> Option<LogIndex> {
+        self.confirmed
+    }
+
+    pub(super) fn note_applied(&mut self, applied: LogIndex) {
+        self.confirmed.take_if(|it| *it <= applied);
+        self.deadline.take_if(|(it, _)| *it <= applied);
+    }
+
+    /// Confirms nothing more on receipt, until the store has executed a new run of infallible entries.
+    pub(super) fn interrupt(&mut self, last: LogIndex) {
+        (self.run_after, self.examined, self.is_collecting) = (last, last, false);
+    }
+
+    /// Only the leader of `term` is known to run the release of the own store.
+    pub(super) fn examine(&mut self, format: &dyn EffectFormat, log: &Log, term: Term) {
+        let is_infallible = |it: &Entry| {
+            it.id.term == term
+                && !it.ends
+                && it.repairs().is_none()
+                && format.is_infallible(&it.effects)
+        };
+        if let Some(entry) = log.after(self.examined).rfind(|it| !is_infallible(it)) {
+            self.run_after = entry.id.number;
+        }
+        self.examined = log.last();
+    }
+
+    /// Confirms the examined log, if the store keeps up and lacks only infallible entries.
+    pub(super) fn confirm(&mut self, now: Duration, log: &Log, applied: LogIndex, fed: LogIndex) {
+        self.is_collecting = false;
+        if self.deadline.is_some_and(|(_, at)| now > at) {
+            return self.interrupt(log.last());
+        }
+        let is_in_run = (self.run_after + INFALLIBLE_RUN..log.last()).contains(&applied);
+        if !is_in_run || log.bytes_after(applied) > UNAPPLIED_BYTES {
+            return;
+        }
+        self.confirmed = Some(log.last());
+        self.deadline
+            .get_or_insert((log.last(), now + OVERDUE_STORE));
+        if log.has_effects_after(fed) {
+            self.is_collecting = now < self.next_feed && log.bytes_after(fed) < FEED_BYTES;
+            if !self.is_collecting {
+                self.next_feed = now + FEED_PAUSE;
+            }
+        }
+    }
+
+    pub(super) fn collects_until(&self) -> Option<Duration> {
+        self.is_collecting.then_some(self.next_feed)
+    }
+
+    /// The last entry that the store may get now, if it could reject a later entry.
+    pub(super) fn barrier(&self) -> Option<LogIndex> {
+        self.confirmed.filter(|it| *it < self.run_after)
+    }
+}

@@ -1,0 +1,37 @@
+//! When a follower confirms [infallible](crate::EffectFormat::is_infallible) entries on receipt, as in Raft.
+//!
+//! For a moment, such an entry is only in the memory of the follower's engine. So only a group with all its
+//! replicas in good health works in this way.
+
+use dynomite_protocol::order::Term;
+
+use crate::group::Peer;
+use crate::store::{StorePhase, Syncing};
+use crate::view::View;
+
+/// The term whose entries this replica may confirm on receipt.
+pub(crate) fn term(view: &View) -> Option<Term> {
+    let term = view.role.follower().filter(|it| it.has_joined())?.term();
+    // A durable ring counts disks, and local writes build on the data in the store.
+    let is_plain = view
+        .config
+        .desired
+        .is_some_and(|it| !it.is_durable && it.home.is_none());
+    // Whoever pays for a sync of each write expects answered writes in the files.
+    let syncs = view.health.syncing == Syncing::Always;
+    let is_ready = view.config.serves
+        && view.admission.is_granted()
+        && view.phase == StorePhase::Following
+        && view.is_fit()
+        && view.health.rank != 0;
+    let agrees = |peer: &Peer| {
+        peer.heard().is_some_and(|it| {
+            it.knows_receipts
+                && it.state.can_lead()
+                && it.state.leads().or(it.state.follows()) == Some(term)
+                && it.state.store_rank() == view.health.rank
+        })
+    };
+    (term.is_elected() && is_plain && !syncs && is_ready && view.group.peers().all(agrees))
+        .then_some(term)
+}

@@ -1,0 +1,125 @@
+//! Followers that confirm entries before their stores have executed them. Replica 0 leads at first.
+
+use super::judge::Violation;
+use super::world::{FAILOVER, Fault, World};
+use super::{chosen, play, seeds};
+use crate::Protection;
+
+/// Replica 1 has answered a write that only its log and the leader have.
+fn ahead_of_store(calm: World) -> World {
+    let mut world = calm.with_receipts();
+    assert!(world.is_leader(0));
+    world.inject(Fault::Delay(0, 2));
+    world.inject(Fault::FreezeStore(1));
+    world.write(1).unwrap();
+    assert!(world.replica(1).is_ahead_of_store());
+    world
+}
+
+fn lose_leader(mut world: World) -> Result<World, Violation> {
+    world.inject(Fault::Isolate(0));
+    world.inject(Fault::Mend(1, 2));
+    for _ in 0..3 {
+        world.run(FAILOVER)?;
+        world.load();
+    }
+    world.recover()?;
+    Ok(world)
+}
+
+#[test]
+fn a_stalled_store_stops_the_confirmations() -> Result<(), Violation> {
+    let mut world = ahead_of_store(World::new(3, None));
+    world.submit(1, true, true);
+    world.run(12)?;
+    assert_eq!(world.open_requests(), 1);
+    world.recover()?;
+    assert_eq!(world.open_requests(), 0);
+    Ok(())
+}
+
+#[test]
+fn only_a_whole_group_of_one_release_without_a_move_confirms_on_receipt() -> Result<(), Violation> {
+    let obstacles: [fn(&mut World); 4] = [
+        |world| world.inject(Fault::Isolate(2)),
+        |world| world.inject(Fault::Standby(2)),
+        |world| world.replica(2).store_mut().rank = 2,
+        |world| world.replica(1).set_map_epoch(None),
+    ];
+    let none: fn(&mut World) = |_| ();
+    for (obstacle, open) in obstacles.map(|it| (it, 1)).into_iter().chain([(none, 0)]) {
+        let mut world = World::new(3, None).with_receipts();
+        obstacle(&mut world);
+        world.inject(Fault::FreezeStore(1));
+        world.submit(1, true, true);
+        world.run(12)?;
+        assert_eq!(world.open_requests(), open);
+    }
+    Ok(())
+}
+
+#[test]
+fn an_answered_write_survives_any_fault_and_the_loss_of_the_leader() {
+    let ahead = ahead_of_store(World::new(3, None));
+    for fault in ahead.faults_with_stops() {
+        let mut world = ahead.clone();
+        world.inject(fault);
+        assert_eq!(lose_leader(world).err(), None, "{fault:?}");
+    }
+}
+
+#[test]
+fn a_salvage_would_drop_an_answered_write() {
+    for without in [None, Some(Protection::ConfirmedEntries)] {
+        let mut world = ahead_of_store(World::new(3, without));
+        world.inject(Fault::Abort(1));
+        let harm = lose_leader(world).err();
+        assert_ne!(harm, Some(Violation::NoRecovery));
+        assert_eq!(harm.is_some(), without.is_some(), "{harm:?}");
+    }
+}
+
+#[test]
+fn a_leader_repairs_a_rejected_entry_that_was_confirmed_on_receipt() -> Result<(), Violation> {
+    let mut world = ahead_of_store(World::new(3, None));
+    world.inject(Fault::Abort(1));
+    world.recover()?;
+    assert_eq!(world.repairs_and_copies(), (1, 0));
+    Ok(())
+}
+
+#[test]
+fn a_later_rejection_puts_no_answered_write_in_doubt() -> Result<(), Violation> {
+    let mut world = ahead_of_store(World::new(3, None));
+    world.inject(Fault::LoseKey);
+    world.submit(0, true, true);
+    world.run(4)?;
+    assert_eq!(lose_leader(world)?.repairs_and_copies(), (1, 0));
+    Ok(())
+}
+
+#[test]
+fn receipts_among_seeded_faults_lose_no_write() {
+    for (size, count) in [(2, 15), (3, 80), (5, 5)] {
+        for world in [World::lasting(size, None), World::new(size, None)] {
+            let world = world.with_receipts();
+            let mut faults = world.faults_with_stops();
+            faults.extend((0..size).flat_map(|it| [Fault::FreezeStore(it), Fault::LoseKey]));
+            // Only a whole group confirms on receipt.
+            faults.extend(vec![Fault::MendAll; faults.len() / 3]);
+            for seed in seeds(count, 50) {
+                let mut world = world.clone();
+                // The first fault meets entries that no follower's store has executed.
+                world.load();
+                world.run(4).unwrap();
+                assert!((0..size).any(|it| world.replica(it).is_ahead_of_store()));
+                let schedule = chosen(&faults, seed);
+                assert_eq!(
+                    play(world, &schedule),
+                    Ok(()),
+                    "{size} replicas, seed {seed}: {schedule:?}"
+                );
+            }
+        }
+    }
+}

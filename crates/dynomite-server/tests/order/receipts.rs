@@ -1,0 +1,100 @@
+//! Followers that answer a write before their stores have executed it.
+
+use std::time::Instant;
+
+use dynomite_rig::{Connection, Reply, Shape, eventually, stores};
+use rustix::process::{Signal, kill_process};
+
+use crate::order::restarts::{resume, wait_for_file};
+use crate::order::start_ring_with;
+
+/// After so many infallible writes, a follower confirms on receipt.
+fn write_a_run(client: &mut Connection) {
+    for _ in 0..24 {
+        client.expect("SET k old", "+OK");
+    }
+}
+
+#[test]
+fn direct_reads_see_each_answered_write_and_no_store_rejects_a_listed_effect() {
+    for program in stores::all() {
+        let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
+        ring.set_level("dc_one");
+        let follower = ring.racks_without(ring.leader())[0];
+        let (mut writer, mut reader) = (ring.client(follower), ring.client(follower));
+        ring.store(follower)
+            .expect("CONFIG SET replica-read-only no", "+OK");
+        for (write, read, expected) in [
+            ("SET a 1", "STRLEN a", ":1"),
+            ("SET a 12 XX", "STRLEN a", ":2"),
+            ("SET a 123 EX 900", "STRLEN a", ":3"),
+            ("PERSIST a", "TTL a", ":-1"),
+            ("PEXPIRE a 900000", "EXISTS a", ":1"),
+            ("SET a 1 KEEPTTL", "STRLEN a", ":1"),
+            ("DEL a", "DBSIZE", ":1"),
+            ("SETNX a 1; UNLINK a", "EXISTS a", ":0"),
+            ("MSET a 1 b 2", "DBSIZE", ":3"),
+        ] {
+            // The key has another type than at the leader.
+            ring.store(follower)
+                .ask_text("DEL a; RPUSH a x; EXPIRE a 500");
+            write_a_run(&mut writer);
+            assert!(!writer.ask_text(write).starts_with('-'), "{write}");
+            reader.expect(read, expected);
+        }
+        ring.wait_until_equal();
+        assert_eq!(ring.facts(follower).rejections, None);
+        let early = ring
+            .node(follower)
+            .metric("order_confirmed_on_receipt_total");
+        assert!(early > Some(0), "{early:?}");
+    }
+}
+
+#[test]
+fn a_store_that_syncs_each_write_has_it_before_the_answer() {
+    let Some(program) = stores::first() else {
+        return;
+    };
+    let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    ring.configure_stores("appendfsync", "always");
+    let follower = ring.racks_without(ring.leader())[0];
+    let (mut client, mut store) = (ring.client(follower), ring.store(follower));
+    // The engine reads the setting within a second.
+    eventually("the follower answers only after its store", || {
+        (0..100).all(|it| {
+            let value = it.to_string();
+            client.ask(&["SET", "k", &value]);
+            store.ask(&["GET", "k"]) == Reply::of(&value)
+        })
+    });
+}
+
+#[test]
+fn a_write_survives_the_store_that_never_executed_it() {
+    let Some(program) = stores::first() else {
+        return;
+    };
+    let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
+    let follower = ring.racks_without(ring.leader())[0];
+    let (mut client, store) = (ring.client(follower), ring.store_pid(follower));
+    eventually("the ballot is saved", || ring.facts(follower).resumable);
+    // Another rack would answer only after a second.
+    eventually("the follower answers beside its frozen store", || {
+        kill_process(store, Signal::CONT).unwrap();
+        ring.wait_until_level();
+        write_a_run(&mut client);
+        wait_for_file(&ring, follower);
+        kill_process(store, Signal::STOP).unwrap();
+        let start = Instant::now();
+        client.ask(&["SET", "k", "new"]) == Reply::of("OK") && start.elapsed().as_millis() < 500
+    });
+    kill_process(store, Signal::KILL).unwrap();
+    eventually("the follower no longer counts", || {
+        !ring.facts(follower).admitted
+    });
+    assert_eq!(client.ask(&["GET", "k"]), Reply::of("new"));
+    ring.restart(follower, &program, |_| ());
+    assert_eq!(resume(&ring, follower), Ok(()));
+    assert_eq!(ring.store(follower).ask(&["GET", "k"]), Reply::of("new"));
+}

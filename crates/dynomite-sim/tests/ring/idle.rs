@@ -1,0 +1,110 @@
+//! An idle node does little, however wide its ring is, and still notices failures.
+
+use dynomite_engine::{Engine, LinkReport};
+use dynomite_sim::time::ms;
+
+use crate::testbed::{Plan, Testbed};
+
+fn engine(world: &Testbed, node: usize) -> &Engine {
+    world.nodes[node].engine().unwrap()
+}
+
+fn is_idle(world: &Testbed) -> bool {
+    world.all().all(|node| engine(world, node).is_idle())
+}
+
+fn idle_ring(racks: usize, tokens: usize) -> Testbed {
+    let mut world = Testbed::new(Plan {
+        tokens,
+        ..Plan::racks(racks)
+    });
+    world.expect(ms(5000), "all nodes are idle", is_idle);
+    world
+}
+
+fn trusts(world: &Testbed, node: usize, peer: usize) -> bool {
+    let host = format!("n{peer}");
+    let is_meant = |link: &LinkReport| link.peer.as_ref().is_some_and(|it| it.host == host);
+    let links = engine(world, node).report().links;
+    links.iter().any(|link| is_meant(link) && link.serving)
+}
+
+#[test]
+fn the_work_of_an_idle_node_does_not_grow_with_the_ring() {
+    const SECONDS: u32 = 5;
+    for (tokens, most_messages, most_commands) in [(1, 47, 8), (6, 56, 10)] {
+        let mut world = idle_ring(3, tokens);
+        let count = |world: &mut Testbed| {
+            let mut commands = 0;
+            for node in world.all() {
+                world.with_store(node, |store| commands += store.commands);
+            }
+            (world.network.messages, commands)
+        };
+        let before = count(&mut world);
+        world.run(ms(1000) * SECONDS);
+        let after = count(&mut world);
+        let rate = |count| count / world.all().len() / SECONDS as usize;
+        let (messages, commands) = (rate(after.0 - before.0), rate(after.1 - before.1));
+
+        assert!(
+            messages <= most_messages && commands <= most_commands,
+            "{tokens} tokens: {messages} messages and {commands} commands a second"
+        );
+    }
+}
+
+#[test]
+fn all_idle_nodes_bypass_a_frozen_peer_or_store() {
+    for (racks, tokens) in [(3, 3), (1, 6)] {
+        let mut world = idle_ring(racks, tokens);
+        for freeze in [Testbed::freeze, Testbed::freeze_store] {
+            assert!(world.all().skip(1).all(|node| trusts(&world, node, 0)));
+            freeze(&mut world, 0);
+            // The peer's own replicas hear its heartbeats, and read their own stores.
+            let others = || (0..racks * tokens).filter(|node| node % tokens != 0);
+            // A second until the next probe, the alarm, and a quarter of the timeout.
+            world.expect(ms(1800), "no other node trusts the peer", |world| {
+                others().all(|node| !trusts(world, node, 0))
+            });
+
+            world.thaw(0);
+            world.expect(ms(10_000), "all nodes are idle again", is_idle);
+        }
+    }
+}
+
+#[test]
+fn a_cut_between_two_idle_nodes_is_found_in_turn() {
+    let mut world = idle_ring(2, 3);
+    assert!(trusts(&world, 0, 4) && trusts(&world, 4, 0));
+    world.separate(0, 4);
+    world.expect(ms(4000), "both nodes notice the cut", |world| {
+        !trusts(world, 0, 4) && !trusts(world, 4, 0)
+    });
+}
+
+#[test]
+fn an_idle_ring_replaces_a_frozen_leader_in_the_usual_time() {
+    for phase in [0, 30, 60, 90] {
+        let mut world = idle_ring(3, 1);
+        world.run(ms(500 + phase));
+        let leader = world.leader(0).unwrap();
+        let term = world.facts(leader).position.unwrap().elected;
+        world.freeze(leader);
+        world.expect(ms(600), "another replica leads", |world| {
+            world
+                .all()
+                .any(|node| world.facts(node).position.unwrap().elected != term)
+        });
+    }
+}
+
+#[test]
+fn a_request_ends_the_idleness_and_a_health_check_does_not() {
+    let mut world = idle_ring(3, 1);
+    world.ask(0, "GET k");
+    assert!(!engine(&world, 0).is_idle());
+    world.expect(ms(2500), "all nodes are idle again", is_idle);
+    assert!(!world.reaches(ms(3000), |world| !is_idle(world)));
+}
