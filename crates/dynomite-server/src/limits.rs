@@ -26,6 +26,8 @@ pub(crate) const BUSY_THREAD: f64 = 0.9;
 pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 
 pub(crate) const READ_BYTES: usize = 64 * 1024;
+/// Bytes of one read from a peer or from the effects of the store, which carry the writes of all clients.
+pub(crate) const BULK_READ_BYTES: usize = 4 * READ_BYTES;
 
 /// How long messages between replicas are collected while no client waits for them.
 pub(crate) const DEFERRAL: Duration = Duration::from_millis(2);

@@ -9,6 +9,9 @@ use dynomite_protocol::dnode::{Header, Kind, Tag};
 /// From this size on, bytes are passed on as they are; smaller ones are copied together, so that
 /// one write carries many.
 const COPY_BELOW: usize = 16 * 1024;
+/// The same for requests and entries. A slice keeps its whole buffer in memory, which costs nothing
+/// while its owner keeps that buffer too.
+const SHARE_FROM: usize = 2 * 1024;
 
 /// Bytes of one piece of copies. A buffer that grows beyond would be moved again and again.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -29,8 +32,17 @@ pub(crate) struct Outgoing {
 
 impl Outgoing {
     pub(crate) fn push(&mut self, bytes: &Bytes) {
+        self.add(bytes, COPY_BELOW);
+    }
+
+    /// Pushes bytes for a store or a peer, with fewer copies.
+    pub(crate) fn share(&mut self, bytes: &Bytes) {
+        self.add(bytes, SHARE_FROM);
+    }
+
+    fn add(&mut self, bytes: &Bytes, copy_below: usize) {
         self.unsent += bytes.len();
-        if bytes.len() < COPY_BELOW {
+        if bytes.len() < copy_below {
             if self.tail.len() + bytes.len() > PIECE_BYTES {
                 self.seal();
             }

@@ -113,8 +113,10 @@ impl Engine {
             return;
         }
         replica.note_peer_bytes(id);
-        self.sessions.receive(now, id, bytes);
-        self.settle(now);
+        for piece in inbox::pieces(bytes, self.sessions.missing_bytes(id)) {
+            self.sessions.receive(now, id, piece);
+            self.settle(now);
+        }
         // A replica's entry must arrive whatever its size.
         if self.sessions.overflows_input(id) && !self.replication.order().is_replica(id) {
             self.sessions.abort(id);

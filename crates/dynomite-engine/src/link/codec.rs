@@ -61,7 +61,7 @@ impl Codec {
             (_, Self::RespStore(pipe)) => pipe.push(payload, is_read, out),
             (_, Self::MemcachedStore(pipe)) => pipe.push(payload, out),
             (Some(envelope), _) => envelope.write(out),
-            (None, _) => out.push(payload),
+            (None, _) => out.share(payload),
         }
     }
 

@@ -107,7 +107,7 @@ impl Sink for Outgoing {
     }
 
     fn share(&mut self, bytes: &Bytes) {
-        self.push(bytes);
+        Outgoing::share(self, bytes);
     }
 }
 
@@ -133,7 +133,7 @@ impl OrderMessage {
         out.header(0, Kind::Order, true, Tag::None, length);
         out.write(|out| write::bulk_head(out, length));
         while let Some(piece) = body.pop() {
-            out.push(&piece);
+            out.share(&piece);
         }
         out.write(|out| out.put_slice(b"\r\n"));
     }

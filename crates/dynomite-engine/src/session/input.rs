@@ -10,7 +10,7 @@ use dynomite_protocol::dnode::{Header, Tag};
 use dynomite_protocol::resp::{ProtocolError, write};
 
 use super::Sessions;
-use super::connection::Session;
+use super::connection::{Role, Session};
 use super::parser::{Next, next_request};
 use super::protocol::AnyRequest;
 use crate::buffer::inbox;
@@ -64,6 +64,14 @@ impl Turns {
 impl Sessions {
     pub(crate) fn takes_input(&self, id: SessionId) -> bool {
         self.get(id).is_some_and(|session| !session.closing)
+    }
+
+    /// Bytes that are missing of a message of the order.
+    pub(crate) fn missing_bytes(&self, id: SessionId) -> usize {
+        match self.get(id).map(|session| &session.role) {
+            Some(Role::Peer(peer)) => peer.strings.missing(),
+            _ => 0,
+        }
     }
 
     pub(crate) fn receive(&mut self, now: Now, id: SessionId, bytes: BytesMut) {

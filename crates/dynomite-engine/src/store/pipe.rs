@@ -270,12 +270,12 @@ impl StorePipe {
             } => {
                 self.pairing.push_echo(out);
                 self.pairing.expect(1);
-                out.push(payload);
+                out.share(payload);
                 self.pairing.push_fence(out);
             }
             Sending::Alone { .. } => {
                 self.pairing.expect(1);
-                out.push(payload);
+                out.share(payload);
             }
             Sending::Transaction { commands } => self.send_transaction(payload, commands, out),
             Sending::Echo => self.pairing.push_echo(out),

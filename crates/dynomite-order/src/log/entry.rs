@@ -22,6 +22,8 @@ const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
 const STAMP: (u64, u64) = (u64::MAX - 4, 0);
 /// Room for a tally or a stamp.
 const MARK_BYTES: usize = 64;
+/// Effects or answers of this size are a large part of their message, so a follower need not copy them.
+const SHARED_BYTES: usize = MESSAGE_BYTES / 8;
 
 /// The effects and answers of the leader's store for some requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -135,7 +137,7 @@ impl Entry {
     pub(crate) fn received(mut self, format: &dyn EffectFormat, clock_shift: i64) -> Self {
         for bytes in [&mut self.effects, &mut self.answers] {
             // A slice would keep its whole message in memory.
-            if bytes.len() < MESSAGE_BYTES {
+            if bytes.len() < SHARED_BYTES {
                 *bytes = Bytes::copy_from_slice(bytes);
             }
         }

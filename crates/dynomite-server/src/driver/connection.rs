@@ -6,9 +6,10 @@ use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dynomite_engine::Conn;
+use dynomite_engine::{Conn, LinkId};
 
 use super::transfer::{Arrival, Reading, Stream, Writing};
+use crate::limits::{BULK_READ_BYTES, FIRST_READ_BYTES, READ_BYTES};
 use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
 use crate::tls_handshake::{Port, Secured};
@@ -159,6 +160,13 @@ impl Connection {
         Some(Reading {
             stream,
             is_first: !self.has_spoken,
+            room: match (self.party, self.owner) {
+                _ if !self.has_spoken => FIRST_READ_BYTES,
+                (Party::At(Port::Peers), _) | (_, Some(Conn::Link(LinkId::EFFECTS, _))) => {
+                    BULK_READ_BYTES
+                }
+                _ => READ_BYTES,
+            },
             is_feed: self.party == Party::Store && matches!(self.owner, Some(Conn::Session(_))),
             arrival: Ok(Arrival::default()),
         })

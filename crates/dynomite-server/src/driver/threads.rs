@@ -20,7 +20,7 @@ use super::Driver;
 use super::connections::ConnectionKey;
 use super::ticks::Ticks;
 use super::transfer::{Reading, Writing};
-use crate::limits::{EVENTS_PER_TURN, LEAST_SHARE, READ_BYTES, SPIN, TICK_SLACK};
+use crate::limits::{BULK_READ_BYTES, EVENTS_PER_TURN, LEAST_SHARE, SPIN, TICK_SLACK};
 use crate::thread_count::ThreadCount;
 
 pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Result<()> {
@@ -161,7 +161,7 @@ impl<'a> Worker<'a> {
         Self {
             shared,
             ready: Events::with_capacity(EVENTS_PER_TURN),
-            scratch: vec![0; READ_BYTES],
+            scratch: vec![0; BULK_READ_BYTES],
             reads: Vec::new(),
             writes: Vec::new(),
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-use crate::limits::{FIRST_READ_BYTES, PIECES_PER_WRITE};
+use crate::limits::PIECES_PER_WRITE;
 use crate::socket::{Socket, would_block};
 
 /// The part of a connection that a thread borrows for one read or one write.
@@ -19,6 +19,8 @@ pub(super) struct Stream {
 pub(super) struct Reading {
     pub(super) stream: Stream,
     pub(super) is_first: bool,
+    /// The most bytes to read.
+    pub(super) room: usize,
     /// Whether the other side is a following store.
     pub(super) is_feed: bool,
     pub(super) arrival: io::Result<Arrival>,
@@ -37,12 +39,7 @@ pub(super) struct Arrival {
 impl Reading {
     /// Reads through `scratch`, so that thousands of idle connections hold no read buffers.
     pub(super) fn run(&mut self, scratch: &mut [u8]) {
-        let room = if self.is_first {
-            FIRST_READ_BYTES
-        } else {
-            scratch.len()
-        };
-        self.arrival = self.stream.read(&mut scratch[..room]);
+        self.arrival = self.stream.read(&mut scratch[..self.room]);
         // A store that resumes its replication leaves Nagle's algorithm on. It then holds back its
         // next offset, for which a client waits, until this offset is acknowledged.
         if self.is_feed {

@@ -2,7 +2,7 @@
 //!
 //! A store saves no snapshot inside a transaction, and drops a torn transaction from its append-only file.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_order::Marking;
 use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
 use dynomite_protocol::resp::write;
@@ -12,6 +12,7 @@ use super::Redis;
 use super::databases::within;
 use super::feed::ask_to_follow;
 use super::replies::Expected;
+use crate::buffer::Outgoing;
 use crate::store::commands;
 use crate::store::own::StoreLinks;
 use crate::store::own::limits::MESSAGE_BYTES;
@@ -24,22 +25,20 @@ const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
 const TRANSACTION_BYTES: usize = 4 * MESSAGE_BYTES;
 
 /// The effects, with the commands that change the bookmark.
-pub(super) fn marked(mut effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
+pub(super) fn marked(effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
     let key = BOOKMARK_KEY.as_bytes();
     let remove = || transaction(&[], &[b"DEL", key]);
     match marking {
-        Marking::Keep => {}
-        Marking::Remove => effects.insert(0, remove()),
+        Marking::Keep => effects,
+        Marking::Remove => [remove(), effects].concat(),
         Marking::Set { text, .. } if length(&effects) <= TRANSACTION_BYTES => {
-            effects = vec![transaction(&effects, &[b"SET", key, &text])];
+            transaction(&effects, &[b"SET", key, &text])
         }
         Marking::Set { meanwhile, text } => {
             let set = |text: Bytes| transaction(&[], &[b"SET", key, &text]);
-            effects.insert(0, meanwhile.map_or_else(remove, set));
-            effects.push(set(text));
+            [meanwhile.map_or_else(remove, set), effects, set(text)].concat()
         }
     }
-    effects
 }
 
 fn length(effects: &[Bytes]) -> usize {
@@ -52,24 +51,24 @@ pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
 }
 
 /// The effects, and then `change` in the bookmark's database.
-fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Bytes {
-    let end = [&in_own_database(change)[..], EXEC].concat();
-    let mut out = BytesMut::with_capacity(MULTI.len() + length(effects) + end.len());
-    out.extend_from_slice(MULTI);
+fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
+    let mut out = Outgoing::default();
+    out.push(&Bytes::from_static(MULTI));
     for effects in effects {
         if memmem::find(effects, LIKE_MULTI).is_none() {
-            out.extend_from_slice(effects);
+            out.share(effects);
             continue;
         }
         // Transactions cannot be nested.
         for command in
             commands(effects).filter(|it| !it.arg_is(0, "multi") && !it.arg_is(0, "exec"))
         {
-            out.extend_from_slice(command.raw());
+            out.push(command.raw());
         }
     }
-    out.extend_from_slice(&end);
-    out.freeze()
+    out.push(&in_own_database(change));
+    out.push(&Bytes::from_static(EXEC));
+    std::iter::from_fn(|| out.pop()).collect()
 }
 
 impl Redis {
