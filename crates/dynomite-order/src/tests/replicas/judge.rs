@@ -138,7 +138,8 @@ impl Judge {
         else {
             return Ok(());
         };
-        match reader.after(*self.cursor.get_or_insert(position.into())) {
+        let cursor = *self.cursor.get_or_insert(position.into());
+        match reader.after(cursor) {
             Ok(entries) => {
                 for (cursor, effects) in entries {
                     // The heir drops the entries that its former home has written after the seal.
@@ -155,10 +156,16 @@ impl Judge {
                     }
                 }
             }
-            Err(error) => require(
-                error != ReadError::Diverged || position.elected.term.heir().is_some(),
-                Violation::CommitsDiffer,
-            )?,
+            Err(ReadError::Diverged) => {
+                // A store that awaits a repair is behind its log, which may already end with the seal.
+                let unapplied = reader.after(position.into()).into_iter().flatten();
+                let last = unapplied
+                    .last()
+                    .map_or(position.elected, |(it, _)| it.entry);
+                let is_after_seal = last.term.heir().is_some() && cursor.entry.term > last.term;
+                require(is_after_seal, Violation::CommitsDiffer)?;
+            }
+            Err(_) => {}
         }
         // After a copy, no replica may have the reader's next entry.
         require(
