@@ -59,7 +59,7 @@
 //! | `view` | view | the parts below, read-only |
 //! | `state` | part | in the order or not, the role, the admission |
 //! | `leader`, `remote`, `follower` | parts | the state of each role; channels to other datacenters |
-//! | `election`, `group`, `workload` | parts | the promise and its timers; what each peer has said; slow requests |
+//! | `election`, `group`, `announced`, `workload` | parts | the promise and its timers; what each peer has said, and was told; slow requests |
 //! | `pace` | part | how quick this replica is, and the pauses between handovers for slowness |
 //! | `driver`, `rejection`, `repair` | part | keeps the store in step with the log; two ways to mend its keys |
 //! | `volume` | part | what outlasts a restart |
@@ -73,6 +73,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod announced;
 mod backlog;
 mod driver;
 mod election;

@@ -56,6 +56,8 @@ pub(crate) const CLOCK_TOLERANCE_MS: u64 = 1000;
 pub(crate) const LOG_BYTES: u64 = 64 << 20;
 /// Bytes of entries that are kept although all replicas have them.
 pub(crate) const SPARE_LOG_BYTES: u64 = 4 << 20;
+/// Bytes of answered entries after which a heartbeat does not wait for its tick.
+pub(crate) const ANNOUNCED_BYTES: u64 = SPARE_LOG_BYTES / 2;
 /// Bytes that a follower may lag before the leader waits for it.
 pub(crate) const WINDOW_BYTES: u64 = 16 << 20;
 /// Bytes from which a request, its answer or its effects keep the replicas busy for a while.

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use dynomite_protocol::order::Term;
 
+use crate::announced::Announced;
 use crate::driver::Driver;
 use crate::election::Election;
 use crate::extension::{Context, Event, Extension};
@@ -27,7 +28,7 @@ use crate::interface::{
 use crate::leader::{Application, Progress};
 use crate::limits::SECOND;
 use crate::log::Log;
-use crate::message::{Body, Message, PeerState, Status};
+use crate::message::{Body, Message, Status};
 use crate::output::{Outbox, Output};
 use crate::pace::{Meter, Pace};
 use crate::remote::Remotes;
@@ -122,8 +123,7 @@ pub struct Replica<S, E> {
     workload: Workload,
     meter: Meter,
     pace: Pace,
-    /// What the peers were last told.
-    announced: PeerState,
+    announced: Announced,
     out: Outbox,
     protections: Protections,
 }
@@ -165,7 +165,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             workload: Workload::default(),
             meter: Meter::default(),
             pace: Pace::default(),
-            announced: PeerState::default(),
+            announced: Announced::default(),
             out: Outbox::default(),
             protections: Protections::default(),
         }
@@ -342,14 +342,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// Sends a heartbeat to the peers that are owed one, or to all if the own state has changed.
+    /// Sends a heartbeat to the peers that are owed one, or to all if there is news.
     fn send_statuses(&mut self) {
         let view = self.view();
         let (state, delays) = (announcement::own_state(&view), slowness::own_delays(&view));
-        let has_changed = std::mem::replace(&mut self.announced, state) != state;
         let (log, leader) = (self.life.based_log(), self.role.leader());
+        let mut has_news = self.announced.note_state(state);
+        has_news |= log.is_some_and(|it| self.announced.note_progress(it, self.driver.applied()));
         for peer in self.group.peers_mut() {
-            let Some(common) = peer.next_status(self.now, has_changed, leader.and(log)) else {
+            let Some(common) = peer.next_status(self.now, has_news, leader.and(log)) else {
                 continue;
             };
             let follower = leader.and_then(|it| it.progress(peer.id()));
