@@ -28,6 +28,10 @@ const CLOCKS: SignedDuration = SignedDuration::from_secs(1);
 /// Older sidecars record whole minutes. Replicas with times this close count as having ended
 /// together.
 const MINUTES: SignedDuration = SignedDuration::from_mins(2);
+/// A follower that has crashed may lack writes that it has confirmed on receipt, and its leader's files have
+/// them. So its times count as this much earlier, which covers the age of the leader's last account. A
+/// follower that has outlived its leader by more than half a second mostly shows a later term.
+const FOLLOWER_HANDICAP: SignedDuration = SignedDuration::from_secs(2);
 /// Clock differences are corrected in steps of this many seconds.
 const CLOCK_STEP: i64 = 10;
 
@@ -114,6 +118,15 @@ impl<'a> Volume<'a> {
 
     fn exact_bookmark(&self) -> Option<&'a AppliedPosition> {
         self.bookmark.filter(|it| it.bound() == Bound::Exact)
+    }
+
+    /// One of its times, for the comparison with files that name no position, as those of a leader.
+    fn with_handicap(&self, time: Timestamp) -> Timestamp {
+        let is_crashed_follower = self.exact_bookmark().is_some() && !self.complete;
+        time.checked_sub(FOLLOWER_HANDICAP)
+            .ok()
+            .filter(|_| is_crashed_follower)
+            .unwrap_or(time)
     }
 
     /// The bookmark of a replica that was part of a durable ring.
@@ -267,8 +280,14 @@ fn in_one_history<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<Vec<Placed<'v, '
 fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
     let has_all = |own: &&Placed<'_, 'a>| placed.iter().all(|other| has_as_much(own, other));
     let candidates = placed.iter().filter(has_all);
-    let (best, at) =
-        candidates.max_by_key(|(own, at)| (own.until, at.elected, at.last, Reverse(own.node)))?;
+    let (best, at) = candidates.max_by_key(|(own, at)| {
+        (
+            own.with_handicap(own.until),
+            at.elected,
+            at.last,
+            Reverse(own.node),
+        )
+    })?;
     // Replicas with the same last term have the same unconfirmed entries.
     let mut missing = BTreeMap::new();
     for (_, other) in placed {
@@ -289,7 +308,7 @@ fn has_as_much((own, at): &Placed<'_, '_>, (other, other_at): &Placed<'_, '_>) -
     // A replica that leads alone or in an outdated term calls itself in sync too.
     let was_fed = at.level && at.term.is_elected() && at.term >= other_at.elected.term;
     (at.elected, at.last) >= (other_at.elected, other_at.last)
-        || (was_fed && !own.complete && other.noted <= own.until)
+        || (was_fed && !own.complete && other.with_handicap(other.noted) <= own.until)
 }
 
 /// How many acknowledged entries of `other` the freshest replica may lack.
@@ -616,6 +635,30 @@ mod tests {
             for volumes in [[best.clone(), other.clone()], [other, best]] {
                 assert_eq!(found(&volumes), ("b", Basis::AllWrites), "{case}");
             }
+        }
+    }
+
+    #[test]
+    fn a_leader_outranks_the_followers_that_have_crashed_with_it() {
+        let account = placed(1, 2, 40, 0);
+        let leader = Volume {
+            complete: false,
+            ..volume("leader", 100, Some(&account))
+        };
+        for (case, term, until, complete, expected) in [
+            ("together", 2, 100, false, "leader"),
+            ("a later account", 2, 101, false, "leader"),
+            ("much later", 2, 103, false, "follower"),
+            ("a later term", 3, 101, false, "follower"),
+            ("a clean shutdown", 2, 101, true, "follower"),
+        ] {
+            let bookmark = bookmark_at(term, 50, None);
+            let follower = Volume {
+                bookmark: Some(&bookmark),
+                complete,
+                ..volume("follower", until, Some(&account))
+            };
+            assert_eq!(found(&[leader.clone(), follower]).0, expected, "{case}");
         }
     }
 
