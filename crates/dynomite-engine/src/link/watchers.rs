@@ -95,7 +95,10 @@ impl Links {
             return;
         }
         self.watchers.next_alarm = now.since_start + PROBE_INTERVAL;
-        for id in self.ids_where(|link| link.is_trusted() && link.is_able(Ability::Alarms)) {
+        // A doubted peer would answer the time that precedes each message, and so seem to make progress.
+        let is_told =
+            |link: &Link| !link.is_in_doubt(now.since_start) && link.is_able(Ability::Alarms);
+        for id in self.ids_where(is_told) {
             self.notify(now, id, Notice::Alarm);
         }
     }

@@ -75,6 +75,22 @@ fn all_idle_nodes_bypass_a_frozen_peer_or_store() {
 }
 
 #[test]
+fn an_alarm_does_not_make_a_stalled_peer_seem_alive() {
+    let mut world = idle_ring(3, 2);
+    for node in world.all() {
+        world.with_engine(node, |engine, _| engine.set_timeout(ms(5000)));
+    }
+    world.freeze_store(0);
+    // This request waits for each store of the rack.
+    let client = world.clients_at([1])[0];
+    world.call(client, "DBSIZE");
+    // The answers to other messages count as progress too, but only alarms would go on until the timeout.
+    world.expect(ms(3500), "its neighbour bypasses the peer", |world| {
+        !trusts(world, 1, 0)
+    });
+}
+
+#[test]
 fn a_cut_between_two_idle_nodes_is_found_in_turn() {
     let mut world = idle_ring(2, 3);
     assert!(trusts(&world, 0, 4) && trusts(&world, 4, 0));
