@@ -94,6 +94,8 @@ pub(crate) struct Link {
     headers: HeaderParser,
     header: Option<Header>,
     pub(super) last_received: Duration,
+    /// When a part of an answer last arrived. A peer reports its clock even while its store is frozen.
+    last_answered: Duration,
     pub(super) last_probe: Duration,
     /// When the operating system last accepted bytes for this link.
     pub(super) last_sent: Duration,
@@ -262,8 +264,18 @@ impl Link {
 
     /// When bytes last arrived, or a part of a large request last left.
     pub(crate) fn last_progress(&self) -> Duration {
+        self.last_received.max(self.last_leaving())
+    }
+
+    fn last_leaving(&self) -> Duration {
         let leaving = (self.out.unsent() > 0).then_some(self.last_sent);
-        self.last_received.max(leaving.unwrap_or_default())
+        leaving.unwrap_or_default()
+    }
+
+    /// Since when the other side has owed an answer without giving any.
+    pub(super) fn unanswered_since(&self) -> Option<Duration> {
+        let sent = self.in_flight.front()?.sent;
+        Some(sent.max(self.last_answered).max(self.last_leaving()))
     }
 
     pub(crate) fn has_worked_within(&self, now: Duration, time: Duration) -> bool {
@@ -339,6 +351,7 @@ impl Link {
     fn greet(&mut self, speaks: Speaks) {
         self.highest_sent = Some(0);
         self.speaks = speaks;
+        self.suspect = false;
         self.order = self.offered_order;
         self.backoff = PEER_RETRY_MIN;
         self.away_since = None;
@@ -351,7 +364,6 @@ impl Link {
 
     pub(crate) fn receive(&mut self, now: Duration, bytes: BytesMut) {
         self.last_received = now;
-        self.suspect = false;
         inbox::append(&mut self.inbox, bytes);
     }
 
@@ -407,6 +419,7 @@ impl Link {
             }
             id = self.header.as_ref().map(|header| header.id);
         }
+        (self.last_answered, self.suspect) = (self.last_received, false);
         let Some(reply) = self.codec.read(&mut self.replies, &mut self.inbox)? else {
             return Ok(None);
         };

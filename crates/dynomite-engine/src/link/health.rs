@@ -17,6 +17,11 @@ use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTE
 /// run state. Netflix's engine understands it.
 pub(super) static PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
+/// The time without an answer after which reads go elsewhere.
+pub(crate) fn suspect_after(timeout: Duration) -> Duration {
+    (timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX)
+}
+
 /// The silence after which a peer's link is given up.
 pub(crate) fn silence_max(timeout: Duration) -> Duration {
     (timeout * 2).max(SILENCE_MIN)
@@ -33,7 +38,6 @@ impl Links {
         timeout: Duration,
         counters: &mut Counters,
     ) {
-        let suspect_after = (timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX);
         let Some(link) = self.get_mut(id).filter(|link| link.is_up()) else {
             return;
         };
@@ -41,16 +45,16 @@ impl Links {
         let probe_due = is_peer
             && now.since_start.saturating_sub(link.last_probe) >= PROBE_INTERVAL
             && link.in_flight.back().map(|last| last.purpose) != Some(Purpose::Probe);
-        if let Some(oldest) = link.in_flight.front() {
-            let since = oldest.sent.max(link.last_progress());
+        if let Some(since) = link.unanswered_since() {
             // A slow read would stall the next rack too.
             let since = since.max(link.worked_at.unwrap_or_default());
             let silence = now.since_start.saturating_sub(since);
-            if silence >= silence_max(timeout) && is_peer {
+            // Any bytes show that the connection itself works.
+            if is_peer && now.since_start >= since.max(link.last_received) + silence_max(timeout) {
                 self.disconnect(now, id, "it has been silent for too long");
                 return;
             }
-            if silence >= suspect_after && !link.suspect {
+            if silence >= suspect_after(timeout) && !link.suspect {
                 self.suspect(id, silence);
             }
         }

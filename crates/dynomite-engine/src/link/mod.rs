@@ -50,7 +50,7 @@ use crate::store::{SideConnection, SideEvent, is_block};
 
 pub(crate) use self::connection::Link;
 pub use self::connection::{LinkCounters, LinkReport};
-pub(crate) use self::health::silence_max;
+pub(crate) use self::health::{silence_max, suspect_after};
 pub(crate) use self::load::Load;
 pub(crate) use self::map_status::{MapStatus, Step};
 pub(crate) use self::message::{

@@ -21,9 +21,10 @@ pub(super) struct Watchers {
 
 impl Link {
     fn is_in_doubt(&self, now: Duration) -> bool {
-        let oldest = self.in_flight.front();
-        let is_late = oldest.is_some_and(|it| now >= it.sent.max(self.last_received) + ALARM_AFTER);
-        is_late || !self.is_trusted()
+        !self.is_trusted()
+            || self
+                .unanswered_since()
+                .is_some_and(|it| now >= it + ALARM_AFTER)
     }
 }
 
@@ -95,10 +96,7 @@ impl Links {
             return;
         }
         self.watchers.next_alarm = now.since_start + PROBE_INTERVAL;
-        // A doubted peer would answer the time that precedes each message, and so seem to make progress.
-        let is_told =
-            |link: &Link| !link.is_in_doubt(now.since_start) && link.is_able(Ability::Alarms);
-        for id in self.ids_where(is_told) {
+        for id in self.ids_where(|link| link.is_trusted() && link.is_able(Ability::Alarms)) {
             self.notify(now, id, Notice::Alarm);
         }
     }

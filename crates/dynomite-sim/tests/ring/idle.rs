@@ -1,6 +1,7 @@
 //! An idle node does little, however wide its ring is, and still notices failures.
 
 use dynomite_engine::{Engine, LinkReport};
+use dynomite_protocol::consistency::Consistency;
 use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
@@ -84,10 +85,39 @@ fn an_alarm_does_not_make_a_stalled_peer_seem_alive() {
     // This request waits for each store of the rack.
     let client = world.clients_at([1])[0];
     world.call(client, "DBSIZE");
-    // The answers to other messages count as progress too, but only alarms would go on until the timeout.
-    world.expect(ms(3500), "its neighbour bypasses the peer", |world| {
+    world.expect(ms(1300), "its neighbour bypasses the peer", |world| {
         !trusts(world, 1, 0)
     });
+}
+
+#[test]
+fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
+    let mut world = Testbed::new(Plan {
+        tokens: 2,
+        level: Consistency::DcOne,
+        ..Plan::racks(3)
+    });
+    for node in world.all() {
+        world.with_engine(node, |engine, _| engine.set_timeout(ms(5000)));
+    }
+    world.run(ms(1000));
+    let bypassed = world.now + ms(1300);
+    world.freeze_store(0);
+    for _ in 0..60 {
+        let client = world.client(1);
+        world.call(client, "EXISTS a b c d e f");
+        world.run(ms(50));
+    }
+    world.run(ms(6000));
+    for read in world.sent("EXISTS") {
+        assert_eq!(read.number(), Some(0), "{:?}", read.reply);
+        assert!(
+            read.returned <= bypassed.max(read.called + ms(50)),
+            "{:?} to {:?}",
+            read.called,
+            read.returned
+        );
+    }
 }
 
 #[test]

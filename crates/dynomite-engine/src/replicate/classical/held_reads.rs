@@ -7,8 +7,7 @@ use super::Classical;
 use crate::command::is_named;
 use crate::interface::Now;
 use crate::job::{JobPart, Vote};
-use crate::limits::{SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
-use crate::link::{Leg, Message};
+use crate::link::{Leg, Message, suspect_after};
 use crate::replicate::context::Context;
 use crate::replicate::ordered::Replica;
 
@@ -82,8 +81,7 @@ impl Classical {
             return;
         };
         self.reads.legs.retain(|leg| is_open(cx, *leg));
-        let patience = (cx.timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX);
-        if cx.now.since_start >= since + patience && !self.reads.is_overdue {
+        if cx.now.since_start >= since + suspect_after(cx.timeout) && !self.reads.is_overdue {
             self.reads.is_overdue = true;
             for leg in self.reads.legs.clone() {
                 self.vote(cx, replica, leg, Vote::Doubtful);
