@@ -32,9 +32,9 @@ pub(super) fn find(
 }
 
 /// The usual length line at `start`: its number, and where the next line begins. `None` for any
-/// other line, which takes [`find`] and [`number`].
+/// other line, such as one with more than eight digits.
 #[inline]
-pub(super) fn short_length(bytes: &[u8], start: usize) -> Option<(usize, usize)> {
+pub fn short_length(bytes: &[u8], start: usize) -> Option<(usize, usize)> {
     /// So many digits overflow no `usize`.
     const DIGITS: usize = 8;
     let (mut value, mut at) = (0, start);

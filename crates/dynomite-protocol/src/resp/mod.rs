@@ -5,6 +5,7 @@ pub mod reply;
 pub mod request;
 pub mod write;
 
+pub use line::short_length;
 pub use reply::ReplyParser;
 pub use request::{Request, RequestParser};
 

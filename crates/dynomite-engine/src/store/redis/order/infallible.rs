@@ -3,17 +3,17 @@
 //! `INCR`, `HSET` and `SET .. IFEQ` fail on a key of another type, and `SELECT` fails in a store with fewer
 //! databases. The arguments are checked too, because a faulty store may leave a key out of an effect.
 
+use dynomite_protocol::resp::short_length;
+
 /// Reads effects without a copy, because a follower asks about every entry.
 struct Words<'a>(&'a [u8]);
 
 impl<'a> Words<'a> {
     fn length(&mut self, sign: u8) -> Option<usize> {
         let rest = self.0.strip_prefix(&[sign])?;
-        let (digits, rest) = rest.split_at(rest.iter().position(|it| !it.is_ascii_digit())?);
-        self.0 = rest.strip_prefix(b"\r\n")?;
-        digits.iter().try_fold(0_usize, |sum, digit| {
-            sum.checked_mul(10)?.checked_add((digit - b'0').into())
-        })
+        let (length, next) = short_length(rest, 0)?;
+        self.0 = &rest[next..];
+        Some(length)
     }
 
     fn word(&mut self) -> Option<&'a [u8]> {
