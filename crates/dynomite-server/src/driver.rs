@@ -257,7 +257,7 @@ impl Driver {
                 // Before the peers, so that no write is distributed in a ring with one order.
                 self.engine.set_order(now, known.order, known.feed);
                 self.engine.set_rescale(now, known.rescale.map(|it| *it));
-                self.engine.handle_seeds(now, known.seeds.to_vec());
+                self.engine.handle_seeds(now, &known.seeds);
             }
             DriverEvent::Volume(event) => self.engine.handle_volume(now, event),
             DriverEvent::Access(access) => self.change_access(access),

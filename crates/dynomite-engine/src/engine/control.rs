@@ -20,7 +20,7 @@ impl Engine {
     /// is reconnected, and an unlisted node is removed.
     ///
     /// The list must have passed [`dynomite_protocol::seeds::check_list`].
-    pub fn handle_seeds(&mut self, now: Now, seeds: Vec<Seed>) {
+    pub fn handle_seeds(&mut self, now: Now, seeds: &[Seed]) {
         let (peers, has_changed) = self.links.apply_seeds(now, &self.settings, seeds);
         if !has_changed && self.ring.is_known() {
             return;

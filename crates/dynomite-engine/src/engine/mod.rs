@@ -94,7 +94,7 @@ impl Engine {
             settings,
         };
         if let Some(seeds) = seeds {
-            engine.handle_seeds(Now::default(), seeds);
+            engine.handle_seeds(Now::default(), &seeds);
         }
         engine
     }

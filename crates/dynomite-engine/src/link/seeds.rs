@@ -25,7 +25,7 @@ impl Links {
         &mut self,
         now: Now,
         settings: &Settings,
-        seeds: Vec<Seed>,
+        seeds: &[Seed],
     ) -> (Vec<Member<LinkId>>, bool) {
         let own = (
             settings.datacenter.clone(),
@@ -38,9 +38,9 @@ impl Links {
             .collect();
         let mut gone: BTreeSet<LinkId> = known.values().copied().collect();
         let (mut members, mut has_added) = (Vec::new(), false);
-        for seed in seeds.into_iter().filter(|seed| place(seed) != own) {
-            let old = known.get(&place(&seed)).copied();
-            let unmoved = old.filter(|id| self.get(*id).and_then(Link::peer) == Some(&seed));
+        for seed in seeds.iter().filter(|seed| place(seed) != own) {
+            let old = known.get(&place(seed)).copied();
+            let unmoved = old.filter(|id| self.get(*id).and_then(Link::peer) == Some(seed));
             let node = unmoved.unwrap_or_else(|| {
                 has_added = true;
                 tracing::info!(peer = %seed, replaced = old.is_some(), "peer added");
@@ -48,8 +48,8 @@ impl Links {
             });
             gone.remove(&node);
             members.push(Member {
-                datacenter: seed.datacenter,
-                rack: seed.rack,
+                datacenter: seed.datacenter.clone(),
+                rack: seed.rack.clone(),
                 token: seed.token,
                 node,
             });

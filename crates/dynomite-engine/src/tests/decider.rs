@@ -87,11 +87,11 @@ fn a_transaction_refuses_a_command_that_another_engine_does_not_take() {
 fn a_transaction_is_not_distributed_to_a_rack_that_has_joined_since_multi() {
     let mut world = ring(2, 1);
     let seeds: Vec<_> = world.nodes.iter().map(|node| node.seed.clone()).collect();
-    world.set_seeds(0, seeds[..1].to_vec());
+    world.set_seeds(0, &seeds[..1]);
     let client = world.connect(0);
     assert_eq!(world.ask(client, "MULTI"), "+OK\r\n");
     assert_eq!(world.ask(client, "INCR k"), "+QUEUED\r\n");
-    world.set_seeds(0, seeds);
+    world.set_seeds(0, &seeds);
     assert!(world.ask(client, "EXEC").contains("spec.consistency.order"));
     assert_no_store_was_asked(&world);
 }

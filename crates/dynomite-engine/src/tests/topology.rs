@@ -20,7 +20,7 @@ fn a_node_that_knows_no_peers_yet_acknowledges_nothing() {
         "{answer}"
     );
     assert_eq!(world.once(0, "PING"), "+PONG\r\n");
-    world.set_seeds(0, all);
+    world.set_seeds(0, &all);
     world.pass(A_WHILE);
     assert_eq!(world.once(0, "SET k v"), "+OK\r\n");
     assert_eq!(world.holders("k"), [0, 1]);
@@ -36,13 +36,13 @@ fn a_rack_is_added_and_removed_again() {
     world.once(0, "SET a v");
     assert_eq!(world.holders("a"), [0, 1]);
     for node in 0..2 {
-        world.set_seeds(node, all.clone());
+        world.set_seeds(node, &all);
     }
     world.pass(A_WHILE);
     world.once(0, "SET b v");
     assert_eq!(world.holders("b"), [0, 1, 2]);
     for node in 0..2 {
-        world.set_seeds(node, all[..2].to_vec());
+        world.set_seeds(node, &all[..2]);
     }
     world.once(0, "SET c v");
     assert_eq!(world.holders("c"), [0, 1]);
@@ -60,7 +60,7 @@ fn a_node_that_moved_is_found_at_its_new_address_and_others_keep_their_connectio
     world.nodes[2].seed.host = "elsewhere".to_owned();
     world.start(2);
     for node in 0..2 {
-        world.set_seeds(node, all.clone());
+        world.set_seeds(node, &all);
     }
     world.pass(A_WHILE);
     assert_eq!(world.once(0, "SET k v"), "+OK\r\n");
@@ -107,7 +107,7 @@ fn the_same_list_again_changes_nothing() {
     let all = seeds(&world);
     let before = world.nodes[0].engine.report().counters.seeds_applied;
     let client = world.connect(0);
-    world.set_seeds(0, all.iter().rev().cloned().collect());
+    world.set_seeds(0, &all.iter().rev().cloned().collect::<Vec<_>>());
     assert_eq!(
         world.nodes[0].engine.report().counters.seeds_applied,
         before
@@ -125,7 +125,7 @@ fn requests_to_a_node_that_is_removed_are_answered() {
         world.send(client, format!("SET k{number} v\r\n").as_bytes());
     }
     world.run();
-    world.set_seeds(0, all[..1].to_vec());
+    world.set_seeds(0, &all[..1]);
     let answers = world.received(client);
     assert_eq!(answers.matches("\r\n").count(), 10, "{answers}");
     assert!(answers.contains("-ERR Peer: Peer Node refused connection"));
@@ -159,7 +159,7 @@ fn two_rings_keep_their_keys_apart_when_their_nodes_swap_addresses() {
     }
     let moved = seeds(&world);
     for node in [0, 2] {
-        world.set_seeds(node, moved[node..][..2].to_vec());
+        world.set_seeds(node, &moved[node..][..2]);
         world.pass(A_WHILE);
         assert_eq!(world.once(node, &format!("SET new-{node} v")), "+OK\r\n");
         assert_eq!(world.holders(&format!("new-{node}")), [node, node + 1]);

@@ -460,7 +460,7 @@ impl World {
         self.run();
     }
 
-    pub(super) fn set_seeds(&mut self, node: usize, seeds: Vec<Seed>) {
+    pub(super) fn set_seeds(&mut self, node: usize, seeds: &[Seed]) {
         let now = self.now();
         self.nodes[node].engine.handle_seeds(now, seeds);
         self.run();

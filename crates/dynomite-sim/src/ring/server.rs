@@ -225,7 +225,7 @@ impl Ring {
                 Some(("127.0.0.1".to_owned(), FEED_PORT)),
             );
             engine.set_rescale(now, provided.rescale);
-            engine.handle_seeds(now, provided.seeds);
+            engine.handle_seeds(now, &provided.seeds);
         });
     }
 
