@@ -269,11 +269,7 @@ fn a_world_that_never_settles() {
 
 #[test]
 fn local_writes_that_only_their_author_has() {
-    // The timing of a seed decides which check misses the write first.
-    let missed = ["a quorum read", "and in a single store", "the end lacks"];
-    let seeds = seeds_of_local_trouble("a lost volume").take(20);
-    let without = Without::Engine(Protection::Order(Rule::Sharing));
-    expect_among(seeds, Scenario::LocalTrouble, without, &missed);
+    expect_need(Rule::Sharing, "a lost volume", "a quorum read");
 }
 
 #[test]

@@ -57,14 +57,22 @@ pub(super) fn side_crash(all: &mut Federation) -> Result<(), String> {
 pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
     let (side, since) = (all.any_side(), all.now);
     let name = all.at(side, World::any_node);
-    all.at(side, |world| world.ring.isolate(world.index(&name)));
+    let key = format!("last-{since}");
+    all.at(side, |world| {
+        let node = world.index(&name);
+        world.ring.isolate(node);
+        let client = world.ring.client(node);
+        world.call(client, &format!("SET {key} lone"));
+    });
     all.pause(1000, 3000)?;
     all.at(side, |world| {
         world.remove_pod(&name);
         world.node_mut(&name).disk = Disk::default();
     });
     all.excuse_dc_one(side, since);
-    Ok(())
+    // A later write hides a loss from the final comparison, so only the read can show it.
+    all.ask(side, &format!("GET {key}"))?;
+    all.ask(side, &format!("SET {key} later")).map(drop)
 }
 
 pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
