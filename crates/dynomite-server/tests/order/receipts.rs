@@ -1,10 +1,11 @@
 //! Followers that answer a write before their stores have executed it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use dynomite_rig::{Connection, Reply, Shape, eventually, stores};
+use dynomite_rig::{Connection, NodeProcess, Reply, Shape, SidecarRing, eventually, stores};
 use rustix::process::{Signal, kill_process};
 
+use crate::PROGRAM;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
@@ -97,4 +98,55 @@ fn a_write_survives_the_store_that_never_executed_it() {
     ring.restart(follower, &program, |_| ());
     assert_eq!(resume(&ring, follower), Ok(()));
     assert_eq!(ring.store(follower).ask(&["GET", "k"]), Reply::of("new"));
+}
+
+#[test]
+fn the_leaders_files_win_after_a_crash_of_all_replicas() {
+    let Some(programs) = stores::first().and_then(|it| SidecarRing::programs(PROGRAM, it)) else {
+        return;
+    };
+    let mut ring = SidecarRing::start(programs, 1, |it| it.engine.timeout_ms = 1000);
+    let mut written = 0;
+    eventually("only the leader's store has an answered write", || {
+        ring.wait_until("a node leads, and all serve", |ring| {
+            ring.nodes().all(|it| ring.serving(it).is_some())
+                && ring.nodes().any(|it| ring.leads(it))
+        });
+        let (leader, followers): (Vec<_>, Vec<_>) = ring.nodes().partition(|it| ring.leads(*it));
+        let stores: Vec<_> = followers
+            .iter()
+            .map(|it| ring.pid(*it, NodeProcess::Store))
+            .collect();
+        let mut client = ring.client(leader[0]);
+        let mut write = || {
+            written += 1;
+            client.ask_text(&format!("SET k {written}")) == "+OK"
+        };
+        // The nodes save their positions once a second.
+        let saved = Instant::now() + Duration::from_secs(2);
+        eventually("writes go on", || write() && Instant::now() > saved);
+        let signal = |signal| {
+            stores
+                .iter()
+                .try_for_each(|it| kill_process(*it, signal))
+                .unwrap();
+        };
+        signal(Signal::STOP);
+        let is_answered = write();
+        if is_answered {
+            kill_process(ring.pid(leader[0], NodeProcess::Engine), Signal::KILL).unwrap();
+        }
+        signal(if is_answered {
+            Signal::KILL
+        } else {
+            Signal::CONT
+        });
+        is_answered
+    });
+    ring.wait_until("each store serves the last write", |ring| {
+        ring.nodes().all(|node| {
+            let store = ring.serving(node).and_then(|_| ring.try_store(node));
+            store.and_then(|mut it| it.try_ask_text("GET k").ok()) == Some(format!("\"{written}\""))
+        })
+    });
 }
