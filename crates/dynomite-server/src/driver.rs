@@ -18,6 +18,7 @@ mod dialer;
 mod links;
 mod listeners;
 mod processor_meter;
+mod sleepers;
 mod store_activity;
 mod store_limits;
 mod threads;

@@ -18,6 +18,7 @@ use mio::{Events, Poll};
 
 use super::Driver;
 use super::connections::ConnectionKey;
+use super::sleepers::Sleepers;
 use super::ticks::Ticks;
 use super::transfer::{Reading, Writing};
 use crate::limits::{BULK_READ_BYTES, EVENTS_PER_TURN, LEAST_SHARE, SPIN, TICK_SLACK};
@@ -31,18 +32,17 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
             poll: Some(poll),
             count,
             ticks: Ticks::new(Instant::now()),
-            awake: most,
-            is_calling: false,
+            sleepers: Sleepers::default(),
             has_ended: false,
         }),
-        work: Condvar::new(),
+        work: (0..most).map(|_| Condvar::new()).collect(),
     };
     std::thread::scope(|scope| {
         // If a thread cannot be started, dropping this worker ends the other threads.
-        let first = Worker::new(shared);
+        let first = Worker::new(shared, 0);
         let start = |number| {
             let thread = std::thread::Builder::new().name(format!("serve-{number}"));
-            thread.spawn_scoped(scope, || Worker::new(shared).run())
+            thread.spawn_scoped(scope, move || Worker::new(shared, number).run())
         };
         let others: Vec<_> = (1..most).map(start).collect::<io::Result<_>>()?;
         let mut outcome = first.run();
@@ -59,8 +59,8 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
 
 struct Shared {
     state: Mutex<State>,
-    /// Wakes a sleeping thread.
-    work: Condvar,
+    /// Each wakes the thread with its number.
+    work: Vec<Condvar>,
 }
 
 struct State {
@@ -69,10 +69,7 @@ struct State {
     poll: Option<Poll>,
     count: ThreadCount,
     ticks: Ticks,
-    /// Threads that do not sleep.
-    awake: u8,
-    /// A sleeping thread was woken, and has not got the lock yet.
-    is_calling: bool,
+    sleepers: Sleepers,
     has_ended: bool,
 }
 
@@ -92,12 +89,9 @@ impl Shared {
 
     /// Runs `work` without the lock. Meanwhile another thread polls, or takes the sockets that are left.
     fn transfer(&self, mut state: Locked<'_>, work: impl FnOnce()) -> Result<Locked<'_>, End> {
-        let calls = state.awake < state.count.wanted() && !state.is_calling;
-        state.is_calling |= calls;
+        let called = state.call();
         self.unlocked(state, || {
-            if calls {
-                self.work.notify_one();
-            }
+            self.wake(called);
             work();
         })
     }
@@ -111,16 +105,26 @@ impl Shared {
         Ok(state)
     }
 
-    fn sleep<'a>(&self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
-        state.awake -= 1;
+    fn wake(&self, called: Option<u8>) {
+        if let Some(thread) = called {
+            self.work[usize::from(thread)].notify_one();
+        }
+    }
+
+    fn sleep<'a>(&self, mut state: Locked<'a>, thread: u8) -> Result<Locked<'a>, End> {
+        if state.poll.is_some() {
+            // No thread polls, and the wanted threads may all sleep.
+            self.wake(state.call());
+        }
+        state.sleepers.note_asleep(thread);
+        let work = &self.work[usize::from(thread)];
         // The polling thread may not know of the deferred messages.
         let woken = match state.driver.deferral().filter(|_| state.count.wanted() > 1) {
-            Some(time) => self.work.wait_timeout(state, time).ok().map(|it| it.0),
-            None => self.work.wait(state).ok(),
+            Some(time) => work.wait_timeout(state, time).ok().map(|it| it.0),
+            None => work.wait(state).ok(),
         };
         let mut state = woken.filter(|it| !it.has_ended).ok_or(End::Stopped)?;
-        state.awake += 1;
-        state.is_calling = false;
+        state.sleepers.note_awake(thread);
         Ok(state)
     }
 }
@@ -141,6 +145,14 @@ fn lock_soon<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
 }
 
 impl State {
+    fn call(&mut self) -> Option<u8> {
+        self.sleepers.call(self.count.wanted())
+    }
+
+    fn has_one_thread(&self) -> bool {
+        self.count.wanted() == 1 && self.sleepers.count() + 1 == usize::from(self.count.most())
+    }
+
     /// How many of the queued sockets one thread takes.
     fn share(&self, queued: usize) -> usize {
         let share = queued.div_ceil(self.count.wanted().into());
@@ -150,6 +162,7 @@ impl State {
 
 struct Worker<'a> {
     shared: &'a Shared,
+    number: u8,
     ready: Events,
     scratch: Vec<u8>,
     reads: Vec<(ConnectionKey, Reading)>,
@@ -157,9 +170,10 @@ struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    fn new(shared: &'a Shared) -> Self {
+    fn new(shared: &'a Shared, number: u8) -> Self {
         Self {
             shared,
+            number,
             ready: Events::with_capacity(EVENTS_PER_TURN),
             scratch: vec![0; BULK_READ_BYTES],
             reads: Vec::new(),
@@ -242,16 +256,16 @@ impl<'a> Worker<'a> {
     fn wait(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         let connections = &state.driver.connections;
         let has_work = connections.queued_to_read() + connections.queued_to_write() > 0;
-        let is_spare = state.awake > state.count.wanted();
+        let is_spare = self.number >= state.count.wanted();
         let Some(mut poll) = state.poll.take_if(|_| !is_spare) else {
             if has_work && state.poll.is_none() {
                 return Ok(state);
             }
-            return self.shared.sleep(state);
+            return self.shared.sleep(state, self.number);
         };
         let engine = &state.driver.engine;
         // With several threads, work could begin while this thread sleeps.
-        let postpones = state.awake == 1 && state.count.wanted() == 1 && engine.may_postpone_tick();
+        let postpones = state.has_one_thread() && engine.may_postpone_tick();
         let slack =
             TICK_SLACK * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
         let mut wait = (state.ticks.next + slack).saturating_duration_since(Instant::now());
@@ -282,7 +296,7 @@ impl Drop for Worker<'_> {
     fn drop(&mut self) {
         let state = self.shared.state.lock();
         state.unwrap_or_else(PoisonError::into_inner).has_ended = true;
-        self.shared.work.notify_all();
+        self.shared.work.iter().for_each(Condvar::notify_one);
     }
 }
 

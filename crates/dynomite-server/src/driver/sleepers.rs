@@ -1,0 +1,56 @@
+//! Which serving threads sleep, and which of them is woken next.
+//!
+//! Only the threads with the lowest numbers serve. The allocator keeps freed memory for the thread that
+//! asked for it, so each further thread that took a turn at the load would keep buffers for all of it.
+
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub(super) struct Sleepers {
+    asleep: BTreeSet<u8>,
+    /// This thread was woken, and has not got the lock yet.
+    called: Option<u8>,
+}
+
+impl Sleepers {
+    pub(super) fn count(&self) -> usize {
+        self.asleep.len()
+    }
+
+    /// The thread that the caller must wake, if one of the first `wanted` threads sleeps.
+    pub(super) fn call(&mut self, wanted: u8) -> Option<u8> {
+        if self.called.is_some() {
+            return None;
+        }
+        self.called = self.asleep.range(..wanted).next().copied();
+        self.called
+    }
+
+    pub(super) fn note_asleep(&mut self, thread: u8) {
+        self.asleep.insert(thread);
+    }
+
+    pub(super) fn note_awake(&mut self, thread: u8) {
+        self.asleep.remove(&thread);
+        self.called.take_if(|it| *it == thread);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_threads_are_woken_and_one_at_a_time() {
+        let mut sleepers = Sleepers::default();
+        for thread in [3, 2, 1, 0] {
+            sleepers.note_asleep(thread);
+        }
+        assert_eq!(sleepers.call(2), Some(0));
+        // A thread may also wake by itself.
+        sleepers.note_awake(3);
+        assert_eq!(sleepers.call(2), None);
+        sleepers.note_awake(0);
+        assert_eq!([1, 2].map(|it| sleepers.call(it)), [None, Some(1)]);
+    }
+}
