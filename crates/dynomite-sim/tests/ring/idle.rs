@@ -104,8 +104,16 @@ fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
     let bypassed = world.now + ms(1300);
     world.freeze_store(0);
     for _ in 0..60 {
-        let client = world.client(1);
-        world.call(client, "EXISTS a b c d e f");
+        // The engine of the frozen store still answers some of the other requests.
+        for request in [
+            "EXISTS a b c d e f",
+            "MSET g 1 h 1 i 1 j 1 k 1",
+            "PUBLISH news 1",
+            "PUBSUB CHANNELS",
+        ] {
+            let client = world.client(1);
+            world.call(client, request);
+        }
         world.run(ms(50));
     }
     world.run(ms(6000));
