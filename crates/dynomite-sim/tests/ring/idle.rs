@@ -95,11 +95,9 @@ fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
     let mut world = Testbed::new(Plan {
         tokens: 2,
         level: Consistency::DcOne,
+        timeout: ms(5000),
         ..Plan::racks(3)
     });
-    for node in world.all() {
-        world.with_engine(node, |engine, _| engine.set_timeout(ms(5000)));
-    }
     world.run(ms(1000));
     let bypassed = world.now + ms(1300);
     world.freeze_store(0);
