@@ -4,11 +4,10 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use dynomite_local::NodeDir;
-use dynomite_rig::{Connection, SidecarRing, eventually, free_port, stores};
+use dynomite_rig::{Connection, SidecarRing, eventually, stores};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -121,14 +120,7 @@ impl Drop for Laptop {
 
 /// The first of four free ports in a row.
 fn free_ports() -> u16 {
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap();
-    loop {
-        let ports = [(); 4].map(|()| free_port());
-        if ports[3].checked_sub(ports[0]) == Some(3) {
-            return ports[0];
-        }
-    }
+    workshop::ports::free(4).unwrap().start
 }
 
 fn any_port() -> String {

@@ -1,7 +1,6 @@
 //! Addresses on loopback that no other test uses.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::sync::LazyLock;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Where one node listens.
@@ -31,23 +30,7 @@ impl Addresses {
     }
 }
 
-/// A free port of 127.0.0.1, below the range of outgoing connections, which could take it meanwhile.
+/// A free port of 127.0.0.1 for a program that binds it later.
 pub fn free_port() -> u16 {
-    const BLOCK: u16 = 1000;
-    /// A port is bound only some time after it was found free, so processes must not share a block.
-    /// The UDP socket at a block's first port claims the block until the process ends.
-    static CLAIM: LazyLock<UdpSocket> = LazyLock::new(|| {
-        let claim = |block: u16| UdpSocket::bind(("127.0.0.1", block * BLOCK)).ok();
-        let found = (11..32).find_map(claim);
-        found.expect("all blocks of ports are taken: run fewer test programs at a time")
-    });
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let first = CLAIM.local_addr().unwrap().port();
-    loop {
-        let next = GIVEN.fetch_add(1, Ordering::Relaxed) % u32::from(BLOCK);
-        let port = first + u16::try_from(next).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
+    workshop::ports::free(1).unwrap().start
 }

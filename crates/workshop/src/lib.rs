@@ -8,6 +8,7 @@
 //! | [`process`] | runs other programs and keeps their output |
 //! | [`processor_time`] | what a program or the whole machine has used |
 //! | [`filesystem`] | reads, lists and empties, with the path in every error |
+//! | [`ports`] | free ports for programs that bind them later |
 //! | [`tools`] | the distribution's programs, installed where they are missing |
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
 //! | [`image`] | container images as archives |
@@ -22,6 +23,7 @@ pub mod checker;
 pub mod cluster;
 pub mod filesystem;
 pub mod image;
+pub mod ports;
 pub mod prebuilt;
 pub mod process;
 pub mod processor_time;

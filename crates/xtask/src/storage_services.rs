@@ -3,13 +3,14 @@
 
 use std::fmt;
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, bail};
+use workshop::ports;
 
 use crate::downloads::{self, fetch, partial};
 use crate::process::BackgroundProcess;
@@ -109,7 +110,7 @@ pub(crate) fn seaweedfs(stage: &Stage) -> Result<Service> {
         "s3.port",
         "s3.port.grpc",
     ];
-    let ports = ports(names.len())?;
+    let ports: Vec<u16> = ports::free(names.len().try_into()?)?.collect();
     let mut command = Command::new(program);
     command
         .args([
@@ -154,7 +155,7 @@ fn azurite(stage: &Stage) -> Result<Service> {
         )?;
     }
     let directory = scratch("azurite")?;
-    let port = ports(1)?[0];
+    let port = ports::free(1)?.start;
     let mut command = Command::new("node");
     command
         .arg(packages.join(program))
@@ -184,7 +185,7 @@ fn moto(stage: &Stage) -> Result<Service> {
             .args(["-pkeyopt", "rsa_keygen_bits:2048", "-out", &account]),
         stage,
     )?;
-    let port = ports(1)?[0];
+    let port = ports::free(1)?.start;
     let mut command = Command::new("python3");
     command
         .env("PYTHONPATH", &packages)
@@ -217,7 +218,7 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
         )?;
     }
     let directory = scratch("fake-gcs-server")?;
-    let port = ports(1)?[0];
+    let port = ports::free(1)?.start;
     let mut command = Command::new(program);
     command
         .args(["-scheme", "http", "-backend", "memory"])
@@ -260,15 +261,6 @@ fn scratch(name: &str) -> Result<PathBuf> {
     let directory = std::env::temp_dir().join(name);
     filesystem::empty_directory(&directory)?;
     Ok(directory)
-}
-
-/// Different ports that were free a moment ago.
-fn ports(count: usize) -> Result<Vec<u16>> {
-    let held: Vec<TcpListener> = (0..count)
-        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
-        .collect::<Result<_, _>>()?;
-    let ports = held.iter().map(|it| Ok(it.local_addr()?.port()));
-    ports.collect()
 }
 
 fn address(port: u16) -> String {

@@ -1,6 +1,5 @@
 //! The demo on the ring of `dynomite-local`, which needs neither root nor a cluster.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
@@ -84,7 +83,8 @@ impl LocalRing {
                 dir.display()
             );
             filesystem::empty_directory(&dir)?;
-            let port = free_ports()?;
+            // The default ports may belong to a ring of the user.
+            let port = workshop::ports::free(4)?.start;
             let mut start = Command::new(&program);
             start.args(["start", "--port", &port.to_string(), "--store"]);
             start.arg(&store.server).arg("--dir").arg(&dir);
@@ -201,12 +201,4 @@ impl Subject for LocalRing {
         let status = self.command(&["status"]).output()?;
         Ok(String::from_utf8(status.stdout)?.trim_end().to_owned())
     }
-}
-
-/// The first of four free ports in a row. The default ports may belong to a ring of the user.
-fn free_ports() -> Result<u16> {
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut candidates = (9102..10_000).step_by(10);
-    let found = candidates.find(|first| (*first..first + 4).all(is_free));
-    found.context("no four ports in a row are free from 9102 to 9999")
 }

@@ -109,7 +109,12 @@ const TABLE: &[Allowed] = &[
     with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
     with_io(
         "dynomite-rig",
-        &["dynomite-api", "dynomite-local", "dynomite-protocol"],
+        &[
+            "dynomite-api",
+            "dynomite-local",
+            "dynomite-protocol",
+            "workshop",
+        ],
     ),
     with_io(
         "dynomite-sim",

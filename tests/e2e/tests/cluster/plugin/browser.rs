@@ -17,8 +17,10 @@ pub struct Browser {
 
 impl Browser {
     pub fn open(url: &str) -> Result<Self> {
+        // With port 0, the driver takes a port for IPv6 and fails if a connection has it for IPv4.
+        let port = workshop::ports::free(1)?.start;
         let (driver, address) = Background::server(
-            Command::new("chromedriver").arg("--port=0"),
+            Command::new("chromedriver").arg(format!("--port={port}")),
             "successfully on port ",
         )?;
         let mut flags = vec![
