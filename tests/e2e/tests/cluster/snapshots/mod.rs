@@ -511,7 +511,7 @@ fn refreshed(
     source: &str,
     of_backup: DataDigest,
 ) -> Result<()> {
-    fixture.fill(ring, "only for a test")?;
+    fixture.fill(ring, "discarded")?;
     ensure!(whole(ring)?.keys > of_backup.keys, "the ring has more");
     let source = json!({"name": "ring", "uid": source});
     let refresh = json!({"cron": "* * * * *", "sourceCluster": source, "keep": 1});
