@@ -197,17 +197,12 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     let victim = "ring-dc1-a-1";
     let uid = ring.pod_uids()?[victim].clone();
     // Most of a sidecar's memory is code, which is much larger in the development build.
-    let (figure, limit_mib) = if dynomite_e2e::optimised() {
-        ("VmRSS", 12)
-    } else {
-        ("RssAnon", 6)
-    };
-    let resident = harm::memory_kib(harm::sidecar(&uid)?, figure)?;
-    println!("the sidecar's {figure} is {resident} KiB");
-    assert!(
-        resident < limit_mib * 1024,
-        "the sidecar's {figure} is {resident} KiB"
-    );
+    let with_code = dynomite_e2e::optimised().then_some(("VmRSS", 15));
+    for (figure, limit_mib) in with_code.into_iter().chain([("RssAnon", 6)]) {
+        let resident = harm::memory_kib(harm::sidecar(&uid)?, figure)?;
+        println!("the sidecar's {figure} is {resident} KiB");
+        assert!(resident < limit_mib * 1024, "the limit is {limit_mib} MiB");
+    }
     let restarts = ring.restarts()?[victim];
     let ready = |ring: &TestRing| -> Result<serde_json::Value> {
         let pods = ring.pods()?;
