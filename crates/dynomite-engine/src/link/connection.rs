@@ -278,6 +278,11 @@ impl Link {
         Some(sent.max(self.last_answered).max(self.last_leaving()))
     }
 
+    fn owes_read(&self) -> bool {
+        let is_read = |it: &InFlight| !it.write && it.purpose.leg().is_some();
+        self.in_flight.iter().any(is_read)
+    }
+
     pub(crate) fn has_worked_within(&self, now: Duration, time: Duration) -> bool {
         self.worked_at.is_some_and(|at| now < at + time)
     }
@@ -419,14 +424,17 @@ impl Link {
             }
             id = self.header.as_ref().map(|header| header.id);
         }
-        (self.last_answered, self.suspect) = (self.last_received, false);
-        let Some(reply) = self.codec.read(&mut self.replies, &mut self.inbox)? else {
+        let reply = self.codec.read(&mut self.replies, &mut self.inbox)?;
+        let header = self.header.take_if(|_| reply.is_some());
+        let is_order = header.is_some_and(|it| it.kind == Kind::Order);
+        // A follower passes on the leader's answers even while its store is frozen. So a message of the
+        // order excuses a late read only while it is still arriving.
+        if !(is_order && self.owes_read()) {
+            (self.last_answered, self.suspect) = (self.last_received, false);
+        }
+        let Some(reply) = reply else {
             return Ok(None);
         };
-        let is_order = self
-            .header
-            .take()
-            .is_some_and(|header| header.kind == Kind::Order);
         self.counters.responses += 1;
         self.counters.response_bytes += reply.len() as u64;
         inbox::release_if_empty(&mut self.inbox);

@@ -91,38 +91,52 @@ fn an_alarm_does_not_make_a_stalled_peer_seem_alive() {
 }
 
 #[test]
-fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
-    let mut world = Testbed::new(Plan {
-        tokens: 2,
-        level: Consistency::DcOne,
-        timeout: ms(5000),
-        ..Plan::racks(3)
-    });
-    world.run(ms(1000));
-    let bypassed = world.now + ms(1300);
-    world.freeze_store(0);
-    for _ in 0..60 {
-        // The engine of the frozen store still answers some of the other requests.
-        for request in [
-            "EXISTS a b c d e f",
-            "MSET g 1 h 1 i 1 j 1 k 1",
-            "PUBLISH news 1",
-            "PUBSUB CHANNELS",
-        ] {
-            let client = world.client(1);
-            world.call(client, request);
+fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
+    // The engine of the frozen store still answers some of these, such as a write that changes nothing.
+    let requests = [
+        "EXISTS a b c d e f",
+        "DEL g h i j k l",
+        "MSET m 1 n 1 o 1 p 1 q 1",
+        "PUBLISH news 1",
+        "PUBSUB CHANNELS",
+    ];
+    for (level, requests) in [
+        (Consistency::DcOne, &requests[..2]),
+        (Consistency::DcOne, &requests[..]),
+        (Consistency::DcQuorum, &requests[..]),
+    ] {
+        for racks_after_leader in [0, 1] {
+            let timeout = ms(5000);
+            let mut world = Testbed::new(Plan {
+                tokens: 2,
+                level,
+                timeout,
+                ..Plan::racks(3)
+            });
+            // A younger leader waits for its store until a request has timed out.
+            world.run(timeout);
+            let frozen = (world.leader(0).unwrap() + 2 * racks_after_leader) % 6;
+            let bypassed = world.now + ms(500 + 1300);
+            for round in 0..50 {
+                if round == 10 {
+                    world.freeze_store(frozen);
+                }
+                for request in requests {
+                    let client = world.client(frozen + 1);
+                    world.call(client, request);
+                }
+                world.run(ms(50));
+            }
+            for call in ["EXISTS", "DEL"].into_iter().flat_map(|it| world.sent(it)) {
+                assert!(
+                    call.number() == Some(0) && call.returned <= bypassed.max(call.called + ms(50)),
+                    "{level:?}, node {frozen}: {:?} from {:?} to {:?}",
+                    call.reply,
+                    call.called,
+                    call.returned
+                );
+            }
         }
-        world.run(ms(50));
-    }
-    world.run(ms(6000));
-    for read in world.sent("EXISTS") {
-        assert_eq!(read.number(), Some(0), "{:?}", read.reply);
-        assert!(
-            read.returned <= bypassed.max(read.called + ms(50)),
-            "{:?} to {:?}",
-            read.called,
-            read.returned
-        );
     }
 }
 
