@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use dynomite_api::contract::{DesiredWriteOrder, NodeDesired, NodeReport, OrderRole};
+use dynomite_api::contract::{Account, DesiredWriteOrder, NodeDesired, NodeReport, OrderRole};
 use dynomite_local::{
     Layout, NodeDir, NodeProcess, Output, Ports, Programs, Request, Supervisor, kind_of, report,
 };
-use dynomite_protocol::order::OrderFacts;
+use dynomite_protocol::order::{OrderFacts, OrderPosition};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::print_after_failure;
@@ -140,6 +140,15 @@ impl SidecarRing {
     /// What a node has reported during the last wait.
     pub fn report(&self, node: usize) -> Option<&NodeReport> {
         self.supervisor.nodes().nth(node)?.1
+    }
+
+    /// The position in the record on a node's volume.
+    pub fn saved_position(&self, node: usize) -> Option<OrderPosition> {
+        let path = self.node(node).path().join("data/.dynomite/record.json");
+        let mut record: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
+        let account: Account = serde_json::from_value(record["account"].take()).ok()?;
+        account.received?.position
     }
 
     pub fn leads(&self, node: usize) -> bool {

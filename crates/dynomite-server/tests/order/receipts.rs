@@ -122,9 +122,11 @@ fn the_leaders_files_win_after_a_crash_of_all_replicas() {
             written += 1;
             client.ask_text(&format!("SET k {written}")) == "+OK"
         };
-        // The nodes save their positions once a second.
-        let saved = Instant::now() + Duration::from_secs(2);
-        eventually("writes go on", || write() && Instant::now() > saved);
+        let before = ring.serving(leader[0]).unwrap().position.unwrap().last;
+        let has_saved = |node| ring.saved_position(node).is_some_and(|it| it.last > before);
+        eventually("each node has saved a position among these writes", || {
+            write() && ring.nodes().all(has_saved)
+        });
         let signal = |signal| {
             stores
                 .iter()
