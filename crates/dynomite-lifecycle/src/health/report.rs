@@ -212,6 +212,11 @@ impl View<'_> {
         if cx.desired.is_durable() && !cx.engine_process.is_up() {
             return process_phase(&cx.engine_process);
         }
+        let unsaved = self
+            .prover
+            .failure()
+            .filter(|it| it.0 == reason::RECORD_FAILED);
+        let unsaved = unsaved.map(|why| (NodePhase::Failed, why.clone(), None));
         match unused_grant(cx) {
             Some(Grant::Bootstrap { .. }) if !store.empty => {
                 let message = format!(
@@ -223,7 +228,7 @@ impl View<'_> {
                 let why = (reason::BOOTSTRAP_NOT_EMPTY, message);
                 return (NodePhase::Failed, why, awaiting);
             }
-            Some(_) => return process_phase(&cx.engine_process),
+            Some(_) => return unsaved.unwrap_or_else(|| process_phase(&cx.engine_process)),
             None => {}
         }
         if let Some((failure, cause)) = self.prover.failure()
@@ -242,7 +247,7 @@ impl View<'_> {
         }
         if !desired.donors.is_empty() {
             let message = "about to copy a donor".to_owned();
-            return starting((reason::COPYING, message));
+            return unsaved.unwrap_or_else(|| starting((reason::COPYING, message)));
         }
         let failure = self.prover.failure();
         let cause = failure.map_or("the data is not proven", |(_, cause)| cause);

@@ -18,9 +18,6 @@ use crate::reason;
 use crate::state::State;
 use crate::warm_up::{FillStep, Outcome, WarmUp, fills_by_key};
 
-/// The pause before a failed write of the proof is retried.
-const RECORD_PAUSE: Duration = Duration::from_secs(1);
-
 impl Lifecycle {
     pub(super) fn dispatch(&mut self, event: Event) -> Option<Next> {
         let cx = &mut self.cx;
@@ -169,11 +166,11 @@ impl Lifecycle {
             }
             (Command::Record(_), state) => {
                 let message = format!(
-                    "the proof could not be written to disk ({why}); check that the data volume has space"
+                    "the proof could not be written to disk ({why}); check that the data volume has space and free inodes (spec.storage.size)"
                 );
                 if let State::Recording(_) = state {
-                    cx.record.refund_grant();
-                    return Some(Next::Backoff(RECORD_PAUSE, reason::RECORD_FAILED, message));
+                    self.warm_ups.forget_success();
+                    return Some(self.prover.handle_not_saved(cx, message));
                 }
                 cx.warn(reason::RECORD_FAILED, message);
             }

@@ -11,10 +11,12 @@ mod validity;
 use std::time::Duration;
 
 use dynomite_api::contract::{Grant, NodeDesired, Permission, ProofKind, Unproven};
+use dynomite_protocol::backoff::doubled;
 use jiff::Timestamp;
 
 use crate::context::Context;
 use crate::effect::{Command, Why};
+use crate::reason;
 use crate::record::{ProofRecord, Record};
 use crate::time::after;
 use account::Accounting;
@@ -25,6 +27,11 @@ pub(crate) use grants::{
 };
 pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT};
 pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
+
+/// The pause after a proof could not be saved. It doubles, because each attempt may cost a donor a copy.
+const UNSAVED_PAUSE: Duration = Duration::from_secs(1);
+/// The longest such pause, and so the longest needless wait once there is room.
+const UNSAVED_PAUSE_LIMIT: Duration = Duration::from_secs(15);
 
 /// The change of state that a part asks for. A part that waits for another event returns `None`.
 pub(crate) enum Next {
@@ -54,6 +61,8 @@ pub(crate) struct Prover {
     failure: Option<Why>,
     /// The end of the pause after that failure.
     retry_at: Timestamp,
+    /// How many proofs could not be saved since the node was last open.
+    unsaved: u32,
     /// Since when the data has been unproven; `None` while it is proven.
     unproven_since: Option<Timestamp>,
     accounting: Accounting,
@@ -90,6 +99,13 @@ impl Prover {
         Some(Next::Recording(Opening::new(proof, cause)))
     }
 
+    pub(crate) fn handle_not_saved(&mut self, cx: &mut Context, message: String) -> Next {
+        cx.record.refund_grant();
+        let pause = doubled(UNSAVED_PAUSE, self.unsaved, UNSAVED_PAUSE_LIMIT);
+        self.unsaved = self.unsaved.saturating_add(1);
+        Next::Backoff(pause, reason::RECORD_FAILED, message)
+    }
+
     /// Fences the store, and removes the proof from the record.
     pub(crate) fn revoke(&mut self, cx: &mut Context, pause: Duration, why: Why) {
         cx.outbox.withdraw();
@@ -106,7 +122,7 @@ impl Prover {
     }
 
     pub(crate) fn forget_failure(&mut self) {
-        self.failure = None;
+        (self.failure, self.unsaved) = (None, 0);
     }
 
     /// Whether the pause after the last failure still lasts.

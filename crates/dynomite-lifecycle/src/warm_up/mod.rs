@@ -229,6 +229,11 @@ impl WarmUps {
         });
     }
 
+    /// A warm-up whose proof cannot be saved has gained nothing.
+    pub(crate) fn forget_success(&mut self) {
+        self.last = None;
+    }
+
     pub(crate) fn failed(&self) -> u32 {
         self.failed
     }

@@ -3,7 +3,7 @@
 use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
 use dynomite_lifecycle::{Event, ReplicaLink, StoreInfo, StoreObservation, reason};
 
-use crate::world::{World, desired};
+use crate::world::{STEP_MS, World, bootstrap, desired};
 use crate::{copies, distrust, found, kind, numbered, ordered};
 
 const FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
@@ -110,20 +110,24 @@ fn the_operator_judges_the_numbered_writes_that_a_full_volume_misses() {
 }
 
 #[test]
-fn a_disk_that_is_full_keeps_it_from_being_proven() {
-    let mut world = World::new(desired());
-    world.disk_full = true;
-    world.until("a failure", |world| {
-        world.outline().phase == NodePhase::Failed
-            || world
-                .log
-                .iter()
-                .any(|line| line.contains(reason::RECORD_FAILED))
-    });
-    world.steps(40);
-    assert!(!world.life.is_ready());
-    world.disk_full = false;
-    world.until_ready();
+fn a_node_that_cannot_save_its_proof_says_so_and_spares_its_donor() {
+    let mut granted = desired();
+    granted.grant = Some(bootstrap());
+    for mut world in [World::new(desired()), World::unborn(granted)] {
+        world.disk_full = true;
+        for _ in 0..120_000 / STEP_MS {
+            world.steps(1);
+            assert!(!world.life.is_ready());
+        }
+        assert!(copies(&world) <= 12, "{} copies", copies(&world));
+        world.until("a failure", |world| world.phase() == NodePhase::Failed);
+        let outline = world.outline();
+        assert_eq!(outline.reason, reason::RECORD_FAILED);
+        assert!(outline.message.contains("spec.storage.size"), "{outline:?}");
+        assert_eq!(outline.last_warm_up, None);
+        world.disk_full = false;
+        world.until_ready();
+    }
 }
 
 #[test]
