@@ -111,9 +111,11 @@ fn the_operator_judges_the_numbered_writes_that_a_full_volume_misses() {
 
 #[test]
 fn a_node_that_cannot_save_its_proof_says_so_and_spares_its_donor() {
-    let mut granted = desired();
-    granted.grant = Some(bootstrap());
-    for mut world in [World::new(desired()), World::unborn(granted)] {
+    for has_grant in [false, true] {
+        let mut desired = desired();
+        desired.grant = has_grant.then(bootstrap);
+        let begin = if has_grant { World::unborn } else { World::new };
+        let mut world = begin(desired);
         world.disk_full = true;
         for _ in 0..120_000 / STEP_MS {
             world.steps(1);

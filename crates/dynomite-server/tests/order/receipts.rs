@@ -1,6 +1,6 @@
 //! Followers that answer a write before their stores have executed it.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use dynomite_rig::{Connection, NodeProcess, Reply, Shape, SidecarRing, eventually, stores};
 use rustix::process::{Signal, kill_process};
