@@ -73,14 +73,15 @@ impl Run<'_> {
     }
 
     fn build_tests(&mut self) -> Option<()> {
-        let mut cargo = Urgency::Idle.command(process::development_cargo("test"));
-        cargo.arg("--no-run");
-        if !self.wants(Part::Unit) {
-            if !self.wants(Part::Services) {
-                return Some(());
-            }
-            cargo.arg("--test=services");
+        if self.wants(Part::Unit) {
+            self.build_test_programs(&[])?;
         }
+        Some(())
+    }
+
+    fn build_test_programs(&mut self, selection: &[&str]) -> Option<()> {
+        let mut cargo = Urgency::Idle.command(process::development_cargo("test"));
+        cargo.arg("--no-run").args(selection);
         self.inputs.programs = self.stage("build tests", |stage| {
             test_programs::build(&mut cargo, stage)
         })?;
@@ -235,6 +236,10 @@ impl Run<'_> {
 
     /// Runs the tests against third-party object storage.
     fn services(&mut self) {
+        // What another lane has built is not known here.
+        if self.build_test_programs(&["--test=services"]).is_none() {
+            return;
+        }
         let (running, failed) = storage_services::all(&mut self.stages);
         for (name, error) in failed {
             self.note::<()>(&name, Err(error));
