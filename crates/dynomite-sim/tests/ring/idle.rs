@@ -140,6 +140,43 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
     }
 }
 
+/// The store is that of a young leader, so no handover helps these reads.
+#[test]
+fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
+    let mut world = Testbed::new(Plan {
+        tokens: 2,
+        level: Consistency::DcOne,
+        timeout: ms(5000),
+        ..Plan::racks(3)
+    });
+    world.run(ms(1000));
+    let bypassed = world.now + ms(1300);
+    world.freeze_store(0);
+    for _ in 0..60 {
+        // The engine of the frozen store still answers some of the other requests.
+        for request in [
+            "EXISTS a b c d e f",
+            "MSET g 1 h 1 i 1 j 1 k 1",
+            "PUBLISH news 1",
+            "PUBSUB CHANNELS",
+        ] {
+            let client = world.client(1);
+            world.call(client, request);
+        }
+        world.run(ms(50));
+    }
+    world.run(ms(6000));
+    for read in world.sent("EXISTS") {
+        assert_eq!(read.number(), Some(0), "{:?}", read.reply);
+        assert!(
+            read.returned <= bypassed.max(read.called + ms(50)),
+            "{:?} to {:?}",
+            read.called,
+            read.returned
+        );
+    }
+}
+
 #[test]
 fn a_cut_between_two_idle_nodes_is_found_in_turn() {
     let mut world = idle_ring(2, 3);
