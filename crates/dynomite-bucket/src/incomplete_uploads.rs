@@ -38,20 +38,21 @@ pub(crate) enum UploadListing {
 
 struct IncompleteUpload {
     key: String,
-    begun: Timestamp,
+    begun: Option<Timestamp>,
     id: String,
 }
 
 impl Bucket {
     /// Aborts the incomplete uploads under a prefix of whole path segments that `left` selects by
     /// key and start time. Returns their number, which is 0 if the storage does not list uploads.
+    /// Some servers, such as `SeaweedFS`, list no start times.
     ///
     /// # Errors
     /// Any error of the storage; some uploads may be aborted by then.
     pub async fn end_uploads(
         &self,
         under: &str,
-        left: impl Fn(&str, Timestamp) -> bool,
+        left: impl Fn(&str, Option<Timestamp>) -> bool,
     ) -> Result<usize, BucketError> {
         let path = self.path(under)?;
         let mut ended = 0;
@@ -133,7 +134,7 @@ fn read(body: &str) -> Vec<IncompleteUpload> {
         };
         Some(IncompleteUpload {
             key: text("Key")?,
-            begun: text("Initiated")?.parse().ok()?,
+            begun: text("Initiated").and_then(|time| time.parse().ok()),
             id: text("UploadId")?,
         })
     });
@@ -157,8 +158,8 @@ fn staged(root: &File, under: &str) -> Vec<IncompleteUpload> {
                 number.parse::<u64>().ok().map(|_| key.to_owned())
             });
             let changed = entry.metadata().and_then(|facts| facts.modified());
-            let changed = changed.ok().and_then(|time| Timestamp::try_from(time).ok());
-            if let (Some(key), Some(begun), Some(id)) = (key, changed, path.to_str()) {
+            let begun = changed.ok().and_then(|time| Timestamp::try_from(time).ok());
+            if let (Some(key), Some(id)) = (key, path.to_str()) {
                 found.push(IncompleteUpload {
                     key,
                     begun,
@@ -191,12 +192,22 @@ mod tests {
             upload("a/1.rdb", "i1", "2026-11-20T01:02:03.000Z"),
             upload("a/&amp;", "i2", "2026-11-20T01:02:03.000Z"),
             upload("a/2.rdb", "i3", "yesterday"),
-            "<Upload><Key>half",
+            "<Upload><Key>a/3.rdb</Key><UploadId>i4</UploadId></Upload><Upload><Key>half",
         );
         let found = read(&body);
-        assert_eq!(found.len(), 1);
-        assert_eq!((&*found[0].key, &*found[0].id), ("a/1.rdb", "i1"));
-        assert_eq!(found[0].begun.to_string(), "2026-11-20T01:02:03Z");
+        let found: Vec<_> = found
+            .iter()
+            .map(|it| (&*it.key, &*it.id, it.begun))
+            .collect();
+        let begun = "2026-11-20T01:02:03Z".parse().expect("a time");
+        assert_eq!(
+            found,
+            [
+                ("a/1.rdb", "i1", Some(begun)),
+                ("a/2.rdb", "i3", None),
+                ("a/3.rdb", "i4", None)
+            ]
+        );
         assert!(read("").is_empty());
     }
 }

@@ -232,7 +232,7 @@ async fn uploads_that_nobody_completes_are_ended() {
             "it is gone"
         );
         let now = jiff::Timestamp::now();
-        let early = |_: &str, begun| begun <= now;
+        let early = |_: &str, begun: Option<_>| begun.is_some_and(|it| now >= it);
         let ended = bucket.end_uploads("ring", early).await;
         assert_eq!(ended, Ok(1), "and objects stay");
         let kept = bucket.head("ring/b1/9-0.rdb").await.expect("is asked");

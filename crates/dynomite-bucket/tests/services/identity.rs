@@ -332,7 +332,7 @@ async fn moto_keeps_what_it_is_given_by_keys() {
     let mut upload = bucket.upload("ring/left.rdb", 0).await.expect("begins");
     upload.push(&vec![7; 6 << 20]).await.expect("goes up");
     std::mem::forget(upload);
-    let left = |key: &str, _| key == "ring/left.rdb";
+    let left = |key: &str, begun: Option<_>| key == "ring/left.rdb" && begun.is_some();
     assert_eq!(bucket.end_uploads("ring", left).await, Ok(1));
     assert_eq!(bucket.end_uploads("ring", left).await, Ok(0));
 }

@@ -136,9 +136,9 @@ async fn ends_what_was_left(bucket: &Bucket) {
     let now = Timestamp::now();
     // Clocks of services differ by less.
     let hour = jiff::SignedDuration::from_hours(1);
-    let begun_now = |key: &str, begun: Timestamp| {
+    let begun_now = |key: &str, begun: Option<Timestamp>| {
         assert_eq!(key, "ring/left.rdb", "only of that prefix");
-        (now - hour..now + hour).contains(&begun)
+        begun.is_none_or(|it| (now - hour..now + hour).contains(&it))
     };
     assert_eq!(bucket.end_uploads("ring", begun_now).await, Ok(1));
     assert_eq!(bucket.end_uploads("ring", begun_now).await, Ok(0));

@@ -16,12 +16,13 @@ const SWEEP: Duration = Duration::from_secs(10);
 
 /// Whether the upload to `key` is orphaned, seen from a node that starts `attempt` in `directory`.
 /// That is true for an earlier attempt of the same token, which the operator has abandoned, and for
-/// an upload of another backup of this ring that is over a day old.
+/// an upload of another backup of this ring that is over a day old. If the storage does not tell
+/// when an upload began, the start of its backup counts.
 fn is_orphaned(
     directory: &Directory,
     attempt: (Token, u32),
     key: &str,
-    begun: Timestamp,
+    begun: Option<Timestamp>,
     now: Timestamp,
 ) -> bool {
     let Found::Ours(found, object) = find(directory.place.prefix(), key) else {
@@ -31,6 +32,7 @@ fn is_orphaned(
         return false;
     }
     if found.id != directory.id {
+        let begun = begun.unwrap_or(found.id.started());
         let age = Duration::try_from(now.duration_since(begun));
         return age.is_ok_and(|age| age > LEFT_AFTER);
     }
@@ -115,8 +117,17 @@ mod tests {
         ];
         for (directory, object, age, left) in table {
             let key = format!("{directory}{object}");
-            let found = is_orphaned(&own, (Token(5), 2), &key, now - age, now);
+            let found = is_orphaned(&own, (Token(5), 2), &key, Some(now - age), now);
             assert_eq!(found, left, "{key}, begun {age} ago");
+        }
+        for (directory, now, left) in [
+            (&own, now, true),
+            (&before, now, true),
+            (&before, now - a_day, false),
+        ] {
+            let key = format!("{directory}5-0.rdb");
+            let found = is_orphaned(&own, (Token(5), 2), &key, None, now);
+            assert_eq!(found, left, "{key} without a time, at {now}");
         }
     }
 }
