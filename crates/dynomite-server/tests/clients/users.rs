@@ -189,9 +189,9 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
         };
         let [ours, theirs] =
             [&mut client, &mut bare].map(|it| &names(it, "fast") | &names(it, "slow"));
-        // Stores differ in whether `WAIT` blocks.
+        // Stores differ in whether `WAIT` and `WAITAOF` block.
         let mut known = &ours & &theirs;
-        known.remove("wait");
+        known.retain(|it| !it.starts_with("wait"));
         assert!(known.len() > 350, "{known:?}");
         for category in categories {
             let [ours, theirs] = [&mut client, &mut bare].map(|it| &names(it, &category) & &known);

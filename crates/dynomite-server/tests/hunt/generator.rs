@@ -9,7 +9,8 @@ use crate::clients::differential::syntax::Grammar;
 use crate::clients::differential::words::{CONTENTS, POOLS};
 
 /// It makes a store leave its compact encodings.
-const LONG: &str = "a-word-of-more-than-sixty-four-bytes-which-no-compact-encoding-takes";
+pub(super) const LONG: &str =
+    "a-word-of-more-than-sixty-four-bytes-which-no-compact-encoding-takes";
 
 /// These pools replace those of the differential tests. A lifetime is short, or outlasts every round.
 #[rustfmt::skip]

@@ -62,6 +62,7 @@ fn cases_of(seed: u64, repertoire: &Repertoire, only_database: Option<u8>) -> Ve
         Some(database) => cases.iter_mut().for_each(|it| it.select(database)),
         None => databases::spread(&mut cases, &mut generator),
     }
+    cases.retain(|it| !repertoire.may_crash(it));
     cases
 }
 

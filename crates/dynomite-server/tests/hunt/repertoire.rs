@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use dynomite_rig::{Connection, Reply};
 
+use super::case::Case;
+use super::generator::LONG;
 use crate::clients::differential::commands::{self, name_of};
 use crate::clients::differential::kvrocks;
 
@@ -41,6 +43,7 @@ pub(super) struct Repertoire {
     /// The syntaxes that come from `COMMAND DOCS`. Redis 6.2 and Kvrocks lack that command.
     pub(super) described: Vec<String>,
     pub(super) is_kvrocks: bool,
+    version: String,
 }
 
 impl Repertoire {
@@ -81,8 +84,25 @@ impl Repertoire {
                 .collect(),
             described,
             is_kvrocks,
+            version: store.info("redis_version"),
         }
     }
+
+    /// Whether a case may meet a crash that the manual names, and that later releases have fixed.
+    pub(super) fn may_crash(&self, case: &Case) -> bool {
+        let mut requests = case.steps.iter().map(|it| &it.words);
+        match self.version.as_str() {
+            "6.2.6" => case.has("zrangestore") && requests.flatten().any(|it| it == LONG),
+            "8.6.2" => requests.any(|it| it[0] == "hsetex" && repeats_field(it)),
+            _ => false,
+        }
+    }
+}
+
+fn repeats_field(words: &[String]) -> bool {
+    let mut seen = BTreeSet::new();
+    let pairs = words.iter().skip_while(|it| *it != "fields").skip(2);
+    pairs.step_by(2).any(|field| !seen.insert(field))
 }
 
 fn with_short_lifetimes(syntax: &str) -> String {

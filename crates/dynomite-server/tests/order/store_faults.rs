@@ -205,11 +205,22 @@ fn a_stream_is_trimmed_alike() {
         "DEBUG RELOAD; XLEN s; XLEN t; XLEN u",
         "+OK; :1; :2; :0",
     );
+}
+
+#[test]
+fn a_trim_leaves_no_node_without_entries() {
+    let mut programs = stores::all();
+    programs.retain(|it| !stores_since(Valkey, (9, 0)).contains(it));
+    let nodes = |key| format!("EVAL return~redis.call('XINFO','STREAM','{key}')[4] 0");
     check(
-        &stores_since(Redis, (8, 2)),
+        &programs,
         "xadd s 1-1 f v; xadd s 2-1 f v; xdel s 2-1; copy s t; xtrim s minid 2; xadd t minid = 2 3-1 f v",
-        "DEBUG RELOAD; XLEN s; XLEN t",
-        "+OK; :0; :1",
+        &format!(
+            "DEBUG RELOAD; XLEN s; XLEN t; {}; {}",
+            nodes("s"),
+            nodes("t")
+        ),
+        "+OK; :0; :1; :0; :1",
     );
 }
 

@@ -129,6 +129,13 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
                         let Some(Err(why)) = database.map(|_| pair.compare(group, &case)) else {
                             continue;
                         };
+                        // A leader deletes the empty hash that this error leaves in Redis 6.2.
+                        if name == "hincrbyfloat"
+                            && why.contains("both answer [-ERR increment would")
+                            && stores::is_redis_6(program)
+                        {
+                            continue;
+                        }
                         let place = format!(
                             "RESP{protocol}, {shape:?}, {stage:?}, {}",
                             program.display()

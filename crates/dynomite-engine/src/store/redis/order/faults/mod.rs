@@ -203,6 +203,21 @@ mod tests {
     }
 
     #[test]
+    fn only_an_exact_trim_by_id_becomes_a_script_in_an_earlier_release() {
+        let release = Info::parse("valkey_version:8.1.1").release().unwrap();
+        for (request, is_script) in [
+            ("XTRIM s MINID 5", true),
+            ("XADD s minid = 5 * f v", true),
+            ("XADD s MINID ~ 5 * f v", false),
+            ("XADD s MAXLEN 5 * adminId acked", false),
+        ] {
+            let words = Request::from_args(&request.split(' ').collect::<Vec<_>>());
+            let script = table::request_correction(release)(words.raw());
+            assert_eq!(script.is_some(), is_script, "{request}");
+        }
+    }
+
+    #[test]
     fn a_doubt_stays_in_its_database_unless_its_key_leaves() {
         for (database, effect, restated) in [
             (0, "DEL l", "database 16 0 value l 0"),

@@ -195,9 +195,9 @@ pub(super) fn request_correction(release: Release) -> Rewrite {
     } else if release.is_at_least(Valkey, (9, 0)) {
         |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL], it)
     } else if grows_silently(release) {
-        |it| rewrite(&[SILENT_GROWTH], it)
+        |it| rewrite(&[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD], it)
     } else {
-        |it| rewrite(&[EMPTY_HASH], it)
+        |it| rewrite(&[EMPTY_HASH, EXACT_TRIM, EXACTLY_TRIMMING_ADD], it)
     }
 }
 
@@ -226,15 +226,14 @@ const VECTOR_UPDATE: CallGuard = CallGuard {
 
 /// A trim with `DELREF` or `ACKED` can leave a node without entries, and then no store loads the snapshot.
 /// With `MINID ~`, its effect also trims too little. So `XDELEX` deletes the entries instead, after a trim
-/// of a missing key has checked the options. Any exact trim by `MINID` leaves such a node if it ends before
-/// deleted entries, so it goes on to the first entry that stays.
+/// of a missing key has checked the options. The guard also does the work of [`EXACT_TRIM`].
 // Test: a_stream_is_trimmed_alike
 const STREAM_TRIM: CallGuard = CallGuard {
     command: "xtrim",
     is_needed: |it| {
         (contains(it, "delref") || contains(it, "acked"))
             && (contains(it, "minid") || contains(it, "maxlen"))
-            || after_each(it, "minid").any(|rest| !rest.starts_with(b"\r\n$1\r\n~"))
+            || has_exact_minid(it)
     },
     takes_requests: true,
     body: include_lua!("calls/stream_trim.lua"),
@@ -243,6 +242,27 @@ const TRIMMING_ADD: CallGuard = CallGuard {
     command: "xadd",
     ..STREAM_TRIM
 };
+
+/// An exact trim by `MINID` leaves a node without entries if it ends before deleted entries, so it goes on
+/// to the first entry that stays. Only Redis 8.8 refuses such a node, but it may follow an earlier
+/// release, or load its backup.
+// Test: a_trim_leaves_no_node_without_entries
+const EXACT_TRIM: CallGuard = CallGuard {
+    is_needed: has_exact_minid,
+    ..STREAM_TRIM
+};
+const EXACTLY_TRIMMING_ADD: CallGuard = CallGuard {
+    command: "xadd",
+    ..EXACT_TRIM
+};
+
+/// A field such as `adminId` does not count.
+fn has_exact_minid(text: &[u8]) -> bool {
+    after_each(text, "minid").any(|rest| {
+        let before = text[..text.len() - rest.len() - "minid".len()].last();
+        !before.is_some_and(u8::is_ascii_alphabetic) && !rest.starts_with(b"\r\n$1\r\n~")
+    })
+}
 
 /// `XDELEX DELREF` has no effect if it only removes pending entries. So `XACK` removes them first, once
 /// a call for a missing key has checked the options.
