@@ -14,6 +14,9 @@ use crate::order::restarts::{resume_alone, wait_for_file};
 
 pub(super) const REJECTION: &str = "a rejected effect";
 const CRASH: &str = "the leader's store has crashed or hangs";
+/// The manual names these two rejections.
+const REPEATED_ID: &str = "IID already exists";
+const EMPTY_SCORE: &str = "scores can't be converted";
 /// The requests of so many cases are sent at once.
 const PIPELINED: usize = 25;
 /// A starved machine can cost a node its place in the log. The round then runs again in a new ring.
@@ -98,10 +101,15 @@ impl Ground {
     ) -> Option<Vec<Symptom>> {
         let keys = keys_of(cases);
         let program = self.followers.as_ref().unwrap_or(&self.program).clone();
+        let known_rejections: &[_] = match self.followers {
+            Some(_) => &[REPEATED_ID, EMPTY_SCORE],
+            None => &[REPEATED_ID],
+        };
         for _ in 0..ATTEMPTS {
             let mut round = Round {
                 ring: self.ring(),
                 program: &program,
+                known_rejections,
                 cases,
                 keys: &keys,
                 symptoms: Vec::new(),
@@ -141,6 +149,7 @@ fn keys_of(cases: &[Case]) -> Vec<[String; 3]> {
 struct Round<'a> {
     ring: &'a mut Ring,
     program: &'a Path,
+    known_rejections: &'a [&'a str],
     cases: &'a [Case],
     keys: &'a [[String; 3]],
     symptoms: Vec<Symptom>,
@@ -180,8 +189,9 @@ impl Round<'_> {
                 .lines()
                 .filter(|it| it.contains("error to its"))
                 .max_by_key(|it| it.split_once(' ').map(|it| it.1));
-            // The manual names this rejection. Its repair must still leave equal stores.
-            if !line.is_some_and(|it| it.contains("IID already exists")) {
+            // The repair of a known rejection must still leave equal stores.
+            if !line.is_some_and(|it| self.known_rejections.iter().any(|known| it.contains(known)))
+            {
                 self.symptoms.push(Symptom {
                     case: None,
                     kind: REJECTION,

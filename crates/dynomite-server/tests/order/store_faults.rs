@@ -257,6 +257,27 @@ fn a_key_that_cannot_reach_the_followers_is_refused() {
 }
 
 #[test]
+fn hpersist_of_another_type_harms_no_other_request() {
+    for program in stores_since(Valkey, (9, 0)) {
+        let ring = start_ring_with(&program, Shape::TWO_AT_ONE);
+        let mut client = ring.client(0);
+        client.expect("SET s 1; HSETEX h EX 900 FIELDS 1 f 1", "+OK; :1");
+        for request in [
+            "EVAL return~redis.pcall('HPERSIST','s','FIELDS',2,'f','g') 1 s",
+            "HPERSIST s FIELDS 2 f g",
+        ] {
+            client.expect_error(request, "WRONGTYPE");
+        }
+        client.expect(
+            "HPERSIST h FIELDS 2 f g; EVAL return~redis.call('INCR','s') 1 s",
+            "*[:1 :-2]; :2",
+        );
+        let many = format!("HPERSIST h FIELDS 9000{}", " f".repeat(9000));
+        assert!(client.ask_text(&many).starts_with("*[:-1 :-1"));
+    }
+}
+
+#[test]
 fn a_failed_increment_leaves_no_key() {
     let mut programs = stores::all();
     programs.retain(|it| stores::is_redis_6(it));

@@ -11,6 +11,7 @@ use super::call_guard::{CallGuard, after_each, contains, rewrite};
 use super::doubts::{Doubts, Part};
 use crate::command::name_in;
 use crate::lua::include_lua;
+use crate::store::commands;
 
 #[derive(Debug)]
 pub(super) struct Fault {
@@ -192,8 +193,10 @@ pub(super) const FAULTS: &[Fault] = &[
 pub(super) fn request_correction(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
         |it| rewrite(LIBRARY_GUARDS, it)
-    } else if release.is_at_least(Valkey, (9, 0)) {
+    } else if release.is_at_least(Valkey, (9, 1)) {
         |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL], it)
+    } else if release.is_at_least(Valkey, (9, 0)) {
+        |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER], it)
     } else if grows_silently(release) {
         |it| rewrite(&[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD], it)
     } else {
@@ -318,6 +321,20 @@ const KEY_WITH_NUL: CallGuard = CallGuard {
     takes_requests: true,
     body: include_lua!("calls/key_with_nul.lua"),
 };
+
+/// `HPERSIST` of a key of another type announces an answer for each field, and sends one error. That puts
+/// the connection out of step. In a script, it breaks all later scripts until the store restarts.
+// Test: hpersist_of_another_type_harms_no_other_request
+const SHORT_ANSWER: CallGuard = CallGuard {
+    command: "hpersist",
+    is_needed: |it| {
+        !name_in(it).eq_ignore_ascii_case(b"hpersist")
+            || commands(it).all(|request| request.len() <= MOST_WORDS_IN_LUA)
+    },
+    takes_requests: true,
+    body: include_lua!("calls/short_answer.lua"),
+};
+const MOST_WORDS_IN_LUA: usize = 7900;
 
 /// An infinite increment fails, but leaves an empty hash in the leader's store.
 // Test: a_failed_increment_leaves_no_key
