@@ -5,9 +5,13 @@ use dynomite_protocol::hash::Placement;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use dynomite_protocol::ring_map::RingMap;
 
-use super::{Node, Ring};
+use super::Ring;
 use crate::key_name;
 use crate::store::Item;
+
+fn lists(map: &RingMap, group: Token) -> bool {
+    map.owners.list().iter().any(|it| it.group.0 == group.0)
+}
 
 impl Ring {
     /// `None` until the ring begins to change its size.
@@ -44,14 +48,18 @@ impl Ring {
         if let Some(map) = &self.map {
             return Some(Token(map.owners.group_of(place).0));
         }
-        let ids = self.nodes.iter().filter_map(Node::token);
+        // A new ring may shrink before it joins the home, and the volumes of its former nodes stay.
+        let ids = self.nodes.iter().filter_map(|node| {
+            let map = node.rescale_wish().map(|it| &it.map);
+            node.token()
+                .filter(|group| map.is_none_or(|it| lists(it, *group)))
+        });
         ids.min_by_key(|id| id.0.wrapping_sub(place.0))
     }
 
     /// Whether a group has a range, or databases that the clients use.
     pub(crate) fn owns_keys(&self, group: Token) -> bool {
-        let is_listed = |map: &RingMap| map.owners.list().iter().any(|it| it.group.0 == group.0);
-        self.map.as_ref().is_none_or(is_listed)
+        self.map.as_ref().is_none_or(|it| lists(it, group))
             || (self.databases != [0] && self.first_group == Some(group))
     }
 

@@ -24,20 +24,9 @@ const REVIEW: Duration = ms(200);
 /// How often in a row a replica is seen `apart` before it is given a copy.
 const LOOKS_APART: u32 = 10;
 
-/// The seeds of a test: a few, many from `DYNOMITE_TEST_SEED` on in a long run, or those in `DYNOMITE_SIM_SEED`.
+/// The seeds of a test: a few, or many in a long run.
 pub(super) fn seeds(few: u64, many: u64) -> Range<u64> {
-    if let Ok(text) = std::env::var("DYNOMITE_SIM_SEED") {
-        let number = |text: &str| text.parse().expect("DYNOMITE_SIM_SEED is 7, or 7..20");
-        match text.split_once("..") {
-            Some((first, end)) => number(first)..number(end),
-            None => number(&text)..number(&text) + 1,
-        }
-    } else if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
-        let first = std::env::var("DYNOMITE_TEST_SEED").map_or(0, |it| it.parse().expect("a seed"));
-        first..first + many
-    } else {
-        0..few
-    }
+    dynomite_sim::seeds::chosen(0..few, many)
 }
 
 /// The shape and the settings of a ring.

@@ -5,11 +5,9 @@
 mod oracles;
 mod recorded;
 
-use std::env;
-use std::ops::Range;
-
 use dynomite_sim::mutation::Without;
 use dynomite_sim::scenario::{Scenario, run};
+use dynomite_sim::seeds::chosen;
 
 /// Seeds of each scenario in a long run.
 const LONG: u64 = 200;
@@ -17,38 +15,17 @@ const LONG: u64 = 200;
 /// The same where the operator dies after each of its actions in turn, which is many runs for a seed.
 const LONG_CRASHES: u64 = 20;
 
-/// The seeds to run: so many, or more in a long run, or the one that is asked for.
-fn chosen(count: u64, long: u64) -> Range<u64> {
-    let one = env::var("DYNOMITE_SIM_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let count = if env::var_os("DYNOMITE_TEST_LONG").is_some() {
-        count.max(long)
-    } else {
-        count
-    };
-    let first = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().expect("a seed"));
-    // Each shard of a long run takes its part of the seeds, as in `2/8`.
-    let portion = env::var("DYNOMITE_TEST_PORTION").ok();
-    let portion = portion.as_ref().and_then(|it| it.split_once('/'));
-    let [index, parts]: [u64; 2] = portion.map_or([0, 1], |(index, parts)| {
-        [index, parts].map(|it| it.parse().expect("a portion"))
-    });
-    let [begin, end] = [index, index + 1].map(|it| first + count * it / parts);
-    one.map_or(begin..end, |seed: u64| seed..seed + 1)
-}
-
+/// Goes on after a failure, so that a long run names all seeds that fail.
 fn seeds(scenario: Scenario, count: u64) {
-    for seed in chosen(count, LONG) {
-        if let Err(broken) = run(scenario, seed, Without::Nothing) {
-            panic!("{broken}");
-        }
-    }
+    let failed =
+        chosen(1..count + 1, LONG).filter_map(|seed| run(scenario, seed, Without::Nothing).err());
+    let reports: Vec<_> = failed.map(|it| it.to_string()).collect();
+    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
 }
 
 #[test]
 fn crash_after_every_action() {
-    for seed in chosen(1, LONG_CRASHES) {
+    for seed in chosen(1..2, LONG_CRASHES) {
         match run(Scenario::CrashAfterEveryAction, seed, Without::Nothing) {
             Ok(finished) => assert!(finished.actions > 20, "too little happened"),
             Err(broken) => panic!("{broken}"),

@@ -18,8 +18,8 @@ use crate::{book, cluster, demo, downloads, process, release, storage_services, 
 /// The program of the sidecar's tests, and which of them run again with each further store.
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
 const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--skip=::matrix::"];
-/// One scenario can take longer than a shard may, so each shard runs all of them with some of the seeds.
-const SCENARIOS: &str = "dynomite-sim scenarios";
+/// One simulated test can take longer than a shard may, so each shard runs all of them with some of the seeds.
+const SIMULATIONS: [&str; 2] = ["dynomite-sim scenarios", "dynomite-sim ring"];
 
 impl Run<'_> {
     /// Fetches the stores, the checker and kubectl for the unit tests.
@@ -256,7 +256,10 @@ impl Run<'_> {
 
 /// The arguments that select a program's tests, unless a shard has none of them.
 fn selection(arguments: &Arguments, program: &Program) -> Result<Option<Vec<String>>> {
-    let Some(portion) = arguments.portion.filter(|_| program.name != SCENARIOS) else {
+    let Some(portion) = arguments
+        .portion
+        .filter(|_| !SIMULATIONS.contains(&&*program.name))
+    else {
         return Ok(Some(Vec::from_iter(arguments.filter.clone())));
     };
     let tests = portion.of(program.tests()?);

@@ -25,7 +25,7 @@ const HARM: [&str; 5] = [
 #[track_caller]
 fn expect_harm(plan: impl Fn(u64) -> Plan, story: Story) -> Plan {
     let mut others = Vec::new();
-    for seed in seeds(20, 20) {
+    for seed in 0..20 {
         let mut mover = Mover::new(&plan(seed));
         match play(&mut mover, story).map(|()| mover.judge()) {
             Ok(Err(fault)) if HARM.iter().any(|it| fault.contains(it)) => {
