@@ -156,7 +156,8 @@ impl Doubts {
         }
         let spreads = |key: &&[u8]| {
             self.has(key, Part::Value)
-                || self.has(key, Part::Hash)
+                // A hash is restated with its lifetime, and a large copy of another type must not be.
+|| self.has(key, Part::Hash) && !is_any(effect, &["persist", "pexpireat"])
                 || self.has(key, Part::Length)
                     && !is_any(effect, &["bitfield", "setbit", "pexpireat"])
                 || keys.len() > 1 && self.has(key, Part::MixedScores)

@@ -173,6 +173,10 @@ impl Redis {
 mod tests {
     use super::*;
 
+    fn request(text: &str) -> Request {
+        Request::from_args(&text.split(' ').collect::<Vec<_>>())
+    }
+
     #[test]
     fn only_the_effects_with_a_fault_in_this_release_cost_a_restatement() {
         const REDIS: &str = "redis_version:8.8.0\r\ndb0:keys=1,subexpiry=1";
@@ -193,11 +197,7 @@ mod tests {
             (VALKEY, "HSETEX PXAT 9 FIELDS 1 f v", true),
         ] {
             let mut corrector = Corrector::new(&Info::parse(info));
-            corrector.correct(
-                Database::ZERO,
-                Request::from_args(&effect.split(' ').collect::<Vec<_>>()),
-                drop,
-            );
+            corrector.correct(Database::ZERO, request(effect), drop);
             assert_eq!(corrector.has_doubts(), is_doubtful, "{effect}");
         }
     }
@@ -205,15 +205,14 @@ mod tests {
     #[test]
     fn only_an_exact_trim_by_id_becomes_a_script_in_an_earlier_release() {
         let release = Info::parse("valkey_version:8.1.1").release().unwrap();
-        for (request, is_script) in [
+        for (text, is_script) in [
             ("XTRIM s MINID 5", true),
             ("XADD s minid = 5 * f v", true),
             ("XADD s MINID ~ 5 * f v", false),
             ("XADD s MAXLEN 5 * adminId acked", false),
         ] {
-            let words = Request::from_args(&request.split(' ').collect::<Vec<_>>());
-            let script = table::request_correction(release)(words.raw());
-            assert_eq!(script.is_some(), is_script, "{request}");
+            let script = table::request_correction(release)(request(text).raw());
+            assert_eq!(script.is_some(), is_script, "{text}");
         }
     }
 
@@ -235,12 +234,30 @@ mod tests {
         ] {
             let mut corrector = Corrector::new(&Info::parse("redis_version:8.8.0"));
             for (database, effect) in [(1, "SORT s BY w* STORE l"), (database, effect)] {
-                let effect = Request::from_args(&effect.split(' ').collect::<Vec<_>>());
-                corrector.correct(Database::new(database).unwrap(), effect, drop);
+                corrector.correct(Database::new(database).unwrap(), request(effect), drop);
             }
             let request = corrector.doubts.restatement(true);
             let words: Vec<_> = request.args_from(3).map(String::from_utf8_lossy).collect();
             assert_eq!(words.join(" "), restated);
+        }
+    }
+
+    #[test]
+    fn a_copy_that_only_gets_another_lifetime_is_restated_only_if_it_is_a_hash() {
+        let info = "valkey_version:9.1.0\r\ndb0:keys=1,keys_with_volatile_items=1";
+        for (edit, function) in [
+            ("PERSIST b", "hash"),
+            ("PEXPIREAT b 9", "hash"),
+            ("HDEL b f", "value"),
+        ] {
+            let mut corrector = Corrector::new(&Info::parse(info));
+            for effect in ["COPY a b", edit] {
+                corrector.correct(Database::ZERO, request(effect), drop);
+            }
+            assert!(
+                corrector.doubts.restatement(true).arg_is(3, function),
+                "{edit}"
+            );
         }
     }
 
