@@ -177,7 +177,8 @@ fn a_handover_is_short_and_each_key_is_listed_once() {
 #[test]
 fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
     expect_safe(seeds(1, 20).map(plan), |mover| {
-        let preferred = [SOURCE, TARGET].map(|group| mover.node(Role::Leader(group)));
+        // The groups prefer the racks in turn, but any rack may have won the first election.
+        let preferred = [SOURCE, TARGET].map(|group| group * mover.world.plan.tokens + group);
         let leads = |world: &Testbed| preferred.map(|node| world.leader(node) == Some(node));
         mover.world.cut_off(&preferred);
         mover.world.run(ms(2000));
