@@ -1,6 +1,7 @@
 //! Runs a schedule on one or several clusters.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Instant;
@@ -220,41 +221,62 @@ impl Run<'_> {
         // Without an operator there are no rings, so the API server has room for several tests.
         let threads = if need == Need::New { "4" } else { "1" };
         let failures = self.failures.len();
+        let own = format!("--selector=dynomite.io/test={label}");
         for program in self.programs_of(Level::Cluster) {
-            self.test_program(&title, &program, Urgency::Normal, |command| {
+            let prepare = |command: &mut Command| {
                 command
                     .args(["--test-threads", threads, "--exact"])
                     .args(tests)
                     .envs(site.variables.iter().cloned())
                     .env("DYNOMITE_E2E_JOB", &label)
                     .envs((need == Need::Namespace).then_some(("DYNOMITE_E2E_SHARED", "1")));
+            };
+            let keep = |test: &str| {
+                if let Err(error) = keep_own_evidence(site.cluster, &own, test) {
+                    say(&format!("The logs of {test} could not be saved: {error:#}"));
+                }
+            };
+            self.counted(&title, |tally, stage| {
+                program.run(Urgency::Normal, prepare, keep, tally, stage)
             });
         }
         if self.failures.len() > failures {
-            self.note("evidence", keep_evidence(site.cluster, &label));
+            // The cause may be a neighbour.
+            self.note(
+                "evidence",
+                keep_evidence(site.cluster, "--all-namespaces", &label),
+            );
             if need != Need::Namespace {
                 self.note("operator", forget_operator(site.options));
             }
         }
         // Its rings would take processor time from all later tests.
-        let own = format!("--selector=dynomite.io/test={label}");
         let delete = ["delete", "namespace", "--wait=false", &own];
         let deleted = process::read(site.cluster.kubectl().args(delete));
         self.note("remove the rings of a job", deleted);
     }
 }
 
-/// Saves the objects, Events and logs of the whole cluster, because the cause may be a neighbour.
-fn keep_evidence(cluster: &RunningCluster, label: &str) -> Result<()> {
+/// Saves the namespaces of a job before its next test changes them. The failed test may have deleted
+/// its own, but Kubernetes waits five seconds before it empties a namespace.
+fn keep_own_evidence(cluster: &RunningCluster, selector: &str, test: &str) -> Result<()> {
+    let get = [
+        "get",
+        "namespaces",
+        selector,
+        "--output=jsonpath={.items[*].metadata.name}",
+    ];
+    let names = process::read(cluster.kubectl().args(get))?;
+    let namespaces = format!("--namespaces={}", names.trim().replace(' ', ","));
+    keep_evidence(cluster, &namespaces, &test.replace("::", "."))
+}
+
+/// Saves the rings, and the objects, Events and logs of the namespaces that an option selects.
+fn keep_evidence(cluster: &RunningCluster, namespaces: &str, label: &str) -> Result<()> {
     let directory = workspace::target().join(format!("failed-{label}"));
     filesystem::empty_directory(&directory)?;
     let mut dump = cluster.kubectl();
-    dump.args([
-        "cluster-info",
-        "dump",
-        "--all-namespaces",
-        "--output-directory",
-    ]);
+    dump.args(["cluster-info", "dump", namespaces, "--output-directory"]);
     // A pod that ends meanwhile fails the command, and the rest is still worth having.
     process::succeeds(dump.arg(&directory))?;
     let rings = ["get", "dyn,dynb,dynr", "--all-namespaces", "--output=yaml"];

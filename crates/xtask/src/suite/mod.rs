@@ -253,7 +253,7 @@ impl<'a> Run<'a> {
         prepare: impl FnOnce(&mut Command),
     ) {
         self.counted(name, |tally, stage| {
-            program.run(urgency, prepare, tally, stage)
+            program.run(urgency, prepare, |_| (), tally, stage)
         });
     }
 

@@ -138,10 +138,12 @@ impl Program {
     }
 
     /// Runs the program and counts its tests. The error reports the tests that failed.
+    /// `on_failure` gets the name of each of them as soon as it has ended.
     pub(super) fn run(
         &self,
         urgency: Urgency,
         prepare: impl FnOnce(&mut Command),
+        mut on_failure: impl FnMut(&str),
         tally: &mut Tally,
         stage: &Stage,
     ) -> Result<()> {
@@ -162,6 +164,7 @@ impl Program {
             tally.times.add_test(format!("{}: {test}", self.name), took);
             if line.contains(" ... FAILED") {
                 say(&format!("    {}: {line}", stage.name()));
+                on_failure(test);
             } else if self.level == Level::Cluster {
                 // Cluster tests take minutes, so report each result.
                 stage.note(line);
