@@ -276,7 +276,7 @@ impl Mover {
     pub(super) fn finish(&mut self) -> Result<(), String> {
         self.decides = true;
         self.until("the move is complete", |it| {
-            it.wish.map.owners == it.goal && it.is_swept() && it.is_healthy()
+            it.wish.map.owners == it.goal && it.is_swept() && it.is_healthy() && !it.any_holds()
         })?;
         let world = &mut self.world;
         let is_answered = |it: &Testbed| it.operations.iter().all(|it| it.reply.is_some());
