@@ -58,6 +58,12 @@ impl Judge {
         self.may_fork = true;
     }
 
+    /// The order begins again with any store, and numbers its entries anew.
+    pub(super) fn allow_new_history(&mut self) {
+        self.allow_forks();
+        self.stores.clear();
+    }
+
     /// A new judge for the same coordinators, which have written nothing so far.
     pub(super) fn next(&self) -> Self {
         Self {

@@ -116,6 +116,11 @@ impl ListStore {
         }
     }
 
+    /// A copy replaces all data, and the applied position is a part of that.
+    pub(super) fn load(&mut self, copy: Self) {
+        (self.lists, self.applied_position) = (copy.lists, copy.applied_position);
+    }
+
     pub(super) fn crash(&mut self) {
         self.reset();
         self.events.push_back(StoreEvent::Lost {

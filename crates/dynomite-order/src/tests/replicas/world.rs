@@ -9,7 +9,7 @@ use dynomite_protocol::order::{BacklogSize, OrderFacts, OrderPosition, OrderRole
 use super::disk::Disk;
 use super::extension::Inert;
 use super::judge::{Judge, Violation, is_settled, require};
-use super::store::{ListStore, Lists};
+use super::store::ListStore;
 use crate::interface::millis;
 use crate::limits::{SECOND, TICK};
 use crate::log::Entry;
@@ -327,6 +327,14 @@ impl World {
         self.others(a).filter(forgets).count() < self.size / 2
     }
 
+    /// A follower gives up its store if its leader crashes in a repair. `may_forget` cannot foresee that.
+    fn has_lost_all_stores(&self) -> bool {
+        self.nodes.iter().all(|it| it.replica.position().is_none())
+            && (0..self.size)
+                .filter_map(|it| self.facts(it).rejections)
+                .any(|it| it.awaits_copy)
+    }
+
     fn restart(&mut self, a: usize) {
         let reached: Vec<_> = self
             .others(a)
@@ -490,6 +498,9 @@ impl World {
                     self.copy_if_needed(index);
                 }
             }
+            if self.has_lost_all_stores() {
+                self.judge.allow_new_history();
+            }
             for (from, to, message, waits) in sent {
                 let connection = &mut self.nodes[to].incoming[from];
                 if connection.is_up {
@@ -580,7 +591,7 @@ impl World {
         facts.needs_copy || facts.position.is_none()
     }
 
-    pub(super) fn copy_of(&self, donor: usize) -> Option<(OrderPosition, Lists)> {
+    pub(super) fn copy_of(&self, donor: usize) -> Option<(OrderPosition, ListStore)> {
         let replica = &self.nodes[donor].replica;
         // Readers that are all too far behind would copy each other for ever.
         let facts = self.facts(donor);
@@ -588,14 +599,14 @@ impl World {
         let can_give = !is_behind && is_settled(replica) && !self.needs_copy(donor);
         Some((
             replica.position().filter(|_| can_give)?,
-            replica.store().lists.clone(),
+            replica.store().saved(),
         ))
     }
 
     /// The open operations stay, as if their coordinators sent them again after the copy.
-    pub(super) fn load_copy(&mut self, index: usize, (position, lists): (OrderPosition, Lists)) {
+    pub(super) fn load_copy(&mut self, index: usize, (position, copy): (OrderPosition, ListStore)) {
         let replica = self.replica(index);
-        replica.store_mut().lists = lists;
+        replica.store_mut().load(copy);
         replica.adopt(&position);
     }
 
