@@ -71,8 +71,10 @@ pub const MESSAGE_BYTES: usize = 1 << 20;
 /// Keys that one repair carries; a store that needs more is copied.
 pub(crate) const REPAIR_KEYS: usize = 100_000;
 /// After reading the values for a repair entry, a leader serves its clients so many times as long. So a replica
-/// that no commit waits for takes a tenth of the leader's time at most, however often its store rejects.
+/// that no commit waits for takes about a tenth of the leader's time, however often its store rejects.
 pub(crate) const REPAIR_REST: u32 = 9;
+/// A leader that was frozen in a repair would otherwise rest for many times as long.
+pub(crate) const LONGEST_REPAIR_REST: Duration = Duration::from_secs(15);
 
 /// Infallible entries that a store must execute in a row, without a read, before its follower confirms on receipt.
 /// The end of a run costs one exchange with the store, so a mixed load is quicker without runs. Safety does not

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
 use crate::interface::{Incarnation, Now, Recipient};
-use crate::limits::REPAIR_REST;
+use crate::limits::{LONGEST_REPAIR_REST, REPAIR_REST};
 use crate::log::{Entry, Log, Span};
 use crate::message::{Body, RepairRequest};
 use crate::output::Outbox;
@@ -108,8 +108,8 @@ impl RepairRequests {
         out: &mut Outbox,
     ) -> Option<Entry> {
         let dump = self.dump.take()?;
-        self.rests_until =
-            now.since_start + now.since_start.saturating_sub(dump.since) * REPAIR_REST;
+        let rest = now.since_start.saturating_sub(dump.since) * REPAIR_REST;
+        self.rests_until = now.since_start + rest.min(LONGEST_REPAIR_REST);
         let Some(values) = values else {
             self.too_large_after = Some(dump.request.span().after);
             out.send_to(dump.sender, Body::RepairRefused(dump.request));

@@ -106,10 +106,15 @@ pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
     }
     let epoch = mandate(view).filter(|it| *it >= highest.epoch())?;
     // A leader with an heir repairs no follower, so a majority must rest at this replica's last entry.
+    // A rejected effect needs its repair before the seal, because the heir's stores would reject it too.
     let own = view.life.log()?.position();
+
     let rests = |peer: &Peer| {
         peer.with_log().is_some_and(|(it, at)| {
-            it.is_active() && it.leads().is_none() && at.entry() == own.entry()
+            it.is_active()
+                && it.leads().is_none()
+                && at.entry() == own.entry()
+                && (it.store.fit || at.committed == at.last)
         })
     };
     let may_seal =
@@ -124,7 +129,14 @@ pub(crate) fn needs_new_term(view: &View) -> bool {
         let term = leader.term();
         let heir_is_wrong = match term.heir() {
             Some(_) => view.home().is_none(),
-            None => applicant(view).is_some(),
+            // Until its first commit, its followers may need it for a repair.
+            None => {
+                applicant(view).is_some()
+                    && view
+                        .life
+                        .log()
+                        .is_some_and(|log| log.term_at(log.committed()) == term)
+            }
         };
         (heir_is_wrong || mandate(view) > Some(term.epoch()))
             && view.election.may_campaign()

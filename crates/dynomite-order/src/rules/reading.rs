@@ -59,12 +59,21 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         let has_more = channel
             .position()
             .is_some_and(|it| it.committed > log.committed());
-        let is_catching_up = is_present && !view.lag.is_in_sync(view.now);
+        // A source that has restarted sends nothing before its next commit, and the heir that could bring
+        // that commit about may be this reader.
+        let is_kept = is_present && (channel.serves() || reader.accepted_source().is_some());
+        let last_commit = channel
+            .position()
+            .filter(|_| !channel.serves())
+            .map(|it| it.committed);
+        let is_catching_up = is_kept && !view.lag.is_in_sync(view.now);
         (
             channel.serves(),
             channel.serves() || has_more,
             is_catching_up,
             leads,
+            is_kept,
+            last_commit,
             is_present,
         )
     };

@@ -344,6 +344,52 @@ fn rejected_effects_cost_no_datacenter_a_copy() -> Result<(), Violation> {
 }
 
 #[test]
+fn an_effect_that_is_rejected_at_any_step_of_a_switchover_costs_no_copy() {
+    let calm = Globe::new([3, 3, 1], false, None);
+    for rounds in 0..12 {
+        let mut globe = calm.clone();
+        globe.inject(Trouble::Switch(1));
+        globe.run(rounds).unwrap();
+        globe.inject(Trouble::Local(0, Fault::LoseKey));
+        globe.load(0);
+        assert_eq!((globe.recover(), globe.copies), (Ok(()), 0), "{rounds}");
+    }
+    // Here the heir would campaign before its stores have rejected the effect.
+    let schedule = [
+        (Trouble::Local(1, Fault::Stop(2)), 8),
+        (Trouble::Switch(1), 2),
+        (Trouble::Local(0, Fault::LoseKey), 22),
+    ];
+    assert_eq!(calm.play(&schedule), Ok(()));
+}
+
+#[test]
+fn a_leader_that_was_frozen_in_a_repair_soon_repairs_again() -> Result<(), Violation> {
+    use Trouble::{Local, Switch, Unplug};
+    Globe::new([3, 3, 1], false, None).play(&[
+        (Local(1, Fault::LoseKey), 2),
+        (Switch(2), 8),
+        (Local(1, Fault::Freeze(0)), 82),
+        (Unplug((1, 1)), 3),
+        (Local(1, Fault::Abort(2)), 3),
+        (Local(2, Fault::Freeze(0)), 130),
+        (Local(1, Fault::Abort(2)), 22),
+    ])
+}
+
+/// The heir's only replica with the seal loses its store, so the other must read the former home.
+#[test]
+fn a_lagging_heir_does_not_wait_for_a_source_that_has_restarted() -> Result<(), Violation> {
+    use Trouble::{Local, Switch, Unplug};
+    Globe::new([5, 2, 3], true, None).play(&[
+        (Unplug((1, 0)), 3),
+        (Switch(1), 25),
+        (Local(1, Fault::CrashStore(1)), 8),
+        (Local(0, Fault::Stop(0)), 32),
+    ])
+}
+
+#[test]
 fn rejected_effects_lose_no_write_through_faults_and_switchovers() {
     let globe = Globe::new([3, 3, 1], false, None);
     let mut troubles = globe.troubles(false);
