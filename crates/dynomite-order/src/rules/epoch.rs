@@ -105,6 +105,10 @@ pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
         return Some(highest.next_counter(highest.epoch(), None));
     }
     let epoch = mandate(view).filter(|it| *it >= highest.epoch())?;
+    // An heir's store may yet reject an effect, and the former home is a donor only until it hears of a candidate.
+    if inheritance(view).is_some() && view.life.log()?.has_effects_after(view.applied) {
+        return None;
+    }
     // A leader with an heir repairs no follower, so a majority must rest at this replica's last entry.
     // A rejected effect needs its repair before the seal, because the heir's stores would reject it too.
     let own = view.life.log()?.position();

@@ -364,6 +364,24 @@ fn an_effect_that_is_rejected_at_any_step_of_a_switchover_costs_no_copy() {
 }
 
 #[test]
+fn an_heir_whose_slow_stores_reject_the_last_effect_copies_the_former_home() -> Result<(), Violation>
+{
+    let mut globe = Globe::new([3, 3, 1], false, None);
+    globe.inject(Trouble::Local(1, Fault::Stop(2)));
+    globe.run(8)?;
+    globe.inject(Trouble::Switch(1));
+    for index in 0..3 {
+        globe.inject(Trouble::Local(1, Fault::Abort(index)));
+        globe.inject(Trouble::Local(1, Fault::FreezeStore(index)));
+    }
+    globe.load(0);
+    globe.run(30)?;
+    globe.recover()?;
+    assert_eq!(globe.copies, 3);
+    Ok(())
+}
+
+#[test]
 fn a_leader_that_was_frozen_in_a_repair_soon_repairs_again() -> Result<(), Violation> {
     use Trouble::{Local, Switch, Unplug};
     Globe::new([3, 3, 1], false, None).play(&[
