@@ -328,8 +328,11 @@ impl World {
     }
 
     /// A follower gives up its store if its leader crashes in a repair. `may_forget` cannot foresee that.
+    /// With a home, other datacenters still have stores.
     fn has_lost_all_stores(&self) -> bool {
-        self.nodes.iter().all(|it| it.replica.position().is_none())
+        self.nodes
+            .iter()
+            .all(|it| it.home.is_none() && it.replica.position().is_none())
             && (0..self.size)
                 .filter_map(|it| self.facts(it).rejections)
                 .any(|it| it.awaits_copy)
