@@ -4,13 +4,14 @@ use dynomite_api::Token;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use dynomite_protocol::ring_map::RingMap;
+use dynomite_protocol::token;
 
 use super::Ring;
 use crate::key_name;
 use crate::store::Item;
 
 fn lists(map: &RingMap, group: Token) -> bool {
-    map.owners.list().iter().any(|it| it.group.0 == group.0)
+    map.owners.token_of(token::Token(group.0)).is_some()
 }
 
 impl Ring {

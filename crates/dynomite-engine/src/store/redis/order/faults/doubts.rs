@@ -154,10 +154,10 @@ impl Doubts {
             }
             return None;
         }
+        // A hash is restated with its lifetime, and a large copy of another type must not be.
         let spreads = |key: &&[u8]| {
             self.has(key, Part::Value)
-                // A hash is restated with its lifetime, and a large copy of another type must not be.
-|| self.has(key, Part::Hash) && !is_any(effect, &["persist", "pexpireat"])
+                || self.has(key, Part::Hash) && !is_any(effect, &["persist", "pexpireat"])
                 || self.has(key, Part::Length)
                     && !is_any(effect, &["bitfield", "setbit", "pexpireat"])
                 || keys.len() > 1 && self.has(key, Part::MixedScores)
