@@ -70,6 +70,10 @@ pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
         world.node_mut(&name).disk = Disk::default();
     });
     all.excuse_dc_one(side, since);
+    // The lost node was the only endpoint, and its successor must first copy the home.
+    if all.config(side).racks == 1 {
+        all.recover()?;
+    }
     // A later write hides a loss from the final comparison, so only the read can show it.
     all.ask(side, &format!("GET {key}"))?;
     all.ask(side, &format!("SET {key} later")).map(drop)
