@@ -237,6 +237,19 @@ impl Log {
         self.total_at(number).tally
     }
 
+    /// Files without an exact position may be far ahead of their tally: a leader's is as old as its term. So a
+    /// log that has just begun from such files counts on from the end of this replica's former log.
+    pub(crate) fn continue_tally(&mut self, former: &OrderPosition) {
+        let rank = |it: Tally| (it.fork, it.writes);
+        if self.entries.is_empty()
+            && !self.term_at(self.last()).is_elected()
+            && former.history == self.history()
+            && rank(former.tally) > rank(self.first_total.tally)
+        {
+            self.first_total.tally = former.tally;
+        }
+    }
+
     fn total_at(&self, number: LogIndex) -> LogTotals {
         let index = self.index_after(number).checked_sub(1);
         index.map_or(self.first_total, |index| self.entries[index].total)

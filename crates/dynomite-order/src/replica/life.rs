@@ -53,7 +53,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         tracing::info!("one order of writes begins");
         self.start_at(&OrderPosition {
             base,
-            tally: self.observations.former_tally(),
+            tally: self.observations.former().tally,
             ..OrderPosition::default()
         });
         self.admission = Admission::Awaited;

@@ -55,8 +55,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Recipient::Own => {
                 if let Some(tally) = run.entries.iter().rev().find_map(Entry::tally) {
                     self.observations.note_backlog(run.after.history, tally);
+                    self.continue_tally();
                 }
             }
+        }
+    }
+
+    /// The backlog may be read before or after the store resumes.
+    fn continue_tally(&mut self) {
+        if let Some(log) = self.life.log_mut() {
+            log.continue_tally(&self.observations.former());
         }
     }
 
@@ -172,6 +180,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 );
                 let kept = self.kept_log.take();
                 self.adopt(&position);
+                self.continue_tally();
                 if let Some(kept) = kept {
                     self.continue_with(&kept, position.into());
                 }

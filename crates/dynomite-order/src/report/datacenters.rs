@@ -49,9 +49,9 @@ impl Observations {
         });
     }
 
-    /// A new history goes on with this count, so that a home knows its undelivered writes after an outage.
-    pub(crate) fn former_tally(&self) -> Tally {
-        self.former.map(|it| it.tally).unwrap_or_default()
+    /// A new log goes on with this tally, so that a home knows its undelivered writes after an outage.
+    pub(crate) fn former(&self) -> OrderPosition {
+        self.former.unwrap_or_default()
     }
 
     fn own(&self, view: &View) -> Option<OrderPosition> {

@@ -58,6 +58,8 @@ fn seeds_that_found_faults() {
         (Scenario::Overlap, 63),
         // A leader drops a write, answers the read behind it, and hands over.
         (Scenario::Overlap, 186),
+        // A durable leader resumes with the tally of the beginning of its term.
+        (Scenario::ForcedPromotion, 1_798_876_823),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");
