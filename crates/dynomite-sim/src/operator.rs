@@ -389,13 +389,15 @@ impl World {
         if self.ring.node_report(node).is_none() {
             return unreachable;
         }
+        // The volume of a rack that did not count may have a list of any age.
         let held = self.ring.nodes[node]
             .disk
             .desired
             .as_ref()
-// The volume of a rack that did not count may have a list of any age.
-.filter(|it| it.node.pod_uid == desired.node.pod_uid || it.quorum_racks.contains(&it.node.rack))
-.map(|it| it.quorum_racks.clone());
+            .filter(|it| {
+                it.node.pod_uid == desired.node.pod_uid || it.quorum_racks.contains(&it.node.rack)
+            })
+            .map(|it| it.quorum_racks.clone());
         match self.ring.assign(node, desired.clone()) {
             Ok(()) => {
                 if let Some(held) = held {

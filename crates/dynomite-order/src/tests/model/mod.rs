@@ -223,7 +223,7 @@ fn an_heir_needs_a_majority() {
     use Step::{Admitted, Copy, Execute, Propose, Stand, Vote, Win};
     let take = |term, length| Step::Take { term, length };
     #[rustfmt::skip]
-let way = [
+    let way = [
         (1, Step::Restart(Restart::CleanShutdown)), (2, Stand(2)), (3, Vote(2)), (4, Vote(2)), (2, Win),
         (1, Copy(2)), (2, Propose(1)), (3, take(2, 3)), (4, take(2, 3)), (1, take(2, 3)), (1, Admitted),
         (2, Execute(0)), (3, take(2, 4)), (1, take(2, 4)),

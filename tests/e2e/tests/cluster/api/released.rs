@@ -103,12 +103,13 @@ fn known_cases() -> Result<Vec<Case>> {
         ]);
     cases.extend(broken.map(|spec| Case::of_spec(&spec, false)));
     let examples = fields::examples()?;
+    // The release drops `time`, and then finds no source.
     cases.extend(
         examples
             .iter()
             .flatten()
-            // The release drops `time`, and then finds no source.
-.filter(|ring| ring["spec"]["bootstrap"]["restoreFrom"]["from"]["time"].is_null()).map(|ring| Case::of_spec(&ring["spec"], true)),
+            .filter(|ring| ring["spec"]["bootstrap"]["restoreFrom"]["from"]["time"].is_null())
+            .map(|ring| Case::of_spec(&ring["spec"], true)),
     );
     let all = all_fields()?;
     for (end, text) in WORKING_TEXTS {
