@@ -206,8 +206,8 @@ mod tests {
             ("e2e --filter chaos::c", "chaos::c_in_long_runs"),
             ("--long --filter chaos::", "chaos::c_in_long_runs chaos::b"),
             ("e2e --filter earlier --from abc", "earlier::d"),
-            ("--long --shard 11", "api::a chaos::c_in_long_runs"),
-            ("--long --shard 14", "earlier::d"),
+            ("--long --shard 11", "api::a new::e"),
+            ("--long --shard 15", "earlier::d"),
         ] {
             let mut schedule = schedule(options, TABLE).unwrap();
             let needs = [Need::New, Need::Namespace, Need::Cluster];

@@ -13,7 +13,7 @@ const RELEASES: [(&str, &str); 3] = [
     ("e9e14e81", "earlier::a_ring_of"),
 ];
 const UNIT_PORTIONS: usize = 8;
-const CLUSTER_PORTIONS: usize = 3;
+const CLUSTER_PORTIONS: usize = 4;
 
 /// One of several equal portions of the tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
