@@ -141,7 +141,7 @@ struct Spent {
 
 /// The time of a reconcile for its own work and API calls.
 const PART_OWN: &str = "own";
-/// The time of a reconcile spent waiting for the nodes' reports.
+/// The time of a reconcile spent waiting for the nodes' answers.
 const PART_NODES: &str = "nodes";
 
 fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
@@ -274,7 +274,7 @@ impl Default for Metrics {
                 ring,
                 "reconcile",
                 Unit::Seconds,
-                "Time spent in reconciles, by part: waiting for the nodes' reports, and all else",
+                "Time spent in reconciles, by part: waiting for the nodes' answers, and all else",
             ),
             shown: Mutex::default(),
             registry,
@@ -289,7 +289,7 @@ impl Metrics {
     }
 
     /// Adds what a pass over a cluster took, and how much of it was waiting for
-    /// the reports of its nodes.
+    /// the answers of its nodes.
     pub fn spent(&self, key: &ClusterKey, took: Duration, asking: Duration) {
         if lock(&self.shown).follows {
             return;

@@ -25,6 +25,7 @@ use kube::api::{Api, Patch, PatchParams, PropagationPolicy};
 use kube::{Resource, ResourceExt};
 use kube_runtime::events::EventType;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::access;
 use crate::backup::dependents;
@@ -207,7 +208,9 @@ async fn assign_all(
         };
         work.push(assign.boxed());
     }
+    let asked = Instant::now();
     let results = at_once(work).await;
+    memory.asking += asked.elapsed();
     for (planned, result) in group.iter().zip(&results) {
         if let Action::Assign { node, desired, .. } = &planned.action {
             match result {

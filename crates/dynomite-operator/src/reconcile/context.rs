@@ -180,7 +180,7 @@ pub struct Memory {
     pub stores_checked: Option<Checked>,
     pub bucket_tasks: BucketTasks,
     pub remotes: Remotes,
-    /// How long the last pass waited for the nodes' reports.
+    /// How long the last pass waited for the nodes' answers.
     pub asking: Duration,
     pub pace: Pace,
 }
