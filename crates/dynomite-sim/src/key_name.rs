@@ -16,7 +16,10 @@ pub(crate) fn join(database: Database, key: &str) -> Cow<'_, str> {
 }
 
 pub(crate) fn split(name: &str) -> (Database, &str) {
-    name.rsplit_once('@')
-        .and_then(|(key, number)| Some((Database::new(number.parse::<u8>().ok()?)?, key)))
+    // Every health check splits all names, and a search for `@` would read the whole of most.
+    let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
+    let (rest, number) = name.split_at(name.len() - digits);
+    rest.strip_suffix('@')
+        .and_then(|key| Some((Database::new(number.parse::<u8>().ok()?)?, key)))
         .unwrap_or((Database::ZERO, name))
 }

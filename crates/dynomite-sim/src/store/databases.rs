@@ -9,7 +9,7 @@ use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::keyspace::{Execution, Expiry, Outcome};
-use super::{Keys, Store, Value};
+use super::{Item, Keys, Store, Value};
 use crate::key_name;
 
 const OF_ENGINE: usize = ENGINE_DATABASES as usize;
@@ -50,21 +50,33 @@ impl StoreFiles {
         (0..=OF_ENGINE).chain(self.used.clone())
     }
 
-    /// The keys of a database, and how many of them expire.
-    fn count(&self, number: usize) -> (usize, usize) {
-        let database = Database::of_store(number);
-        let keys = database.map_or_else(|| &self.further[number - 1], |_| &self.keys);
-        let only = database.filter(|_| !self.used.is_empty());
-        keys.iter()
-            .filter(|(name, _)| only.is_none_or(|it| key_name::split(name).0 == it))
-            .fold((0, 0), |(all, expiring), (_, item)| {
-                (all + 1, expiring + usize::from(item.expires.is_some()))
-            })
+    /// The keys of each database, and how many of them expire.
+    fn counts(&self) -> [(usize, usize); DATABASES] {
+        let mut counts = [(0, 0); DATABASES];
+        let mut count = |number: usize, item: &Item| {
+            counts[number].0 += 1;
+            counts[number].1 += usize::from(item.expires.is_some());
+        };
+        for (name, item) in &self.keys {
+            count(key_name::split(name).0.in_store() as usize, item);
+        }
+        for (number, keys) in (1..).zip(&self.further) {
+            for item in keys.values() {
+                count(number, item);
+            }
+        }
+        counts
     }
 
     /// The number of keys in the clients' databases 1 to 15.
     pub(super) fn other_keys(&self) -> u64 {
-        self.used.iter().map(|it| self.count(*it).0 as u64).sum()
+        if self.used.is_empty() {
+            return 0;
+        }
+        self.counts()[OF_ENGINE + 1..]
+            .iter()
+            .map(|it| it.0 as u64)
+            .sum()
     }
 
     pub(crate) fn bookmark(&self) -> Option<AppliedPosition> {
@@ -76,7 +88,7 @@ impl StoreFiles {
 
     /// The section `keyspace` of `INFO`.
     pub(super) fn info(&self) -> String {
-        let all = self.numbers().map(|it| (it, self.count(it)));
+        let all = self.counts().into_iter().enumerate();
         let mut text = String::new();
         for (number, (keys, expiring)) in all.filter(|(_, (keys, _))| *keys > 0) {
             write!(
