@@ -51,6 +51,11 @@ impl Experience {
         );
     }
 
+    /// Whether the latest write of every token has succeeded.
+    pub(crate) fn is_served(&self) -> bool {
+        self.streaks.values().all(|it| it.succeeds)
+    }
+
     /// How the condition `Available` contradicts the clients, if it does.
     fn contradicts(&self, status: &DynomiteClusterStatus, now: u64) -> Option<String> {
         let available = status

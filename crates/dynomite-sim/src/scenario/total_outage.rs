@@ -30,7 +30,7 @@ impl World {
         Ok(())
     }
 
-    /// Waits until the ring is back. It is an error if the operator asks a person.
+    /// Waits until the ring is back for its clients. It is an error if the operator asks a person.
     fn comes_back(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
         self.until("the ring is back", SETTLES_MS, |world| {
@@ -41,7 +41,11 @@ impl World {
         let mut waits = self.operator.last.waits.iter().map(|waiting| &waiting.wait);
         match waits.find(|wait| wait.stalls()) {
             Some(wait) => Err(format!("a person is asked: {}", wait.message())),
-            None => Ok(()),
+            None if self.config.write_every == 0 => Ok(()),
+            // A leader that has resumed from its files first lets one request timeout pass.
+            None => self.until("writes succeed", 10_000, |world| {
+                world.oracle.experience.is_served()
+            }),
         }
     }
 

@@ -60,6 +60,8 @@ fn seeds_that_found_faults() {
         (Scenario::Overlap, 186),
         // A durable leader resumes with the tally of the beginning of its term.
         (Scenario::ForcedPromotion, 1_798_876_823),
+        // All nodes are ready, while the leader of a durable ring still takes no writes.
+        (Scenario::AllDeleted, 1_798_876_831),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");
