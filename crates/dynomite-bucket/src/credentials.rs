@@ -169,10 +169,15 @@ pub(crate) fn with_google_key(
 ) -> GoogleCloudStorageBuilder {
     match entries.get(ENTRY_GOOGLE) {
         Some(key) => builder.with_service_account_key(key.trim()),
-        None if is_self_hosted => builder
-.with_skip_signature(true)
-// Writes still ask for a token, and no service would issue it.
-.with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new(), }))),
+        None if is_self_hosted => {
+            // Writes still ask for a token, and no service would issue it.
+            let token = StaticCredentialProvider::new(GcpCredential {
+                bearer: String::new(),
+            });
+            builder
+                .with_skip_signature(true)
+                .with_credentials(Arc::new(token))
+        }
         None => builder,
     }
 }
