@@ -24,7 +24,7 @@ use dynomite_protocol::backoff::doubled;
 use crate::context::Context;
 use crate::donor_search::round_pause;
 use crate::process::CopyProgress;
-use crate::proof::{Next, OpeningCause, Prover, new_proof};
+use crate::proof::{Next, OpeningCause, Prover, new_proof, usable_grant};
 use crate::reason;
 use attempt::Step;
 use copy::STALL_LIMIT;
@@ -207,7 +207,11 @@ impl WarmUps {
         let message = format!("copying {}: {why}", attempt.donor.name);
         self.failed = self.failed.saturating_add(1);
         let donors = cx.desired.donors_in_round();
-        let pause = if reason == reason::COPY_NOT_TAKEN {
+        let grant = cx.store.last().and_then(|store| usable_grant(cx, store));
+        let pause = if grant.is_some() {
+            // It has come during this attempt, and the token may be down until the node uses it.
+            Duration::ZERO
+        } else if reason == reason::COPY_NOT_TAKEN {
             // Another donor would fail in the same way.
             self.not_taken = self.not_taken.saturating_add(1);
             doubled(NOT_TAKEN_PAUSE, self.not_taken - 1, NOT_TAKEN_PAUSE_LIMIT)

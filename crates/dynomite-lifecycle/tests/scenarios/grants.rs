@@ -93,6 +93,21 @@ fn a_bootstrap_is_refused_where_there_is_data() {
 }
 
 #[test]
+fn a_grant_that_comes_during_a_failing_warm_up_does_not_wait_for_its_pause() {
+    let mut one_donor = desired();
+    one_donor.donors.truncate(1);
+    let mut world = World::unborn(one_donor);
+    world.ring.reachable = false;
+    // The pause between attempts grows to its limit.
+    world.steps(1200);
+    world.until("a pause", |it| it.phase() == NodePhase::Failed);
+    world.until("an attempt", |it| it.phase() == NodePhase::WarmingUp);
+    world.desire(|desired| desired.grant = Some(accept_local()));
+    world.steps(40);
+    assert_eq!(kind(&world), ProofKind::AcceptedLocal);
+}
+
+#[test]
 fn a_bootstrapped_store_that_is_killed_never_begins_empty_again() {
     let mut world = World::unborn({
         let mut desired = desired();
