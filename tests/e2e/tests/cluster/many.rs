@@ -11,6 +11,9 @@ use serde_json::Value;
 
 /// From the start of the last container that a ring needs until the ring serves.
 const SERVES_WITHIN: SignedDuration = SignedDuration::from_secs(15);
+/// Starting the other rings' containers can fill a small machine. A ring that has reported this may
+/// take until so long after the last of them.
+const AFTER_ALL_STARTS: SignedDuration = SignedDuration::from_secs(5);
 /// How long Kubernetes may take to start the pods of all rings on one machine.
 const STARTED_WITHIN: Duration = Duration::from_mins(5);
 const RACKS: [&str; 2] = ["dc1-a", "dc1-b"];
@@ -82,13 +85,23 @@ fn come_back(
 ) -> Result<Vec<String>> {
     let off = Timestamp::now();
     switch_off()?;
+    let mut times = Vec::new();
+    for ring in rings {
+        let back = wait_for(what, STARTED_WITHIN, || {
+            started_and_ready(ring, off).map(Ok)
+        });
+        times.push(back.with_context(|| ring.describe())?);
+    }
+    let all_started = times.iter().map(|it| it.0).fold(off, Timestamp::max);
     let mut seconds = Vec::new();
     let mut late = Vec::new();
-    for ring in rings {
-        let took = wait_for(what, STARTED_WITHIN, || time_to_serve(ring, off).map(Ok))
-            .with_context(|| ring.describe())?;
+    for (ring, (started, ready)) in rings.iter().zip(times) {
+        let took = ready.duration_since(started);
         seconds.push(format!("{:3}", took.as_secs()));
-        if took > SERVES_WITHIN {
+        let findings = ring.events("NodeFinding")?.concat();
+        let is_excused = findings.contains("because its machine is busy")
+            && ready.duration_since(all_started) <= AFTER_ALL_STARTS;
+        if took > SERVES_WITHIN && !is_excused {
             late.push(format!("{what}: {} took {took:#}", ring.name));
         }
     }
@@ -101,9 +114,9 @@ fn come_back(
     Ok(late)
 }
 
-/// From the start of the ring's last container until its first pod is ready, by the kubelets' own
+/// When the ring's last container started and when its first pod became ready, by the kubelets' own
 /// records. An error while the ring has not come back since `off`.
-fn time_to_serve(ring: &TestRing<'_>, off: Timestamp) -> Result<SignedDuration> {
+fn started_and_ready(ring: &TestRing<'_>, off: Timestamp) -> Result<(Timestamp, Timestamp)> {
     let since_off = |time: &Value| {
         time.as_str()?
             .parse::<Timestamp>()
@@ -130,9 +143,5 @@ fn time_to_serve(ring: &TestRing<'_>, off: Timestamp) -> Result<SignedDuration> 
         let serves = conditions.filter(|c| c["type"] == "Ready" && c["status"] == "True");
         ready.extend(serves.filter_map(|c| since_off(&c["lastTransitionTime"])));
     }
-    Ok(ready
-        .iter()
-        .min()
-        .context("no pod is ready")?
-        .duration_since(started))
+    Ok((started, *ready.iter().min().context("no pod is ready")?))
 }
