@@ -113,6 +113,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-api",
             "dynomite-local",
             "dynomite-protocol",
+            "test-tier",
             "workshop",
         ],
     ),
@@ -124,6 +125,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-lifecycle",
             "dynomite-planner",
             "dynomite-protocol",
+            "test-tier",
         ],
     ),
     with_io(
@@ -150,7 +152,12 @@ const TABLE: &[Allowed] = &[
             "workshop",
         ],
     ),
-    // Compiled first by every command on a fresh machine, so both must stay small.
+    // Compiled first by every command on a fresh machine, so these must stay small.
+    Allowed {
+        package: "test-tier",
+        ours: &[],
+        others: Some(&[]),
+    },
     Allowed {
         package: "workshop",
         ours: &[],
@@ -166,7 +173,7 @@ const TABLE: &[Allowed] = &[
     },
     Allowed {
         package: "xtask",
-        ours: &["workshop"],
+        ours: &["test-tier", "workshop"],
         others: Some(&["anyhow", "clap", "proc-macro2", "rcgen", "syn"]),
     },
 ];
