@@ -14,7 +14,6 @@
 //! - `ring/`: pods with their lifecycles and engines, and the network between them
 //! - `store/`, `key_name`: the model of a store; the names of keys in other databases than 0
 //! - `mutation`, `random`, `time`: protections that tests take out; seeded numbers; clocks
-//! - `seeds`: which seeds a test runs
 //!
 //! ```text
 //!              observe (late, shuffled, some unknown)        plan, act one by one, die
@@ -40,7 +39,6 @@ mod oracle;
 pub mod random;
 pub mod ring;
 pub mod scenario;
-pub mod seeds;
 pub mod store;
 pub mod time;
 pub mod world;

@@ -3,15 +3,15 @@
 //! `DYNOMITE_CHECKER` names the program. It reads one operation per line as JSON, prints a line for
 //! each history that is not linearizable, and then exits with 1.
 
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::ring::Ring;
 
 pub struct Checker {
-    program: OsString,
+    program: PathBuf,
     lines: String,
 }
 
@@ -22,7 +22,7 @@ fn json(text: Option<&str>) -> String {
 impl Checker {
     pub fn from_environment() -> Option<Self> {
         Some(Self {
-            program: std::env::var_os("DYNOMITE_CHECKER").filter(|it| !it.is_empty())?,
+            program: test_tier::path_in("DYNOMITE_CHECKER")?,
             lines: String::new(),
         })
     }

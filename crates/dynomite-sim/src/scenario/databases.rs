@@ -24,11 +24,17 @@ const REPLAYED: [Scenario; 12] = [
     Scenario::LinkedGrowth,
 ];
 
-pub(super) fn replay(seed: u64, without: Without) -> Result<FinishedRun, Box<FailedRun>> {
+/// The scenario and its seed that a seed of `databases` stands for.
+pub(super) fn replayed(seed: u64) -> (Scenario, u64) {
     let (turn, count) = (seed.saturating_sub(1), REPLAYED.len() as u64);
     let scenario = REPLAYED[usize::try_from(turn % count).expect("a small number")];
     // Odd seeds run in one order.
-    run_in(SEVERAL_DATABASES, scenario, turn / count * 2 + 1, without).map_err(|mut failed| {
+    (scenario, turn / count * 2 + 1)
+}
+
+pub(super) fn replay(seed: u64, without: Without) -> Result<FinishedRun, Box<FailedRun>> {
+    let (scenario, its_seed) = replayed(seed);
+    run_in(SEVERAL_DATABASES, scenario, its_seed, without).map_err(|mut failed| {
         failed.what = format!("in {} {}", failed.scenario, failed.what);
         (failed.scenario, failed.seed) = (Scenario::Databases.name(), seed);
         failed

@@ -228,6 +228,18 @@ impl Scenario {
         }
     }
 
+    /// Whether a seed runs at `DC_QUORUM`, and not at `DC_ONE`.
+    pub fn is_quorum(self, seed: u64) -> bool {
+        if self == Self::Databases {
+            let (scenario, seed) = databases::replayed(seed);
+            scenario.is_quorum(seed)
+        } else if datacenters::play_of(self).is_some() {
+            datacenters::configs_of(&[0], self, seed, Without::Nothing)[0].quorum
+        } else {
+            config_of(self, seed, Without::Nothing).quorum
+        }
+    }
+
     pub fn by_name(name: &str) -> Option<Self> {
         let found = SCENARIOS.iter().find(|(known, _)| *known == name);
         found.map(|(_, scenario)| *scenario)
@@ -369,7 +381,8 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         Scenario::CalmRoll | Scenario::OrderSwitch => config.calm = true,
         Scenario::AllReplicasLost => config.nodes = 1,
         // These scenarios are long, so the seeds of a usual run get the smaller ring.
-        Scenario::CrashAfterEveryAction | Scenario::OperatorAway if seed <= 2 => config.nodes = 1,
+        Scenario::CrashAfterEveryAction if seed <= 4 => config.nodes = 1,
+        Scenario::OperatorAway if seed <= 2 => config.nodes = 1,
         // An idle hour costs as much as twenty other runs.
         Scenario::OperatorAway => config.away_ms = 360_000,
         Scenario::AllDeleted | Scenario::OneEndsFirst | Scenario::PowerCut => {

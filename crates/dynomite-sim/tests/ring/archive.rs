@@ -11,8 +11,9 @@ use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::OrderWish;
 use dynomite_sim::ring::Reply;
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 pub(super) fn order() -> ArchiveOrder {
     ArchiveOrder {
@@ -87,7 +88,7 @@ fn an_idle_ring_stamps_each_second_and_its_roll_copies_nothing() {
 
 #[test]
 fn stopped_and_killed_leaders_leave_each_write_in_some_backlog() {
-    for seed in seeds(3, 200) {
+    for seed in seeds(0..3) {
         let mut world = Testbed::new(plan(seed));
         world.run(ms(2000));
         let (start, _) = world.newest_stamp(0).unwrap();

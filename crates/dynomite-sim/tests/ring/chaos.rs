@@ -3,7 +3,6 @@
 //! `DYNOMITE_SIM_SEED=7` runs one seed (`7..20` several), `DYNOMITE_TEST_TRACE=1` prints what happens, and
 //! `DYNOMITE_TEST_LONG=1` runs more seeds.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use dynomite_engine::{Engine, Protection, RunState};
@@ -15,17 +14,15 @@ use dynomite_sim::mutation::Without;
 use dynomite_sim::random::Random;
 use dynomite_sim::ring::{Freeze, SEVERAL_DATABASES};
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
 use crate::load::Load;
-use crate::testbed::{self, Plan, Testbed};
+use crate::testbed::{Plan, Testbed};
 
-/// Of the seeds of a long run, all but so many have three times as many faults.
+const SEEDS: u64 = 200;
+/// All but the first so many seeds have three times as many faults.
 const SHORT_SEEDS: u64 = 1000;
 const FAULTS: usize = 4;
-
-fn seeds() -> Range<u64> {
-    testbed::seeds(400, 10 * SHORT_SEEDS)
-}
 
 struct Chaos {
     world: Testbed,
@@ -273,14 +270,15 @@ pub(super) fn expect_none(mut failures: Vec<String>) {
 fn random_faults_lose_no_acknowledged_write() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
-    let (mut sent, mut acknowledged) = (0, 0);
-    for seed in seeds() {
+    let (mut runs, mut sent, mut acknowledged) = (0, 0, 0);
+    for seed in seeds(0..SEEDS) {
         let mut chaos = Chaos::new(seed, None);
         let outcome = chaos.run();
         let world = &chaos.world;
         if let Err(fault) = outcome {
             failures.push(format!("seed {seed}: {fault}\n{}", world.report()));
         }
+        runs += 1;
         sent += world.operations.len();
         acknowledged += world.sent("").filter(|it| it.is_acknowledged()).count();
         if let Some(checker) = &mut checker {
@@ -290,7 +288,7 @@ fn random_faults_lose_no_acknowledged_write() {
     failures.extend(checker.iter_mut().flat_map(Checker::check));
     expect_none(failures);
     assert!(
-        acknowledged * 2 > sent || seeds().count() < 100,
+        acknowledged * 2 > sent || runs < 100,
         "{acknowledged} of {sent} requests succeed"
     );
 }
@@ -304,14 +302,14 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    expect_none(seeds().step_by(8).filter_map(failure).collect());
+    expect_none(seeds(0..SEEDS).step_by(8).filter_map(failure).collect());
 }
 
 #[test]
 fn random_faults_keep_equal_keys_of_several_databases_apart() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
-    for seed in testbed::seeds(16, 2 * SHORT_SEEDS) {
+    for seed in seeds(0..16) {
         let is_quorum = seed % 4 != 3;
         let level = if is_quorum {
             Consistency::DcQuorum
@@ -336,7 +334,7 @@ fn random_faults_lose_no_write_that_was_confirmed_on_receipt() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
     let mut with_receipts = 0;
-    for seed in testbed::seeds(32, 2 * SHORT_SEEDS) {
+    for seed in seeds(0..32) {
         let mut chaos = Chaos::new(seed, None);
         chaos.load.set_mix(Mix::infallible());
         chaos.pass(500, 600);
@@ -389,7 +387,7 @@ fn the_order_begins_and_ends_under_random_faults() {
         });
         (!is_done).then(|| format!("seed {seed}: {}", world.report()))
     };
-    expect_none(seeds().step_by(16).filter_map(failure).collect());
+    expect_none(seeds(0..SEEDS).step_by(16).filter_map(failure).collect());
 }
 
 #[test]

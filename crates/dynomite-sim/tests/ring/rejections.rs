@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use dynomite_sim::ring::{Operation, Reply};
 use dynomite_sim::store::FAULTY_KEY;
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 /// Half of the clients count in the faulty key.
 fn count(client: usize, _: Option<&Operation>) -> String {
@@ -42,7 +43,7 @@ fn a_stream_of_rejected_effects_fails_no_request_and_causes_no_copy() {
 #[test]
 fn no_acknowledged_write_is_lost_if_the_leader_dies_during_a_repair() {
     let mut interrupted = 0;
-    for seed in seeds(12, 200) {
+    for seed in seeds(0..12) {
         let mut world = Testbed::new(Plan {
             seed,
             ..Plan::lasting(3)

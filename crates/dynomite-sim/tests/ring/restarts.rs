@@ -5,9 +5,10 @@ use dynomite_lifecycle::ProcessName;
 use dynomite_sim::history::judge;
 use dynomite_sim::ring::{Disk, Reply};
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
 use crate::load::Load;
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 /// A ring that has taken writes, with its leader and its followers.
 fn ring(plan: Plan) -> (Testbed, [usize; 3]) {
@@ -70,7 +71,7 @@ impl Testbed {
 
 #[test]
 fn a_roll_copies_nothing_and_fails_no_request() {
-    for seed in seeds(4, 200) {
+    for seed in seeds(0..4) {
         let (mut world, _) = ring(Plan {
             seed,
             ..Plan::lasting(3)
@@ -111,7 +112,7 @@ fn a_follower_resumes_after_any_crash_and_a_leader_copies() {
 
 #[test]
 fn writes_go_on_after_a_second_restart_while_a_rack_is_away() {
-    for seed in seeds(3, 100) {
+    for seed in seeds(0..3) {
         for (lasting, leads, crashes) in [
             (true, false, false),
             (true, true, false),
@@ -296,7 +297,7 @@ fn a_single_rack_keeps_a_backlog_within_its_size() {
 /// Each replica loses its power at each moment of a handover, and again at each moment of its return.
 #[test]
 fn a_power_cut_at_any_step_loses_and_repeats_no_write() {
-    for seed in seeds(120, 3000) {
+    for seed in seeds(0..120) {
         let mut world = Testbed::new(Plan {
             seed,
             ..Plan::lasting(3)

@@ -3,8 +3,9 @@
 use dynomite_engine::Bottleneck;
 use dynomite_sim::ring::{Reply, Slowdown};
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 const SLOWDOWNS: [(Slowdown, Bottleneck); 4] = [
     (Slowdown::Engine, Bottleneck::Engine),
@@ -50,7 +51,7 @@ fn await_election(world: &mut Testbed, client: usize) -> u64 {
 
 #[test]
 fn a_slow_leader_hands_over_and_leads_again_only_when_it_is_quick() {
-    for seed in seeds(1, 20) {
+    for seed in seeds(0..1) {
         for (slowdown, cause) in SLOWDOWNS {
             let (mut world, client) = ring(3, seed);
             let (rate, before) = (write(&mut world, client, 400), term(&world));
@@ -87,7 +88,7 @@ fn a_slow_leader_hands_over_and_leads_again_only_when_it_is_quick() {
 
 #[test]
 fn a_starved_store_is_not_taken_for_a_store_with_a_heavy_request() {
-    for seed in seeds(2, 20) {
+    for seed in seeds(0..2) {
         let (mut world, client) = ring(3, seed);
         let rate = write(&mut world, client, 400);
         world.slow_down(0, Some(Slowdown::StarvedStore));
@@ -122,7 +123,7 @@ fn the_lead_goes_to_a_quick_follower_among_two_to_five_racks() {
 #[test]
 fn heavy_requests_and_an_equally_slow_ring_cause_no_election() {
     let everywhere = SLOWDOWNS.map(|(it, _)| (it, 3));
-    for seed in seeds(1, 20) {
+    for seed in seeds(0..1) {
         for (slowdown, nodes) in everywhere.into_iter().chain([(Slowdown::HeavyRequests, 1)]) {
             let (mut world, client) = ring(3, seed);
             let before = term(&world);

@@ -24,11 +24,6 @@ const REVIEW: Duration = ms(200);
 /// How often in a row a replica is seen `apart` before it is given a copy.
 const LOOKS_APART: u32 = 10;
 
-/// The seeds of a test: a few, or many in a long run.
-pub(super) fn seeds(few: u64, many: u64) -> Range<u64> {
-    dynomite_sim::seeds::chosen(0..few, many)
-}
-
 /// The shape and the settings of a ring.
 #[derive(Debug, Clone)]
 pub(super) struct Plan {

@@ -1,4 +1,4 @@
-//! Every scenario with some seeds, and in a long run (`DYNOMITE_TEST_LONG=1`) with 200 of each.
+//! Every scenario with some seeds at each level, and in a long run with new seeds for some time.
 //!
 //! `DYNOMITE_SIM_SEED=7` runs that seed alone. Odd seeds run in one order, and even seeds classically.
 
@@ -7,25 +7,31 @@ mod recorded;
 
 use dynomite_sim::mutation::Without;
 use dynomite_sim::scenario::{Scenario, run};
-use dynomite_sim::seeds::chosen;
 
-/// Seeds of each scenario in a long run.
-const LONG: u64 = 200;
-
-/// The same where the operator dies after each of its actions in turn, which is many runs for a seed.
-const LONG_CRASHES: u64 = 20;
+/// Gives each level that a scenario has its own seeds.
+fn at_each_level(scenario: Scenario, usual: &[u64]) -> impl Iterator<Item = u64> {
+    let levels = [true, false].into_iter();
+    let used = levels.filter(move |level| (1..100).any(|it| scenario.is_quorum(it) == *level));
+    used.flat_map(move |is_quorum| {
+        let has_level = move |seed: &u64| scenario.is_quorum(*seed) == is_quorum;
+        let own: Vec<_> = usual.iter().copied().filter(has_level).collect();
+        let level = if is_quorum { "DC_QUORUM" } else { "DC_ONE" };
+        assert!(!own.is_empty(), "{scenario:?} needs a seed at {level}");
+        test_tier::seeds_among(own, has_level)
+    })
+}
 
 /// Goes on after a failure, so that a long run names all seeds that fail.
-fn seeds(scenario: Scenario, count: u64) {
-    let failed =
-        chosen(1..count + 1, LONG).filter_map(|seed| run(scenario, seed, Without::Nothing).err());
+fn seeds(scenario: Scenario, usual: &[u64]) {
+    let seeds = at_each_level(scenario, usual);
+    let failed = seeds.filter_map(|seed| run(scenario, seed, Without::Nothing).err());
     let reports: Vec<_> = failed.map(|it| it.to_string()).collect();
     assert!(reports.is_empty(), "{}", reports.join("\n\n"));
 }
 
 #[test]
 fn crash_after_every_action() {
-    for seed in chosen(1..2, LONG_CRASHES) {
+    for seed in at_each_level(Scenario::CrashAfterEveryAction, &[1, 3]) {
         match run(Scenario::CrashAfterEveryAction, seed, Without::Nothing) {
             Ok(finished) => assert!(finished.actions > 20, "too little happened"),
             Err(broken) => panic!("{broken}"),
@@ -71,17 +77,17 @@ fn seeds_that_found_faults() {
 
 #[test]
 fn durable_power_cut() {
-    seeds(Scenario::DurablePowerCut, 4);
+    seeds(Scenario::DurablePowerCut, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn durable_trouble() {
-    seeds(Scenario::DurableTrouble, 7);
+    seeds(Scenario::DurableTrouble, &[1, 2, 3, 4, 5, 6, 7]);
 }
 
 #[test]
 fn durable_lone_leader() {
-    seeds(Scenario::DurableLoneLeader, 2);
+    seeds(Scenario::DurableLoneLeader, &[1, 2]);
 }
 
 /// A long run reaches these seeds in all scenarios.
@@ -100,242 +106,242 @@ fn durable_rings_roll_change_their_size_and_move_their_home() {
 
 #[test]
 fn provision() {
-    seeds(Scenario::Provision, 8);
+    seeds(Scenario::Provision, &[1, 2, 3, 4, 5, 6, 7, 8]);
 }
 
 #[test]
 fn kill_things() {
-    seeds(Scenario::KillThings, 4);
+    seeds(Scenario::KillThings, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn mute_node() {
-    seeds(Scenario::MuteNode, 2);
+    seeds(Scenario::MuteNode, &[1, 2, 3]);
 }
 
 #[test]
 fn dropped_event() {
-    seeds(Scenario::DroppedEvent, 2);
+    seeds(Scenario::DroppedEvent, &[1, 2, 3]);
 }
 
 #[test]
 fn stale_observation() {
-    seeds(Scenario::StaleObservation, 2);
+    seeds(Scenario::StaleObservation, &[1, 2, 3]);
 }
 
 #[test]
 fn roll() {
-    seeds(Scenario::Roll, 2);
+    seeds(Scenario::Roll, &[1, 2, 3]);
 }
 
 #[test]
 fn calm_roll() {
-    seeds(Scenario::CalmRoll, 2);
+    seeds(Scenario::CalmRoll, &[1, 2, 3]);
 }
 
 #[test]
 fn all_replicas_lost() {
-    seeds(Scenario::AllReplicasLost, 2);
+    seeds(Scenario::AllReplicasLost, &[1, 2, 3]);
 }
 
 #[test]
 fn all_deleted() {
-    seeds(Scenario::AllDeleted, 2);
+    seeds(Scenario::AllDeleted, &[1, 2, 3]);
 }
 
 #[test]
 fn one_ends_first() {
-    seeds(Scenario::OneEndsFirst, 2);
+    seeds(Scenario::OneEndsFirst, &[1, 2, 3]);
 }
 
 #[test]
 fn power_cut() {
-    seeds(Scenario::PowerCut, 2);
+    seeds(Scenario::PowerCut, &[1, 2, 3]);
 }
 
 #[test]
 fn partition() {
-    seeds(Scenario::Partition, 4);
+    seeds(Scenario::Partition, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn lost_for_good() {
-    seeds(Scenario::LostForGood, 2);
+    seeds(Scenario::LostForGood, &[1, 2, 3]);
 }
 
 #[test]
 fn failing_calls() {
-    seeds(Scenario::FailingCalls, 2);
+    seeds(Scenario::FailingCalls, &[1, 2, 3]);
 }
 
 #[test]
 fn two_leaders() {
-    seeds(Scenario::TwoLeaders, 2);
+    seeds(Scenario::TwoLeaders, &[1, 2, 3]);
 }
 
 #[test]
 fn operator_away() {
-    seeds(Scenario::OperatorAway, 1);
+    seeds(Scenario::OperatorAway, &[1, 3]);
 }
 
 #[test]
 fn held_ring() {
-    seeds(Scenario::HeldRing, 2);
+    seeds(Scenario::HeldRing, &[1, 2, 3]);
 }
 
 #[test]
 fn stopped_by_hand() {
-    seeds(Scenario::StoppedByHand, 2);
+    seeds(Scenario::StoppedByHand, &[1, 2, 3]);
 }
 
 #[test]
 fn lossy_links() {
-    seeds(Scenario::LossyLinks, 2);
+    seeds(Scenario::LossyLinks, &[1, 2, 3]);
 }
 
 #[test]
 fn clock_jumps() {
-    seeds(Scenario::ClockJumps, 2);
+    seeds(Scenario::ClockJumps, &[1, 2, 3]);
 }
 
 #[test]
 fn racks_change() {
-    seeds(Scenario::RacksChange, 4);
+    seeds(Scenario::RacksChange, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn volumes_fill() {
-    seeds(Scenario::VolumesFill, 2);
+    seeds(Scenario::VolumesFill, &[1, 2]);
 }
 
 #[test]
 fn second_restart() {
-    seeds(Scenario::SecondRestart, 2);
+    seeds(Scenario::SecondRestart, &[1, 2, 3]);
 }
 
 #[test]
 fn leader_faults() {
-    seeds(Scenario::LeaderFaults, 4);
+    seeds(Scenario::LeaderFaults, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn order_switch() {
-    seeds(Scenario::OrderSwitch, 2);
+    seeds(Scenario::OrderSwitch, &[1, 2, 3]);
 }
 
 #[test]
 fn rack_returns() {
-    seeds(Scenario::RackReturns, 2);
+    seeds(Scenario::RackReturns, &[1, 2, 3]);
 }
 
 #[test]
 fn silent_rack() {
-    seeds(Scenario::SilentRack, 2);
+    seeds(Scenario::SilentRack, &[1, 2, 3]);
 }
 
 #[test]
 fn datacenter_joins() {
-    seeds(Scenario::DatacenterJoins, 1);
+    seeds(Scenario::DatacenterJoins, &[1, 4]);
 }
 
 #[test]
 fn linked_growth() {
-    seeds(Scenario::LinkedGrowth, 1);
+    seeds(Scenario::LinkedGrowth, &[1]);
 }
 
 #[test]
 fn overlap() {
-    seeds(Scenario::Overlap, 4);
+    seeds(Scenario::Overlap, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn home_is_named() {
-    seeds(Scenario::HomeIsNamed, 1);
+    seeds(Scenario::HomeIsNamed, &[1, 4]);
 }
 
 #[test]
 fn datacenter_faults() {
-    seeds(Scenario::DatacenterFaults, 2);
+    seeds(Scenario::DatacenterFaults, &[1, 4]);
 }
 
 #[test]
 fn switchover() {
-    seeds(Scenario::Switchover, 1);
+    seeds(Scenario::Switchover, &[1, 4]);
 }
 
 #[test]
 fn troubled_switchover() {
-    seeds(Scenario::TroubledSwitchover, 1);
+    seeds(Scenario::TroubledSwitchover, &[1, 4]);
 }
 
 #[test]
 fn forced_promotion() {
-    seeds(Scenario::ForcedPromotion, 3);
+    seeds(Scenario::ForcedPromotion, &[1, 2, 3, 4]);
 }
 
 #[test]
 fn two_homes() {
-    seeds(Scenario::TwoHomes, 1);
+    seeds(Scenario::TwoHomes, &[1, 4]);
 }
 
 #[test]
 fn emptied_home() {
-    seeds(Scenario::EmptiedHome, 1);
+    seeds(Scenario::EmptiedHome, &[1, 4]);
 }
 
 #[test]
 fn local_writes() {
-    seeds(Scenario::LocalWrites, 5);
+    seeds(Scenario::LocalWrites, &[1, 2, 3, 4, 5]);
 }
 
 #[test]
 fn rescale() {
-    seeds(Scenario::Rescale, 2);
+    seeds(Scenario::Rescale, &[1, 2, 3]);
 }
 
 #[test]
 fn rescale_crashes() {
-    seeds(Scenario::RescaleCrashes, 2);
+    seeds(Scenario::RescaleCrashes, &[1, 2, 3]);
 }
 
 #[test]
 fn rescale_troubles() {
-    seeds(Scenario::RescaleTroubles, 1);
+    seeds(Scenario::RescaleTroubles, &[1, 3]);
 }
 
 #[test]
 fn rescale_power_cut() {
-    seeds(Scenario::RescalePowerCut, 1);
+    seeds(Scenario::RescalePowerCut, &[1, 3]);
 }
 
 #[test]
 fn rescale_stale_reads() {
-    seeds(Scenario::RescaleStaleReads, 1);
+    seeds(Scenario::RescaleStaleReads, &[1, 3]);
 }
 
 #[test]
 fn rescale_second_thoughts() {
-    seeds(Scenario::RescaleSecondThoughts, 1);
+    seeds(Scenario::RescaleSecondThoughts, &[1, 3]);
 }
 
 #[test]
 fn rescale_other_work() {
-    seeds(Scenario::RescaleOtherWork, 1);
+    seeds(Scenario::RescaleOtherWork, &[1, 3]);
 }
 
 #[test]
 fn databases() {
-    seeds(Scenario::Databases, 3);
+    seeds(Scenario::Databases, &[1, 2, 3, 13]);
 }
 
 #[test]
 fn only_database_3() {
-    seeds(Scenario::OnlyDatabase3, 1);
+    seeds(Scenario::OnlyDatabase3, &[1]);
 }
 
 #[test]
 fn databases_after_upgrade() {
-    seeds(Scenario::DatabasesAfterUpgrade, 1);
+    seeds(Scenario::DatabasesAfterUpgrade, &[1, 3]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn no_state_of_three_replicas_is_unsafe() {
     expect_safe::<3>(&[WriteAtOne(0), Write(0)], 2, 0);
     expect_safe::<3>(BOTH_LEVELS, 2, 0);
     expect_safe::<3>(TWO_WRITES, 3, 0);
-    if super::is_long_run() {
+    if test_tier::is_long() {
         expect_safe::<3>(WRITE_AND_READ, 3, 0);
         expect_safe::<3>(&[Write(0)], 2, 2);
         expect_safe::<3>(&[Write(0)], 3, 1);
@@ -101,7 +101,7 @@ fn no_state_of_three_replicas_is_unsafe() {
 
 #[test]
 fn no_state_of_four_or_five_replicas_is_unsafe() {
-    let restarts = u8::from(super::is_long_run());
+    let restarts = u8::from(test_tier::is_long());
     expect_safe::<4>(&[Write(0)], 2, restarts);
     expect_safe::<5>(&[Write(0)], 2, restarts);
 }
@@ -160,7 +160,7 @@ fn no_restart_with_a_volume_or_a_farewell_is_unsafe() {
     for memory in [Memory::Volume, Memory::CleanShutdown] {
         assert_eq!(search::<2>(&one_write(memory, 3, 1, None)), None);
         assert_eq!(search::<3>(&one_write(memory, 2, 1, None)), None);
-        if super::is_long_run() {
+        if test_tier::is_long() {
             assert_eq!(search::<3>(&one_write(memory, 2, 2, None)), None);
             assert_eq!(search::<3>(&one_write(memory, 3, 1, None)), None);
             assert_eq!(search::<4>(&one_write(memory, 2, 1, None)), None);
@@ -196,7 +196,7 @@ fn no_death_of_an_engine_or_a_store_loses_an_entry_that_was_confirmed_on_receipt
     };
     assert_eq!(search::<3>(&bounds(&[Write(0)], 2, 1)), None);
     assert_eq!(search::<3>(&bounds(TWO_WRITES, 2, 0)), None);
-    if super::is_long_run() {
+    if test_tier::is_long() {
         assert_eq!(search::<3>(&bounds(TWO_WRITES, 2, 1)), None);
     }
 }
@@ -253,7 +253,7 @@ fn no_power_cut_of_a_durable_ring_is_unsafe() {
     assert_eq!(search::<2>(&durable(WRITE_AND_READ, 2, 0)), None);
     assert_eq!(search::<3>(&durable(TWO_WRITES, 1, 1)), None);
     assert_eq!(search::<3>(&durable(&[Write(0)], 2, 0)), None);
-    if super::is_long_run() {
+    if test_tier::is_long() {
         assert_eq!(search::<3>(&durable(&[Write(0)], 2, 1)), None);
         assert_eq!(search::<3>(&durable(TWO_WRITES, 2, 0)), None);
     }

@@ -6,7 +6,7 @@ use dynomite_protocol::home::{HomeFacts, HomeRole, HomeWish};
 
 use super::judge::{Judge, Violation, require};
 use super::world::{FAILOVER, Fault, World};
-use super::{chosen, is_long_run, seeds};
+use super::{chosen, is_long, seeds};
 use crate::{CallerId, Message, Output, Protection};
 
 const NAMES: [&str; 3] = ["east", "west", "south"];
@@ -285,7 +285,7 @@ impl Globe {
 fn play_seeds(forces: bool) {
     for (racks, has_volumes) in [([3, 3, 1], true), ([3, 3, 3], false), ([5, 2, 3], true)] {
         let globe = Globe::new(racks, has_volumes, None);
-        for seed in seeds(50, 60) {
+        for seed in seeds(0..50) {
             let schedule = chosen(&globe.troubles(forces), seed);
             assert_eq!(
                 globe.clone().play(&schedule),
@@ -415,7 +415,7 @@ fn rejected_effects_lose_no_write_through_faults_and_switchovers() {
         let faults = [Fault::LoseKey, Fault::Abort(index)];
         troubles.extend(faults.map(|it| Trouble::Local(side, it)).repeat(6));
     }
-    for seed in seeds(50, 60) {
+    for seed in seeds(0..50) {
         let schedule = chosen(&troubles, seed);
         assert_eq!(
             globe.clone().play(&schedule),
@@ -510,7 +510,7 @@ fn handovers_in_trouble() -> impl Iterator<Item = Vec<(Trouble, u32)>> {
     });
     pairs.flat_map(|troubles| {
         let times = (1..24)
-            .step_by(if is_long_run() { 1 } else { 3 })
+            .step_by(if is_long() { 1 } else { 3 })
             .flat_map(|first| [0, 6, 12, 18].map(|second| (first, second)));
         times.map(move |(first, second)| {
             let mut schedule = vec![(Trouble::Switch(1), first)];

@@ -11,9 +11,10 @@ mod stamps;
 mod store;
 mod world;
 
+use test_tier::{is_long, seeds};
+
 use self::judge::Violation;
 use self::world::{FAILOVER, Fault, World};
-use super::{is_long_run, seeds};
 use crate::{Membership, Protection, identify};
 
 /// Faults, each with the rounds until the next.
@@ -51,7 +52,7 @@ fn chosen<F: Copy>(faults: &[F], seed: u64) -> Vec<(F, u32)> {
 fn three_replicas_survive_every_pair_of_faults() {
     let world = World::new(3, None);
     // The second fault meets writes in flight, an election, or the next leader.
-    let pauses = if is_long_run() {
+    let pauses = if is_long() {
         (1..=30).chain([FAILOVER]).collect()
     } else {
         vec![2, 22, FAILOVER]
@@ -70,7 +71,7 @@ fn three_replicas_survive_every_pair_of_faults() {
 fn two_to_five_replicas_survive_seeded_faults() {
     for (size, count) in [(2, 200), (3, 600), (4, 100), (5, 100)] {
         let world = World::new(size, None);
-        for seed in seeds(count, 20) {
+        for seed in seeds(0..count) {
             let schedule = seeded(&world, seed);
             assert_eq!(
                 play(world.clone(), &schedule),
@@ -166,7 +167,7 @@ fn stops_power_cuts_and_old_volumes_lose_no_write() {
             (true, World::lasting(size, None)),
             (false, World::new(size, None)),
         ] {
-            for seed in seeds(count, 20) {
+            for seed in seeds(0..count) {
                 let schedule = chosen(&world.faults_with_stops(), seed);
                 assert_eq!(
                     play(world.clone(), &schedule),

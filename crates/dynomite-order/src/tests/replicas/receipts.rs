@@ -107,7 +107,7 @@ fn receipts_among_seeded_faults_lose_no_write() {
             faults.extend((0..size).flat_map(|it| [Fault::FreezeStore(it), Fault::LoseKey]));
             // Only a whole group confirms on receipt.
             faults.extend(vec![Fault::MendAll; faults.len() / 3]);
-            for seed in seeds(count, 50) {
+            for seed in seeds(0..count) {
                 let mut world = world.clone();
                 // The first fault meets entries that no follower's store has executed.
                 world.load();

@@ -100,7 +100,7 @@ fn rejections_among_seeded_faults_lose_no_write() {
                 (0..size)
                     .flat_map(|it| [Fault::LoseKey, Fault::LoseKey, Fault::Abort(it)].repeat(2)),
             );
-            for seed in seeds(count, 20) {
+            for seed in seeds(0..count) {
                 let schedule: Schedule = chosen(&faults, seed);
                 assert_eq!(
                     play(world.clone(), &schedule),

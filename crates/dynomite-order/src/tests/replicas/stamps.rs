@@ -10,7 +10,7 @@ fn a_stamping_group_survives_faults_and_stamps_all_effects() {
     let mut faults = calm.faults_with_stops();
     faults.extend((0..3).flat_map(|it| [Fault::LoseKey, Fault::Abort(it)]));
     let (mut repairs, mut unelected) = (0, 0);
-    for seed in seeds(100, 20) {
+    for seed in seeds(0..100) {
         let mut world = calm.clone();
         for (fault, rounds) in chosen(&faults, seed) {
             world.inject(fault);

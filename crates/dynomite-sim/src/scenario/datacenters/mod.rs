@@ -20,6 +20,7 @@ use crate::world::WorldConfig;
 const WRITE_EVERY: u64 = 6;
 
 type Configs = [WorldConfig; 3];
+type Play = fn(&mut Federation, Configs) -> Result<(), String>;
 
 /// The first seed has the usual rings, and the next three have each variation once.
 fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
@@ -42,13 +43,8 @@ fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
 }
 
 /// `None` for a scenario of a single datacenter.
-pub(super) fn run(
-    databases: &'static [u8],
-    scenario: Scenario,
-    seed: u64,
-    without: Without,
-) -> Option<Result<FinishedRun, Box<FailedRun>>> {
-    let play = match scenario {
+pub(super) fn play_of(scenario: Scenario) -> Option<Play> {
+    Some(match scenario {
         Scenario::DatacenterJoins => joining::join,
         Scenario::HomeIsNamed => joining::naming,
         Scenario::DatacenterFaults => faults::faults,
@@ -62,7 +58,15 @@ pub(super) fn run(
         Scenario::LinkedGrowth => growth::growth,
         Scenario::Overlap => overlap::overlap,
         _ => return None,
-    };
+    })
+}
+
+pub(super) fn configs_of(
+    databases: &'static [u8],
+    scenario: Scenario,
+    seed: u64,
+    without: Without,
+) -> Configs {
     let mut configs = configs(
         databases,
         if scenario == Scenario::LocalTrouble {
@@ -80,6 +84,18 @@ pub(super) fn run(
     if scenario.is_durable(seed) {
         configs.iter_mut().for_each(WorldConfig::make_durable);
     }
+    configs
+}
+
+/// `None` for a scenario of a single datacenter.
+pub(super) fn run(
+    databases: &'static [u8],
+    scenario: Scenario,
+    seed: u64,
+    without: Without,
+) -> Option<Result<FinishedRun, Box<FailedRun>>> {
+    let play = play_of(scenario)?;
+    let configs = configs_of(databases, scenario, seed, without);
     let mut federation = Federation::new(scenario, seed, &configs[0]);
     let went = play(&mut federation, configs)
         .and_then(|()| federation.ends_equal())

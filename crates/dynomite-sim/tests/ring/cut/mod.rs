@@ -24,9 +24,10 @@ use dynomite_sim::random::Random;
 use dynomite_sim::ring::{Commit, Node};
 use dynomite_sim::store::{Keys, Value};
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
 use self::load::{Client, Troubles, heal};
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 /// Nodes of a rack; those with number 0 have the token that is looked at.
 const PER_RACK: usize = 2;
@@ -336,9 +337,9 @@ const NEWCOMER: usize = PER_RACK;
 #[test]
 fn a_newcomer_ends_level_with_its_donor_or_says_what_it_lacks() {
     let (mut applied, mut dropped, mut attempts) = (0, 0, 0);
-    let seeds = seeds(60, 5000);
-    let count = seeds.end - seeds.start;
-    for seed in seeds {
+    let mut count = 0;
+    for seed in seeds(0..60) {
+        count += 1;
         let setup = Setup {
             newcomer: Some(NEWCOMER),
             again: [None, Some(NEWCOMER), Some(2 * PER_RACK)][usize::try_from(seed % 3).unwrap()],
@@ -363,9 +364,9 @@ fn a_newcomer_ends_level_with_its_donor_or_says_what_it_lacks() {
 #[test]
 fn nodes_that_differ_after_a_partition_know_it() {
     let mut lacking = 0;
-    let seeds = seeds(60, 5000);
-    let count = seeds.end - seeds.start;
-    for seed in seeds {
+    let mut count = 0;
+    for seed in seeds(0..60) {
+        count += 1;
         let run = live(seed, &Setup::default());
         assert!(
             run.wrong.is_empty(),
@@ -408,7 +409,7 @@ fn longest_wait(seed: u64, away: &[usize]) -> (Duration, Duration) {
 #[test]
 fn clients_wait_for_held_writes_only_where_a_quorum_needs_the_newcomer() {
     let (mut beside, mut within, mut held) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
-    for seed in seeds(20, 1000) {
+    for seed in seeds(0..20) {
         let (wait, _) = longest_wait(seed, &[]);
         beside = beside.max(wait);
         let (wait, longest) = longest_wait(seed, &[2 * PER_RACK]);

@@ -10,11 +10,12 @@ use dynomite_sim::history::{Checker, check, judge_writes};
 use dynomite_sim::random::Random;
 use dynomite_sim::ring::SEVERAL_DATABASES;
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
 use self::faults::{FAULTS, ROLES, Role};
 use self::mover::{Mover, OLD_KEYS, SOURCE, TARGET};
 use crate::chaos::expect_none;
-use crate::testbed::{Plan, Testbed, seeds};
+use crate::testbed::{Plan, Testbed};
 
 /// No handover without faults holds requests for longer, if a message takes up to 2 ms.
 const HANDOVER_MS: usize = 40;
@@ -134,12 +135,12 @@ fn a_move_without_faults_fails_no_request() {
             ..plan(seed)
         }
     };
-    expect_safe(seeds(6, 200).map(shaped), no_fault);
+    expect_safe(seeds(0..6).map(shaped), no_fault);
 }
 
 #[test]
 fn a_move_at_dc_one_keeps_every_write_and_each_client_reads_its_own() {
-    expect_safe(seeds(3, 200).map(at_dc_one), |mover| {
+    expect_safe(seeds(0..3).map(at_dc_one), |mover| {
         // One replica of the target lags behind.
         let [leader, follower] =
             [Role::Leader(TARGET), Role::Follower(TARGET)].map(|it| mover.node(it));
@@ -151,7 +152,7 @@ fn a_move_at_dc_one_keeps_every_write_and_each_client_reads_its_own() {
 
 #[test]
 fn a_handover_is_short_and_each_key_is_listed_once() {
-    expect_safe(seeds(3, 200).map(plan), |mover| {
+    expect_safe(seeds(0..3).map(plan), |mover| {
         let clients = mover.world.clients_at(mover.world.all());
         for client in clients.into_iter().cycle().take(400) {
             mover.world.call(client, "KEYS old*");
@@ -176,7 +177,7 @@ fn a_handover_is_short_and_each_key_is_listed_once() {
 
 #[test]
 fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
-    expect_safe(seeds(1, 20).map(plan), |mover| {
+    expect_safe(seeds(0..1).map(plan), |mover| {
         // The groups prefer the racks in turn, but any rack may have won the first election.
         let preferred = [SOURCE, TARGET].map(|group| group * mover.world.plan.tokens + group);
         let leads = |world: &Testbed| preferred.map(|node| world.leader(node) == Some(node));
@@ -200,12 +201,12 @@ fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
 
 #[test]
 fn a_fault_at_any_moment_of_the_handover_loses_nothing() {
-    expect_safe(seeds(20, CASES as u64).map(plan), fault_in_the_handover);
+    expect_safe(seeds(0..20).map(plan), fault_in_the_handover);
 }
 
 #[test]
 fn a_fault_in_a_handover_at_dc_one_ends_in_equal_stores() {
-    expect_safe(seeds(4, 400).map(at_dc_one), fault_in_the_handover);
+    expect_safe(seeds(0..4).map(at_dc_one), fault_in_the_handover);
 }
 
 /// With every third seed, the group that holds them gives its whole range away.
@@ -215,18 +216,18 @@ fn a_move_leaves_the_other_databases_on_its_source() {
         databases: SEVERAL_DATABASES,
         ..plan(seed)
     };
-    expect_safe(seeds(1, 60).map(plan), no_fault);
-    expect_safe(seeds(3, 400).map(plan), fault_in_the_handover);
+    expect_safe(seeds(0..1).map(plan), no_fault);
+    expect_safe(seeds(0..3).map(plan), fault_in_the_handover);
 }
 
 #[test]
 fn two_faults_in_a_move_lose_nothing() {
-    expect_safe(seeds(5, 1000).map(plan), two_faults);
+    expect_safe(seeds(0..5).map(plan), two_faults);
 }
 
 #[test]
 fn a_move_has_no_stamps_and_gives_all_groups_a_new_layout() {
-    expect_safe(seeds(1, 20).map(crate::archive::plan), |mover| {
+    expect_safe(seeds(0..1).map(crate::archive::plan), |mover| {
         let (start, before) = mover.world.newest_stamp(TARGET).ok_or("no stamp")?;
         no_fault(mover)?;
         let entries = mover.world.archived(TARGET, start);

@@ -6,11 +6,12 @@ use dynomite_protocol::rescale::RescaleTask;
 use dynomite_sim::mutation::Without;
 use dynomite_sim::ring::Freeze;
 use dynomite_sim::time::ms;
+use test_tier::seeds;
 
 use super::faults::Role;
 use super::mover::{BYSTANDER, Mover, OLD_KEYS, SOURCE, TARGET};
 use super::{Story, expect_safe, plan, play};
-use crate::testbed::{Plan, seeds};
+use crate::testbed::Plan;
 
 /// Complaints that a client would have too. A ring that stands still, or keeps a foreign key, is not enough.
 const HARM: [&str; 5] = [
@@ -49,7 +50,7 @@ fn expect_needed(protection: Protection, plan: fn(u64) -> Plan, story: Story) {
         },
         story,
     );
-    expect_safe(seeds(0, 100).chain([harmful.seed]).map(plan), story);
+    expect_safe(seeds([]).chain([harmful.seed]).map(plan), story);
 }
 
 impl Mover {
