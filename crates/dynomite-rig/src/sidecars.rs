@@ -29,7 +29,7 @@ impl SidecarRing {
     pub fn programs(ours: &str, store: PathBuf) -> Option<Programs> {
         let beside = |name| Some(Path::new(ours).with_file_name(name)).filter(|it| it.is_file());
         let Some((sidecar, engine)) = beside("dynomite-sidecar").zip(beside("dynomite")) else {
-            println!("skipped: engine and sidecar are not built; run `cargo xtask test unit`");
+            test_tier::skip("engine and sidecar are not built: run `cargo xtask test unit`");
             return None;
         };
         Some(Programs {

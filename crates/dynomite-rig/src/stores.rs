@@ -1,4 +1,4 @@
-//! The programs of stores. A test that finds no program prints why, and passes.
+//! The programs of stores. A test that lacks one is [skipped](test_tier::skip).
 
 use std::collections::BTreeMap;
 use std::env;
@@ -6,44 +6,55 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
-/// The releases of Redis and Valkey that `DYNOMITE_STORES` names, with colons between the paths,
-/// or else those of this machine.
-pub fn all() -> Vec<PathBuf> {
-    if let Some(named) = env::var_os("DYNOMITE_STORES") {
-        return env::split_paths(&named).collect();
-    }
-    let path = env::var_os("PATH").unwrap_or_default();
-    let found = |name| {
-        let mut all = env::split_paths(&path).map(|directory| directory.join(name));
-        all.find(|server| server.is_file())
+use test_tier::{is_long, or_skip, path_in};
+
+/// The releases of Redis and Valkey, for a test of what differs between them. `DYNOMITE_STORES` names
+/// them, with colons between the paths and the default store first. Without it, they are this machine's.
+pub fn releases() -> Vec<PathBuf> {
+    let servers: Vec<_> = if let Some(named) = env::var_os("DYNOMITE_STORES") {
+        env::split_paths(&named).filter(|it| it.is_file()).collect()
+    } else {
+        let path = env::var_os("PATH").unwrap_or_default();
+        let found = |name| {
+            let mut all = env::split_paths(&path).map(|directory| directory.join(name));
+            all.find(|server| server.is_file())
+        };
+        let names = ["valkey-server", "redis-server"];
+        names.into_iter().filter_map(found).collect()
     };
-    let names = ["redis-server", "valkey-server"];
-    let servers: Vec<_> = names.into_iter().filter_map(found).collect();
-    if servers.is_empty() {
-        println!("no store on this machine: set DYNOMITE_STORES");
-    }
+    let why = "there is no store: name valkey-server or redis-server in DYNOMITE_STORES";
+    or_skip(servers.first(), why);
     servers
 }
 
+/// The default store, and in a long run all [`releases`].
+pub fn each() -> Vec<PathBuf> {
+    let count = if is_long() { usize::MAX } else { 1 };
+    releases().into_iter().take(count).collect()
+}
+
+/// The default store.
 pub fn first() -> Option<PathBuf> {
-    all().into_iter().next()
+    releases().into_iter().next()
+}
+
+/// The store of a series such as `8.1`.
+pub fn release(series: &str) -> Option<PathBuf> {
+    let found = releases().into_iter().find(|it| is_release(it, series));
+    or_skip(found, &format!("DYNOMITE_STORES has no release {series}"))
+}
+
+pub fn pair(series: [&str; 2]) -> Option<[PathBuf; 2]> {
+    println!("stores of {series:?}");
+    Some([release(series[0])?, release(series[1])?])
 }
 
 pub fn kvrocks() -> Option<PathBuf> {
-    named_by("DYNOMITE_KVROCKS")
+    path_in("DYNOMITE_KVROCKS")
 }
 
 pub fn memcached() -> Option<PathBuf> {
-    named_by("DYNOMITE_MEMCACHED")
-}
-
-/// The path in a variable.
-pub fn named_by(variable: &str) -> Option<PathBuf> {
-    let path = env::var_os(variable).filter(|it| !it.is_empty());
-    if path.is_none() {
-        println!("skipped: {variable} is not set");
-    }
-    path.map(PathBuf::from)
+    path_in("DYNOMITE_MEMCACHED")
 }
 
 pub fn is_kvrocks(program: &Path) -> bool {
@@ -75,14 +86,4 @@ pub fn is_release(program: &Path, numbers: &str) -> bool {
         output.stdout
     });
     String::from_utf8_lossy(&version).contains(&format!(" v={numbers}."))
-}
-
-/// The stores of two series such as `8.1`, among [`all`] and `DYNOMITE_OLDER_STORE`.
-pub fn pair(series: [&str; 2]) -> Option<[PathBuf; 2]> {
-    let mut programs = all();
-    programs.extend(named_by("DYNOMITE_OLDER_STORE"));
-    let found = series.map(|series| programs.iter().find(|it| is_release(it, series)).cloned());
-    println!("stores of {series:?}: {found:?}");
-    let [first, second] = found;
-    Some([first?, second?])
 }

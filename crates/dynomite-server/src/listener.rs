@@ -119,7 +119,7 @@ mod tests {
             assert!(bind_tcp(address.parse()?, pod)?.local_addr()?.is_ipv4());
         }
         if std::net::TcpListener::bind("[::1]:0").is_err() {
-            println!("this machine has no IPv6");
+            test_tier::skip("this machine has no IPv6 on loopback");
             return Ok(());
         }
         let listener = Listener::new(bind_tcp("0.0.0.0:0".parse()?, DUAL_STACK)?, 8)?;

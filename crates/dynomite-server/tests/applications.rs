@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use dynomite_rig::{Ring, Shape, TOKEN, alone, eventually, stores};
 
-use crate::{engine, is_long};
+use crate::engine;
 
 const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/applications/app");
 
@@ -67,7 +67,7 @@ impl Application {
 
 #[test]
 fn frameworks_work_in_database_1_while_leaders_are_killed_in_long_runs() {
-    let Some(store) = stores::first().filter(|_| is_long()) else {
+    let Some(store) = test_tier::only_long().and_then(|()| stores::first()) else {
         return;
     };
     let _alone = alone();

@@ -1,5 +1,5 @@
 //! The binary on loopback, with the stores that [`dynomite_rig::stores`] finds. Most tests take the
-//! first store only.
+//! default store, and the other releases only in a long run.
 //!
 //! All tests are one program, so that some run while others wait. A test that cannot run beside
 //! others begins with [`dynomite_rig::alone`].
@@ -17,6 +17,7 @@ mod ring;
 use std::path::Path;
 
 use dynomite_rig::{Engine, Node, NodeConfig};
+use test_tier::is_long;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dynomite");
 const FLUSH: &str = "  allow_flush: true\n";
@@ -38,8 +39,4 @@ fn run_engine(file: &Path, flags: &[&str]) -> (Option<i32>, String) {
     let output = command.arg("-c").arg(file).args(flags).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status.code(), said)
-}
-
-fn is_long() -> bool {
-    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
 }

@@ -319,7 +319,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_export_piped_into_a_store_gives_the_data_of_the_backup() {
-        for server in stores::all() {
+        for server in stores::each() {
             let origin = Store::start(&server, &[]);
             origin.fill();
             let directory = tempfile::tempdir().expect("a directory");
@@ -416,7 +416,7 @@ mod tests {
     /// The runbook in docs/guides/migrate.md.
     #[tokio::test]
     async fn an_append_only_file_that_a_store_has_loaded_keeps_extended_expiries() {
-        for server in stores::all() {
+        for server in stores::each() {
             let mut loader = Store::start(&server, &[]);
             let file = loader.directory().join("appendonly.aof");
             std::fs::write(file, append_only_file()).expect("can be written");

@@ -125,7 +125,7 @@ fn commands(rdb: &[u8]) -> Vec<Request> {
 
 #[test]
 fn stores_take_what_was_filtered_or_written_as_commands_and_nothing_is_lost() {
-    for server in stores::all() {
+    for server in stores::releases() {
         let (store, dir) = start(&server, None);
         ask(&mut store.client(), &[b"EVAL", FILL.as_bytes(), b"0"]);
         store.client().expect("SAVE", "+OK");

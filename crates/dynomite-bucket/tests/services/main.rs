@@ -1,7 +1,6 @@
 //! Real services and their emulators: each stores objects, and explains its refusals.
 //!
-//! `cargo xtask test` starts them and says where they listen; without that the
-//! tests say so and check nothing.
+//! `cargo xtask test services` starts them and says where they listen.
 
 mod google;
 mod identity;
@@ -32,11 +31,8 @@ const AZURITE_KEY: &str =
 /// Where a service listens, as `http://127.0.0.1:1234`.
 fn service(name: &str) -> Option<String> {
     let variable = format!("DYNOMITE_SERVICE_{name}");
-    let found = std::env::var(&variable).ok();
-    if found.is_none() {
-        println!("{variable} is not set: `cargo xtask test` starts the service");
-    }
-    found
+    let why = format!("{variable} is not set: `cargo xtask test services` starts the service");
+    test_tier::or_skip(std::env::var(&variable).ok(), &why)
 }
 
 fn place(provider: Provider, credentials: Option<&StoreCredentials>) -> BackupPlace {

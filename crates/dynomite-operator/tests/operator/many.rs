@@ -39,7 +39,7 @@ fn resident() -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn an_operator_that_starts_among_many_rings_is_ready_in_bounded_time_and_memory() {
-    let long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
+    let long = test_tier::is_long();
     let rings = if long { RINGS_LONG } else { RINGS };
     let server = Server::default();
     let names: Vec<String> = (0..rings).map(|ring| format!("ring-{ring}")).collect();

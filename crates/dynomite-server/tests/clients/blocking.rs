@@ -33,7 +33,7 @@ fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connectio
 #[test]
 fn every_kind_of_wait_ends_with_a_write_through_another_node() {
     const SCRIPT: &str = "EVAL return~redis.call('RPUSH',ARGV[1],'v') 1 @other @l";
-    for (program, shape) in stores::all()
+    for (program, shape) in stores::each()
         .iter()
         .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
     {

@@ -69,7 +69,7 @@ const NEWER: &[&str] = &[
 
 #[test]
 fn a_ring_answers_as_its_store_does() {
-    for (program, shape) in stores::all()
+    for (program, shape) in stores::each()
         .iter()
         .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
     {

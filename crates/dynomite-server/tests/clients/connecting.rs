@@ -6,7 +6,7 @@ use crate::clients::grid::Grid;
 
 #[test]
 fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 1));
         let (_store, mut bare) = grid.bare_store(&program, "bare");
         let mut client = grid.client(0);

@@ -7,7 +7,7 @@ use crate::clients::grid::Grid;
 #[test]
 fn a_flush_empties_the_ring_at_its_place_among_the_writes() {
     for grid in Grid::each(&[(1, 2), (2, 2)]) {
-        let program = &stores::all()[0];
+        let program = &stores::first().unwrap();
         let (_store, mut bare) = grid.bare_store(program, "bare");
         for node in grid.all() {
             let mut client = grid.client(node);

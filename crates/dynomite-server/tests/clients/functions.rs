@@ -19,7 +19,7 @@ fn bare_with_functions(grid: &Grid, program: &Path) -> Option<(Store, Connection
 
 #[test]
 fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 2));
         let Some((_store, mut bare)) = bare_with_functions(&grid, &program) else {
             continue;
@@ -64,7 +64,7 @@ fn every_node_runs_a_function_and_keeps_it_to_its_keys() {
 #[test]
 fn functions_outlive_their_leader() {
     for grid in Grid::each(&[(3, 1)]) {
-        if bare_with_functions(&grid, &stores::all()[0]).is_none() {
+        if bare_with_functions(&grid, &stores::first().unwrap()).is_none() {
             continue;
         }
         let leader = grid.leader();
@@ -90,7 +90,7 @@ fn commands_that_the_table_lacks_are_known_from_the_store() {
         "DIGEST @",
         "MSETEX 2 @ 1 @b 2 EX 100",
     ];
-    for program in stores::all() {
+    for program in stores::releases() {
         let grid = Grid::start(&program, (1, 2));
         let (_store, mut bare) = grid.bare_store(&program, "bare");
         let mut client = grid.client(0);

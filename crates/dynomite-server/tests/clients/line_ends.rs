@@ -56,7 +56,7 @@ fn check_requests(client: &mut Connection, key: &str, text: &str) {
 
 #[test]
 fn an_error_with_line_ends_shifts_no_answer() {
-    for program in stores::all() {
+    for program in stores::each() {
         for shape in BOTH_KINDS {
             let grid = Grid::start(&program, shape);
             // A store without functions refuses the library, and then each `FCALL`.

@@ -18,7 +18,7 @@ fn fill(client: &mut Connection, tags: &[String]) {
 
 #[test]
 fn a_scan_does_not_go_on_in_a_store_that_has_restarted() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut grid = Grid::start(&program, (1, 2));
         let tags = grid.tags();
         let mut clients = [grid.client(0), grid.client(1)];

@@ -11,7 +11,7 @@ const LIBRARY: &str = "#!lua~name=lib\n\
 
 /// Checks a script and a function that execute their arguments, with the declared key `{t}:list`.
 fn with_each_caller(check: impl Fn(&mut Connection, &str)) {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 2));
         let mut client = grid.client(0);
         client.expect("RPUSH {t}:list 1 2; MSET {t}:w1 9 {t}:w2 8", ":2; +OK");
@@ -238,7 +238,7 @@ fn a_script_that_begins_in_another_database_flushes_only_as_the_settings_allow()
 
 #[test]
 fn every_write_of_a_script_reaches_its_database_at_every_replica() {
-    for (program, nodes) in stores::all().iter().flat_map(|it| [(it, 1), (it, 2)]) {
+    for (program, nodes) in stores::each().iter().flat_map(|it| [(it, 1), (it, 2)]) {
         let grid = Grid::start(program, (2, nodes));
         let mut client = grid.client(0);
         let count = write_after_set_repl(&mut client, nodes > 1);

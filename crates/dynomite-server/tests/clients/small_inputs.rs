@@ -43,7 +43,7 @@ fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
 
 #[test]
 fn a_script_touches_only_keys_that_are_certain_to_be_on_its_node() {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 2));
         let mut client = grid.client(0);
         for call in [

@@ -139,7 +139,7 @@ fn a_slow_subscriber_is_dropped_at_the_limit_that_is_set() {
 
 #[test]
 fn limits_from_the_stores_file_outlive_an_engine_and_change_live() {
-    for program in stores::all() {
+    for program in stores::each() {
         let dir = Dir::fresh();
         let limits = "maxclients 2\ntimeout 500\nproto-max-bulk-len 1mb\n\
                       client-query-buffer-limit 2mb\nclient-output-buffer-limit normal 3mb 0 0\n";

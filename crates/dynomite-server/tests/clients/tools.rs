@@ -9,7 +9,7 @@ use crate::clients::grid::Grid;
 
 #[test]
 fn the_modes_of_redis_cli_see_all_keys_or_name_an_alternative() {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 2));
         for (index, tag) in grid.tags().iter().enumerate() {
             grid.store(index)

@@ -16,7 +16,7 @@ const USERS: &str = "user default on >pw ~* &* +@all\n\
 /// Calls `check` for each store from Redis 7 on, with a ring and a bare store that have these users.
 /// It also gets the bare store's address, and a client that is its default user.
 pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Connection)) {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 1));
         let (store, mut bare) = grid.bare_store(&program, "bare");
         if bare.ask_text("INFO server").contains("redis_version:6.") {
@@ -105,7 +105,7 @@ fn rights_by_database_are_those_of_valkey() {
     };
     let grid = Grid::start(&program, (2, 1));
     grid.set_users(&USERS_OF_DATABASES.map(|it| format!("user {it}")).join("\n"));
-    for (number, program) in stores::all().iter().enumerate() {
+    for (number, program) in stores::releases().iter().enumerate() {
         let (store, mut bare) = grid.bare_store(program, &format!("bare{number}"));
         let takes = |rules: &str| {
             let request = format!("ACL SETUSER {rules}");
@@ -202,7 +202,7 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
 
 #[test]
 fn users_are_read_as_each_store_writes_them() {
-    for program in stores::all() {
+    for program in stores::releases() {
         let grid = Grid::start(&program, (1, 1));
         let mut store = grid.store(0);
         let categories = store.ask(&["ACL", "CAT"]).texts();

@@ -17,7 +17,7 @@ fn eval(client: &mut Connection, script: &str, arguments: &str) -> String {
 /// Calls `check` with a client of the user `app`: for each store with one node, and for the first
 /// store also with two nodes, where scripts have a second guard. The key `{t}secret` must stay.
 fn as_app(check: impl Fn(&mut Connection, bool)) {
-    for (index, program) in stores::all().iter().enumerate() {
+    for (index, program) in stores::each().iter().enumerate() {
         for nodes in 1..=if index == 0 { 2 } else { 1 } {
             let grid = Grid::start(program, (1, nodes));
             grid.set_users(USERS);
@@ -99,7 +99,7 @@ const LEAVING: &[&str] = &[
 
 #[test]
 fn in_a_ring_with_one_database_only_a_script_with_all_rights_leaves_it() {
-    for program in stores::all() {
+    for program in stores::each() {
         let grid = Grid::start(&program, (1, 1));
         grid.set_users("user zero on >pw ~* &* +@all db=0\nuser some on >pw ~{t}* +@all db=0,1");
         let mut client = grid.client(0);

@@ -39,7 +39,7 @@ impl Finding {
         kind: &str,
         disturbance: Disturbance,
     ) -> Option<Self> {
-        let symptoms = ground.try_run(cases, disturbance)?.into_iter();
+        let symptoms = ground.run(cases, disturbance).into_iter();
         let symptom = symptoms
             .filter(|it| it.kind == kind)
             .min_by_key(|it| it.case)?;

@@ -19,8 +19,6 @@ const REPEATED_ID: &str = "IID already exists";
 const EMPTY_SCORE: &str = "scores can't be converted";
 /// The requests of so many cases are sent at once.
 const PIPELINED: usize = 25;
-/// A starved machine can cost a node its place in the log. The round then runs again in a new ring.
-const ATTEMPTS: usize = 4;
 
 /// In every round, one follower gets the effects only after all short lifetimes have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,45 +86,40 @@ impl Ground {
     }
 
     /// Runs the cases in an emptied ring. At most four of them may have the same name.
+    ///
+    /// A ring that does not settle leaves nothing to compare, and fails the test with its logs.
     pub(crate) fn run(&mut self, cases: &[Case], disturbance: Disturbance) -> Vec<Symptom> {
-        self.try_run(cases, disturbance)
-            .expect("a round in which no node needs a copy")
-    }
-
-    /// `None` if a node needs a copy in each attempt. That is safe, but leaves nothing to compare.
-    pub(super) fn try_run(
-        &mut self,
-        cases: &[Case],
-        disturbance: Disturbance,
-    ) -> Option<Vec<Symptom>> {
         let keys = keys_of(cases);
         let program = self.followers.as_ref().unwrap_or(&self.program).clone();
         let known_rejections: &[_] = match self.followers {
             Some(_) => &[REPEATED_ID, EMPTY_SCORE],
             None => &[REPEATED_ID],
         };
-        for _ in 0..ATTEMPTS {
-            let mut round = Round {
-                ring: self.ring(),
-                program: &program,
-                known_rejections,
-                cases,
-                keys: &keys,
-                symptoms: Vec::new(),
-            };
-            let outcome = round.run(disturbance);
-            let mut symptoms = round.symptoms;
-            // Each release has its own fields in this answer.
-            symptoms.retain(|it| self.followers.is_none() || it.kind != "xinfo stream @");
-            if let Err(why) = &outcome {
-                println!("starting a new ring: {why}");
-                self.ring = None;
-            }
-            if outcome.is_ok() || !symptoms.is_empty() {
-                return Some(symptoms);
-            }
+        let mut round = Round {
+            ring: self.ring(),
+            program: &program,
+            known_rejections,
+            cases,
+            keys: &keys,
+            symptoms: Vec::new(),
+        };
+        let outcome = round.run(disturbance);
+        let mut symptoms = round.symptoms;
+        // Each release has its own fields in this answer.
+        symptoms.retain(|it| self.followers.is_none() || it.kind != "xinfo stream @");
+        if let Err(why) = outcome {
+            let ring = self.ring();
+            let facts = || ring.racks().into_iter().map(|it| ring.facts(it));
+            assert!(
+                !symptoms.is_empty(),
+                "the ring has not settled: {why}\n{:#?}",
+                Vec::from_iter(facts())
+            );
+            // The symptom explains the end, and tracing it takes further rounds.
+            println!("starting a new ring: {why}");
+            self.ring = None;
         }
-        None
+        symptoms
     }
 }
 

@@ -7,9 +7,7 @@
 //! - `ground`: runs many cases while followers lag, restart and take over
 //! - `view`: what is compared
 //! - `finding`: shrinks a failure
-//! - `budget`: seeds and duration
 
-mod budget;
 mod case;
 mod databases;
 mod finding;
@@ -25,7 +23,6 @@ use std::sync::LazyLock;
 use dynomite_protocol::store::{Info, Release, Vendor};
 use dynomite_rig::{Dir, Store, stores};
 
-pub(crate) use self::budget::seeds;
 pub(crate) use self::case::Case;
 use self::finding::Finding;
 use self::generator::Generator;
@@ -46,12 +43,15 @@ pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
             let info = Store::start(&program, &dir, "bare").client().ask(&["INFO"]);
             (Info::parse(&info.text()).release().unwrap(), program)
         };
-        stores::all().into_iter().map(with_release).collect()
+        stores::releases().into_iter().map(with_release).collect()
     });
     let found = RELEASES
         .iter()
         .filter(|it| it.0.is_at_least(vendor, series));
-    found.map(|(_, program)| program.clone()).collect()
+    let found: Vec<_> = found.map(|(_, program)| program.clone()).collect();
+    let why = format!("DYNOMITE_STORES has no {vendor:?} since {series:?}");
+    test_tier::or_skip(found.first(), &why);
+    found
 }
 
 /// The seed alone decides a round, so a failed round can be run again by itself.
@@ -69,22 +69,14 @@ fn cases_of(seed: u64, repertoire: &Repertoire, only_database: Option<u8>) -> Ve
 fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
     let leader = ground.ring().leader();
     let repertoire = Repertoire::of(&mut ground.ring().store(leader));
-    let (mut compared, mut skipped) = (0, 0);
-    for seed in seeds(rounds) {
+    for (compared, seed) in (1..).zip(test_tier::seeds(0..rounds)) {
         let cases = cases_of(seed, &repertoire, repertoire.is_kvrocks.then_some(0));
         let disturbance = disturbances[usize::try_from(seed).unwrap() % disturbances.len()];
-        let Some(mut symptoms) = ground.try_run(&cases, disturbance) else {
-            println!("seed {seed}, {disturbance:?}: skipped, because a node needs a copy");
-            skipped += 1;
-            assert!(skipped <= compared, "too many rounds cost a copy");
-            continue;
-        };
-        compared += 1;
+        // A round that fails prints its ring's logs, but does not know its seed.
+        println!("seed {seed}, {disturbance:?}");
+        let mut symptoms = ground.run(&cases, disturbance);
         let count = symptoms.len();
-        println!(
-            "seed {seed}, {disturbance:?}: {count} findings; {} cases so far",
-            compared * CASES
-        );
+        println!("{count} findings; {} cases so far", compared * CASES);
         let mut kinds = BTreeSet::new();
         symptoms.retain(|it| kinds.insert(it.kind));
         for symptom in symptoms {
@@ -103,7 +95,7 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
 
 #[test]
 fn replicas_stay_equal_with_redis_and_valkey() {
-    for program in stores::all() {
+    for program in stores::each() {
         hunt(Ground::new(engine(), &program), &DISTURBANCES, 3);
     }
 }
@@ -117,7 +109,7 @@ fn replicas_stay_equal_with_kvrocks() {
 
 #[test]
 fn followers_of_a_newer_release_stay_equal_to_their_leader() {
-    if let Some((older, newer)) = stores::named_by("DYNOMITE_OLDER_STORE").zip(stores::first()) {
+    if let Some([older, newer]) = stores::pair(["7.2", "8.8"]) {
         hunt(
             Ground::new(engine(), &older).with_followers(&newer),
             &[Restart, Snapshot, Expiry],
@@ -175,7 +167,7 @@ fn without_corrections_the_hunt_finds_a_rejected_effect() {
 
 #[test]
 fn a_store_accepts_some_request_for_each_of_its_writes_and_options() {
-    for program in stores::all().into_iter().chain(stores::kvrocks()) {
+    for program in stores::releases().into_iter().chain(stores::kvrocks()) {
         let dir = Dir::fresh();
         let store = Store::start(&program, &dir, "bare");
         let mut client = store.client();

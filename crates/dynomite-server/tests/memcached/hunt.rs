@@ -10,7 +10,6 @@ use rustix::process::Signal;
 use super::client::{Client, MISS};
 use super::differential::{answers, requests};
 use super::{await_peers, client_of, shape, start_as, store_of};
-use crate::hunt::seeds;
 
 const CASES: usize = 100;
 /// Seconds. memcached's clock has no finer steps.
@@ -130,7 +129,7 @@ fn replicas_stay_equal_with_memcached() {
     if stores::memcached().is_none() {
         return;
     }
-    for (round, seed) in seeds(1).enumerate() {
+    for (round, seed) in test_tier::seeds(0..1).enumerate() {
         let cases = cases_of(seed);
         let mut found = run(&cases);
         // On a stalled machine, a short lifetime can end within a pipeline. That does not repeat.

@@ -3,10 +3,11 @@
 use std::process::Command;
 
 use dynomite_rig::{Ring, eventually, stores};
+use test_tier::{only_long, path_in};
 
 use super::client::hit;
 use super::{await_peers, await_service, client_of, start, store_of};
-use crate::{FLUSH, is_long};
+use crate::FLUSH;
 
 /// Runs a program against a node that decides nothing. The options name its host and its port.
 fn output_of(command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
@@ -24,7 +25,7 @@ fn output_of(command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
 
 #[test]
 fn memccapable_passes() {
-    let Some(program) = stores::named_by("DYNOMITE_MEMCCAPABLE") else {
+    let Some(program) = path_in("DYNOMITE_MEMCCAPABLE") else {
         return;
     };
     let Some(output) = output_of(
@@ -37,7 +38,7 @@ fn memccapable_passes() {
 }
 
 fn pytest(selection: &str) -> Option<String> {
-    let packages = stores::named_by("DYNOMITE_PYMEMCACHE")?;
+    let packages = path_in("DYNOMITE_PYMEMCACHE")?;
     let mut pytest = Command::new("python3");
     pytest
         .env("PYTHONPATH", &packages)
@@ -50,10 +51,7 @@ fn pytest(selection: &str) -> Option<String> {
 #[test]
 fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
     // `test_tls` needs a server with pymemcache's own certificate.
-    let Some(output) = is_long()
-        .then(|| pytest("not test_tls and not test_touch"))
-        .flatten()
-    else {
+    let Some(output) = only_long().and_then(|()| pytest("not test_tls and not test_touch")) else {
         return;
     };
     // `test_misc` changes the memory limit of its store, which a ring refuses.
@@ -96,8 +94,7 @@ fn await_writes(ring: &Ring, coordinator: usize, stores: &[usize], mark: &str) {
 /// Each round checks the items of the round before, and writes all of them again, in place of a copy.
 #[test]
 fn meta_memcache_keeps_its_items_through_a_roll_in_long_runs() {
-    let packages = is_long().then(|| stores::named_by("DYNOMITE_PYMEMCACHE"));
-    let Some(packages) = packages.flatten() else {
+    let Some(packages) = only_long().and_then(|()| path_in("DYNOMITE_PYMEMCACHE")) else {
         return;
     };
     let Some(mut ring) = start(3, 1, "") else {

@@ -1,6 +1,6 @@
 //! The encryption of Netflix's engine, between processes on loopback.
 //!
-//! If `DYNOMITE_C` is the path of Netflix's engine, that engine runs as a peer too.
+//! A test whose name ends in `_with_netflix` needs the path of Netflix's engine in `DYNOMITE_C`.
 
 mod member;
 mod traffic;
@@ -20,11 +20,7 @@ const OTHER_RACK: Place = Place::new("dc1", "b", 0);
 const OTHER_DATACENTER: Place = Place::new("dc2", "a", 0);
 
 fn netflix() -> Option<String> {
-    let program = std::env::var("DYNOMITE_C").ok().filter(|it| !it.is_empty());
-    if program.is_none() {
-        println!("Netflix's engine is left out: DYNOMITE_C is not set");
-    }
-    program
+    Some(test_tier::path_in("DYNOMITE_C")?.display().to_string())
 }
 
 /// Starts two nodes. `near` reaches `far` through a tap.
@@ -79,7 +75,7 @@ fn our_engines_encrypt_the_links_that_the_option_names() {
 }
 
 #[test]
-fn mixed_engines_encrypt_the_links_that_the_option_names() {
+fn mixed_engines_encrypt_the_links_that_the_option_names_with_netflix() {
     let Some(netflix) = netflix() else { return };
     the_option_decides_which_links_are_readable([OURS, &netflix]);
     the_option_decides_which_links_are_readable([&netflix, OURS]);
@@ -106,7 +102,7 @@ fn large_values_and_pipelines_pass_between_our_engines() {
 }
 
 #[test]
-fn large_values_and_pipelines_pass_from_our_engine_to_netflix() {
+fn large_values_and_pipelines_leave_our_engine_with_netflix() {
     let Some(netflix) = netflix() else { return };
     if let Some((_site, near, far, _tap)) = encrypted_pair_under_load([OURS, &netflix]) {
         traffic::answers_of_many_strings(&near, &far);
@@ -114,7 +110,7 @@ fn large_values_and_pipelines_pass_from_our_engine_to_netflix() {
 }
 
 #[test]
-fn large_values_and_pipelines_pass_from_netflix_to_our_engine() {
+fn large_values_and_pipelines_reach_our_engine_with_netflix() {
     let Some(netflix) = netflix() else { return };
     if let Some((_site, near, far, _tap)) = encrypted_pair_under_load([&netflix, OURS]) {
         traffic::requests_of_many_strings(&near, &far);

@@ -3,7 +3,6 @@
 use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY};
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
 
-use crate::is_long;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
@@ -18,10 +17,7 @@ pub fn write(mut connection: Connection, requests: &str) {
 
 #[test]
 fn old_keys_move_in_and_all_databases_survive_a_restart() {
-    for program in stores::all()
-        .iter()
-        .take(if is_long() { usize::MAX } else { 1 })
-    {
+    for program in &stores::each() {
         // Only in a durable ring does the leader have a bookmark.
         for (shape, bookmarks) in [
             (Shape::THREE_AT_QUORUM.on_volumes(), 2),

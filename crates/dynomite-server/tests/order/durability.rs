@@ -184,25 +184,10 @@ fn write_items(address: SocketAddr, acknowledged: &Weak<Acknowledged>) {
     }
 }
 
-fn each_store() -> Vec<PathBuf> {
-    let older = stores::named_by("DYNOMITE_OLDER_STORE");
-    stores::all()
-        .into_iter()
-        .chain(older)
-        .chain(stores::kvrocks())
-        .collect()
-}
-
-/// The release whose turn it is, and Kvrocks if the case `is_for_kvrocks` in a short run too.
-fn stores_of(turn: usize, is_for_kvrocks: bool) -> Vec<PathBuf> {
-    if is_long() {
-        return each_store();
-    }
-    let release = stores::all().into_iter().cycle().nth(turn);
-    release
-        .into_iter()
-        .chain(stores::kvrocks().filter(|_| is_for_kvrocks))
-        .collect()
+/// The stores of a case, with Kvrocks if the case `is_for_kvrocks` in a short run too.
+fn stores_of(is_for_kvrocks: bool) -> Vec<PathBuf> {
+    let kvrocks = stores::kvrocks().filter(|_| is_for_kvrocks || is_long());
+    stores::each().into_iter().chain(kvrocks).collect()
 }
 
 fn durable_trials(stores: Vec<PathBuf>) -> impl Iterator<Item = Trial> {
@@ -213,7 +198,7 @@ fn durable_trials(stores: Vec<PathBuf>) -> impl Iterator<Item = Trial> {
 
 #[test]
 fn without_durability_a_power_cut_loses_acknowledged_writes() {
-    for store in stores_of(0, true) {
+    for store in stores_of(true) {
         let Some(mut trial) = Trial::under_load(&store, false) else {
             return;
         };
@@ -230,7 +215,7 @@ fn without_durability_a_power_cut_loses_acknowledged_writes() {
 /// A ring that answered before a follower's sync would lose that write here.
 #[test]
 fn the_followers_have_every_write_if_the_leader_never_returns() {
-    for mut trial in durable_trials(each_store()) {
+    for mut trial in durable_trials(stores_of(true)) {
         let [_, followers @ ..] = trial.by_role();
         trial.stall_stores(&followers);
         trial.wait_for_hit(&followers);
@@ -242,7 +227,7 @@ fn the_followers_have_every_write_if_the_leader_never_returns() {
 #[test]
 fn a_lagging_follower_and_one_other_volume_have_every_write() {
     for survivor in [LEADER, FOLLOWER] {
-        for mut trial in durable_trials(stores_of(survivor, survivor == LEADER)) {
+        for mut trial in durable_trials(stores_of(survivor == LEADER)) {
             let nodes @ [.., lagging] = trial.by_role();
             trial.stall_stores(&[lagging]);
             trial.wait_for_writes();
@@ -256,7 +241,7 @@ fn a_lagging_follower_and_one_other_volume_have_every_write() {
 
 #[test]
 fn torn_files_repeat_no_write_after_a_second_power_cut() {
-    for mut trial in durable_trials(stores_of(2, false)) {
+    for mut trial in durable_trials(stores_of(false)) {
         let [leader, followers @ ..] = trial.by_role();
         trial.stall_stores(&followers);
         trial.wait_for_hit(&followers);
@@ -272,7 +257,7 @@ fn torn_files_repeat_no_write_after_a_second_power_cut() {
 
 #[test]
 fn flushed_keys_do_not_return_from_a_replica_that_was_off() {
-    for store in stores_of(3, false) {
+    for store in stores_of(false) {
         let Some(mut trial) = Trial::start(&store, true) else {
             return;
         };
@@ -292,7 +277,7 @@ fn flushed_keys_do_not_return_from_a_replica_that_was_off() {
 
 #[test]
 fn a_copy_is_on_its_disk_once_it_counts() {
-    for mut trial in durable_trials(stores_of(1, true)) {
+    for mut trial in durable_trials(stores_of(true)) {
         let [_, newcomer, lagging] = trial.by_role();
         trial.cut_power(&[newcomer], Tail::Nothing);
         trial.disk(newcomer).replace();
@@ -309,7 +294,7 @@ fn a_copy_is_on_its_disk_once_it_counts() {
 fn costs_one_replica(fault: DiskFault) {
     for role in [LEADER, FOLLOWER] {
         let turn = fault as usize + role;
-        for mut trial in durable_trials(stores_of(turn, turn.is_multiple_of(2))) {
+        for mut trial in durable_trials(stores_of(turn.is_multiple_of(2))) {
             println!("role {role}");
             let mut others = trial.by_role().to_vec();
             let (node, begun) = (others.remove(role), Instant::now());

@@ -7,7 +7,7 @@ use crate::order::{databases, start_ring, start_ring_with};
 
 #[test]
 fn every_store_leads_follows_and_is_repaired() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.relayed());
         println!("store: {}", program.display());
         clients_see_a_primary_at_every_node(&ring);
@@ -71,7 +71,7 @@ fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
         INCREX k EX 300; HEXPIRE h 300 FIELDS 1 f; HEXPIREAT h @ FIELDS 1 f; \
         HGETEX h EX 300 FIELDS 1 f; HSETEX h EX 300 FIELDS 1 f v; HSETEX h EXAT @ FIELDS 1 f v; \
         HSETEX h FIELDS 1 f v EX 300";
-    for program in stores::all() {
+    for program in stores::releases() {
         let ring = start_ring_with(&program, Shape::TWO_AT_ONE.skewed(100_000));
         let mut tried = 0;
         for form in FORMS.split("; ") {

@@ -54,7 +54,7 @@ fn a_full_home_keeps_the_keys_that_only_another_datacenter_reads() {
 fn local_reads_count_in_each_rack_and_at_each_token_of_the_home() {
     /// The counter of a key that nobody has read.
     const NEW: u64 = 5;
-    let Some(store) = stores::all().into_iter().find(|it| !stores::is_redis_6(it)) else {
+    let Some(store) = stores::first() else {
         return;
     };
     let shape = Shape::new(2, &[u32::MAX / 2, u32::MAX]).writing_locally(Some(1 << 20));

@@ -82,7 +82,11 @@ fn every_kind_of_command_works_before_and_after_a_switchover() {
         Shape::TWO_AT_ONE.on_volumes(),
         Shape::ONE_NODE,
     ];
-    for (program, shape) in stores::all().iter().zip(shapes.into_iter().cycle()) {
+    // Each shape runs, and in a long run each store.
+    let programs = stores::each();
+    let rounds = programs.len().max(shapes.len());
+    let pairs = programs.iter().cycle().zip(shapes.into_iter().cycle());
+    for (program, shape) in pairs.take(rounds) {
         println!("{}", program.display());
         let mut both = start_datacenters(program, shape, DELAY);
         use_every_kind_of_command(&both);
@@ -290,13 +294,12 @@ fn without_the_home_writes_name_it_and_local_reads_and_messages_go_on() {
 
 /// The producer is at the home for the first half of the jobs, and the workers are there for the second.
 #[test]
-fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters() {
-    if std::env::var_os("DYNOMITE_STORES").is_none()
-        || Command::new("npm").arg("-v").output().is_err()
-    {
-        println!("this test downloads BullMQ: install npm, and set DYNOMITE_STORES");
+fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters_in_long_runs() {
+    let Some(mut both) =
+        test_tier::only_long().and_then(|()| start(Shape::THREE_AT_QUORUM.on_volumes()))
+    else {
         return;
-    }
+    };
     assert!(
         Command::new(APP)
             .args(["install", "bullmq"])
@@ -304,7 +307,6 @@ fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters() {
             .unwrap()
             .success()
     );
-    let mut both = start(Shape::THREE_AT_QUORUM.on_volumes()).unwrap();
     let [producer, workers] = [&both.home, &both.following].map(|ring| ring.node(0).clients);
     let mut application = Command::new(APP)
         .args([

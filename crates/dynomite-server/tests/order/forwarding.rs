@@ -44,7 +44,7 @@ fn random_commands_and_scripts_cross_as_their_effects_in_order_and_never_return(
         redis.call('RPUSH', KEYS[1], now) redis.call('SET', 'at', now, 'EX', 900) \
         redis.call('XADD', 'events', '*', 'at', now) return {redis.call('SPOP', 'set'), 7}";
     const FAILING: &str = "redis.call('RPUSH', KEYS[1], redis.call('TIME')[2]) error('halfway')";
-    for program in stores::all() {
+    for program in stores::each() {
         let (near, far) = rings(&program, Shape::TWO_AT_ONE);
         for rack in near.racks() {
             let (mut client, before) = (near.client(rack), missed(&near, rack));
@@ -179,7 +179,7 @@ fn writes_during_a_roll_of_two_racks_cross_when_the_second_rack_is_back() {
             near.facts(stays).refuses_quorum && near.node(stops).get("/ping").is_none()
         });
         wait_for_file(&near, stops);
-        near.restart(stops, &stores::all()[0], |_| ());
+        near.restart(stops, &stores::first().unwrap(), |_| ());
         assert_eq!(resume(&near, stops), Ok(()));
         wait_for_copies(&near, stays, &far);
         assert_eq!(far.client(0).ask(&["GET", "n"]), client.ask(&["GET", "n"]));

@@ -105,7 +105,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
     let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
-    let mut state: usize = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().unwrap());
+    let mut state: usize = env::var(test_tier::SEED).map_or(1, |it| it.parse().unwrap());
     let mut below = |end: usize| {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -172,7 +172,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
 fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
     const FILL: &str = "for i = 1, 20000 do redis.call('XADD', KEYS[1], '*', 'f', 'v') end";
     let _alone = alone();
-    for program in stores::all() {
+    for program in stores::each() {
         let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
         let mut client = ring.client(ring.racks_without(ring.leader())[0]);
         for _ in 0..6 {
@@ -220,7 +220,7 @@ fn a_backlog_that_is_read_in_pieces_has_the_answer_of_a_bare_store() {
         .collect();
     let requests: Vec<&[&str]> = requests.iter().map(Vec::as_slice).collect();
     let expected = ring
-        .bare_store(&stores::all()[0], "bare")
+        .bare_store(&stores::first().unwrap(), "bare")
         .client()
         .pipeline(&requests)
         .unwrap();
@@ -286,7 +286,7 @@ fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks()
     let leader = ring.leader();
     let followers = ring.racks_without(leader);
     let mut client = ring.client(followers[0]);
-    let bare = ring.bare_store(&stores::all()[0], "bare");
+    let bare = ring.bare_store(&stores::first().unwrap(), "bare");
     let mut compare = |request: &[&str]| {
         let start = Instant::now();
         let expected = bare.client().ask(request);

@@ -74,8 +74,7 @@ fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
 
 #[test]
 fn a_request_with_a_marker_gets_no_foreign_answer_and_no_write_counts_twice() {
-    let redis = stores::all().into_iter().find(|it| !stores::is_redis_6(it));
-    for program in redis.into_iter().chain(stores::kvrocks()) {
+    for program in stores::first().into_iter().chain(stores::kvrocks()) {
         for copies in [0, 2] {
             let ring = start_ring_with(&program, Shape::THREE_AT_ONE.with_store_relays());
             let leader = ring.leader();

@@ -18,7 +18,7 @@ fn write_a_run(client: &mut Connection) {
 
 #[test]
 fn direct_reads_see_each_answered_write_and_no_store_rejects_a_listed_effect() {
-    for program in stores::all() {
+    for program in stores::each() {
         let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
         ring.set_level("dc_one");
         let follower = ring.racks_without(ring.leader())[0];

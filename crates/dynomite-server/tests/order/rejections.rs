@@ -32,7 +32,7 @@ fn wait_for_rejection(ring: &Ring, rack: usize) {
 
 #[test]
 fn a_rejected_effect_costs_only_its_keys() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         let leader = ring.leader();
         let followers = ring.racks_without(leader);
@@ -77,10 +77,7 @@ fn a_rejected_effect_costs_only_its_keys() {
 #[test]
 fn an_effect_without_its_key_delays_a_large_ring_by_less_than_a_second() {
     let _alone = alone();
-    let Some(program) = stores::all()
-        .into_iter()
-        .find(|it| stores::is_release(it, "9.1"))
-    else {
+    let Some(program) = stores::release("9.1") else {
         return;
     };
     let ring = Ring::start(
@@ -125,7 +122,7 @@ fn an_effect_without_its_key_delays_a_large_ring_by_less_than_a_second() {
 
 #[test]
 fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_repair() {
-    for program in stores::all() {
+    for program in stores::each() {
         let shape = Shape::THREE_AT_QUORUM.on_volumes().with_store_relays();
         let ring = start_ring_with(&program, shape);
         ring.client(0).expect("SET text kept; SET n 5", "+OK; +OK");

@@ -84,7 +84,7 @@ fn tear(store: &Path, lost: u64) {
 
 #[test]
 fn a_follower_resumes_wherever_its_append_only_file_ends() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         for lost in [0, 5, 100, 333, 2001] {
             let leader = ring.leader();
@@ -168,7 +168,7 @@ fn a_write_above_the_limit_of_the_queue_leaves_no_gap_in_the_backlog() {
 
 #[test]
 fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         let leader = ring.leader();
         let (rack, mut client) = (ring.racks_without(leader)[0], ring.client(leader));

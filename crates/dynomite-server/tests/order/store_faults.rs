@@ -126,7 +126,7 @@ fn a_sorted_list_has_one_order() {
         "sadd s {}; sort s by weight:* alpha store l; lmove l first left left",
         members.join(" ")
     );
-    check(&stores::all(), &writes, "LLEN l; LLEN first", ":199; :1");
+    check(&stores::each(), &writes, "LLEN l; LLEN first", ":199; :1");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_range_of_names_is_the_same_in_all_replicas() {
         )
     };
     check(
-        &stores::all(),
+        &stores::each(),
         &["a", "b", "c"].map(write).join("; "),
         "ZSCORE a m000",
         r#""0""#,
@@ -209,7 +209,7 @@ fn a_stream_is_trimmed_alike() {
 
 #[test]
 fn a_trim_leaves_no_node_without_entries() {
-    let mut programs = stores::all();
+    let mut programs = stores::each();
     programs.retain(|it| !stores_since(Valkey, (9, 0)).contains(it));
     let nodes = |key| format!("EVAL return~redis.call('XINFO','STREAM','{key}')[4] 0");
     check(
@@ -227,7 +227,7 @@ fn a_trim_leaves_no_node_without_entries() {
 #[test]
 fn a_string_grows_alike_when_a_bit_field_overflows() {
     check(
-        &stores::all(),
+        &stores::each(),
         "del a; bitfield a overflow fail incrby u63 0 -1; expire a 900 | \
          bitfield b overflow fail incrby u8 0 -1; append b x; rename b c | \
          eval redis.call('bitfield','d','overflow','fail','incrby','u8',0,-1) 0",
@@ -279,10 +279,8 @@ fn hpersist_of_another_type_harms_no_other_request() {
 
 #[test]
 fn a_failed_increment_leaves_no_key() {
-    let mut programs = stores::all();
-    programs.retain(|it| stores::is_redis_6(it));
     check(
-        &programs,
+        stores::release("6.2").as_slice(),
         "hincrbyfloat h f inf; hincrbyfloat info f 1.5",
         "EXISTS h; HGET info f",
         r#":0; "1.5""#,

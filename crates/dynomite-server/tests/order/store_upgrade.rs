@@ -1,6 +1,4 @@
-//! Rings with stores of two releases: the store that `DYNOMITE_OLDER_STORE` names, and the first store.
-
-use std::path::PathBuf;
+//! Rings with stores of two releases.
 
 use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 
@@ -9,19 +7,18 @@ use crate::order::heavy::beside_counters;
 use crate::order::repertoire::{self, REPERTOIRES};
 use crate::order::start_ring_with;
 
+const OLDER: &str = "7.2";
+const NEWER: &str = "8.8";
 const SIZE: usize = 300;
 
 fn older_ring(shape: Shape) -> Option<Ring> {
-    let Some(older) = std::env::var_os("DYNOMITE_OLDER_STORE") else {
-        println!("no older store: set DYNOMITE_OLDER_STORE to Redis 7.2");
-        return None;
-    };
-    Some(start_ring_with(&PathBuf::from(older), shape))
+    let [older, _] = stores::pair([OLDER, NEWER])?;
+    Some(start_ring_with(&older, shape))
 }
 
 /// No client writes during the copy, because no sidecar stops it at the cut.
 fn upgrade(ring: &mut Ring, rack: usize) {
-    ring.replace(rack, &stores::all()[0]);
+    ring.replace(rack, &stores::release(NEWER).unwrap());
     let donor = ring.leader_among(&ring.racks_without(rack));
     a_newcomer_copies_and_follows(ring, rack, donor);
 }

@@ -266,7 +266,7 @@ const DIFFERENCES: u64 = 15;
 
 #[tokio::test]
 async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
-    for server in stores::all() {
+    for server in stores::each() {
         let replicas = TestReplicas::filled(&server, 3);
         // PFCOUNT caches its result in the value.
         replicas.at(1, &["PFCOUNT", "hll:7"]);
@@ -299,7 +299,7 @@ async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
 
 #[tokio::test]
 async fn without_a_majority_the_first_value_wins_and_a_missing_key_never_does() {
-    for server in stores::all() {
+    for server in stores::each() {
         let stores = || {
             (0..3)
                 .map(|_| Store::start(&server, &[]))
@@ -329,7 +329,7 @@ async fn without_a_majority_the_first_value_wins_and_a_missing_key_never_does() 
 
 #[tokio::test]
 async fn a_key_is_repaired_only_after_its_writes_stop() {
-    for server in stores::all() {
+    for server in stores::each() {
         let stores = (0..3).map(|_| Store::start(&server, &[]));
         let replicas = TestReplicas::new(stores.collect());
         replicas.at(1, &["SET", "counter", "1000000"]);
@@ -362,7 +362,7 @@ async fn a_key_is_repaired_only_after_its_writes_stop() {
 
 #[tokio::test]
 async fn differences_are_only_reported_when_repair_is_off() {
-    for server in stores::all() {
+    for server in stores::each() {
         let replicas = TestReplicas::filled(&server, 2);
         differ(&replicas, 1);
         let before = replicas.0[1].store.contents();
@@ -375,7 +375,7 @@ async fn differences_are_only_reported_when_repair_is_off() {
 
 #[tokio::test]
 async fn keys_that_may_have_been_evicted_are_neither_restored_nor_deleted() {
-    for server in stores::all() {
+    for server in stores::each() {
         let more = [
             "--maxmemory",
             "100mb",
@@ -398,7 +398,7 @@ async fn keys_that_may_have_been_evicted_are_neither_restored_nor_deleted() {
 
 #[tokio::test]
 async fn nobody_is_answered_outside_a_comparison() {
-    for server in stores::all() {
+    for server in stores::each() {
         let replicas = TestReplicas::filled(&server, 2);
         replicas.order(7, false);
         replicas.ended(7).await;
@@ -457,7 +457,7 @@ async fn nobody_is_answered_outside_a_comparison() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
-    for server in stores::all() {
+    for server in stores::each() {
         let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
         replicas.at(
             0,

@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn real_stores_name_the_setting_that_they_reject() {
-        for server in stores::all() {
+        for server in stores::releases() {
             for (name, value) in [
                 ("maxmemory-polcy", "allkeys-lru"),
                 ("maxmemory-policy", "lru"),
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn real_stores_say_that_a_file_is_too_new() {
-        for server in stores::all() {
+        for server in stores::releases() {
             let directory = tempfile::tempdir().expect("a directory");
             fs::write(directory.path().join("dump.rdb"), b"REDIS0079").expect("can be written");
             let said = last_words_over(&server, directory.path(), &[]);
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn the_logs_of_real_stores_about_damaged_files_are_recognised() {
-        for server in stores::all() {
+        for server in stores::releases() {
             let store = Store::start(&server, &["--appendonly", "yes"]);
             store.fill();
             let rdb = store.dump();

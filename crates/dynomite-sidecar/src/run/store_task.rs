@@ -136,7 +136,7 @@ mod slow_request_tests {
 
     #[tokio::test]
     async fn a_silent_store_works_until_it_is_stopped() {
-        for server in dynomite_rig::stores::all().iter().take(1) {
+        if let Some(server) = &dynomite_rig::stores::first() {
             let store = Store::start(server, &["--lua-time-limit", "600000"]);
             let mut task = task_of(&store);
             let pid = store.info("process_id").parse().unwrap();
@@ -157,7 +157,7 @@ mod slow_request_tests {
 
     #[tokio::test]
     async fn scripts_and_functions_are_killed_unless_they_have_written() {
-        for server in dynomite_rig::stores::all() {
+        for server in dynomite_rig::stores::releases() {
             let store = Store::start(&server, &["--lua-time-limit", "10"]);
             let mut task = task_of(&store);
             let mut calls = vec![("EVAL", ENDLESS)];

@@ -19,10 +19,7 @@ fn kubectl() -> Option<PathBuf> {
     let mut candidates = std::env::split_paths(&path).map(|it| it.join("kubectl"));
     let named = std::env::var_os("KUBECTL_PATH").map(PathBuf::from);
     let found = named.or_else(|| candidates.find(|it| it.is_file()));
-    if found.is_none() {
-        println!("skipped: kubectl is not installed");
-    }
-    found
+    test_tier::or_skip(found, "kubectl is not installed")
 }
 
 fn plugin(kubectl: &Path, server: &Server, words: &str) -> Command {

@@ -38,7 +38,7 @@ struct Rounds {
 
 #[test]
 fn every_command_of_the_table_has_a_syntax_or_a_reason() {
-    for program in stores::all().into_iter().take(1).chain(stores::kvrocks()) {
+    for program in stores::release("8.8").into_iter().chain(stores::kvrocks()) {
         let grid = Grid::start(&program, (1, 1));
         let syntaxes = GROUPS
             .iter()
@@ -70,7 +70,7 @@ fn random_requests_get_the_answers_of_a_bare_store() {
         long: 18,
     };
     compare_with(
-        &stores::all(),
+        &stores::each(),
         rounds,
         &commands::all(GROUPS)
             .chain(commands::all(databases::GROUPS))
@@ -91,10 +91,8 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
     // The shortest example for each command.
     let mut differences: BTreeMap<&str, String> = BTreeMap::new();
     let mut seed = 0;
-    for (index, program) in programs.iter().enumerate() {
-        // Stores differ in their answers, and rings in their paths. An election takes seconds.
-        let kinds = if is_long() || index == 0 { 2 } else { 1 };
-        for &shape in &BOTH_KINDS[..kinds] {
+    for program in programs {
+        for shape in BOTH_KINDS {
             let rounds = match (is_long(), seed) {
                 (true, _) => rounds.long,
                 (false, 0) => rounds.first_ring,

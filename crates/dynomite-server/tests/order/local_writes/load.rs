@@ -6,13 +6,12 @@ use std::time::Duration;
 use dynomite_rig::{Load, Shape, Writes, burst, eventually};
 
 use super::{settle, stores, wait_for_all};
-use crate::is_long;
 use crate::order::switchover::write_steadily;
 use crate::order::{start_datacenters, start_ring_with};
 
 #[test]
 fn no_write_fails_and_a_key_of_both_sides_becomes_equal_in_long_runs() {
-    let Some(store) = stores().next().filter(|_| is_long()) else {
+    let Some(store) = test_tier::only_long().and_then(|()| stores().next()) else {
         return;
     };
     let shape = Shape::THREE_AT_QUORUM.on_volumes();

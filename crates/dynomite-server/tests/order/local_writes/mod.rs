@@ -14,7 +14,6 @@ use std::time::Duration;
 use dynomite_protocol::home::LocalWriteFacts;
 use dynomite_rig::{Connection, Datacenters, Ring, Shape, eventually, stores};
 
-use crate::is_long;
 use crate::order::following::ask;
 use crate::order::start_datacenters;
 
@@ -22,10 +21,8 @@ const JOURNAL_BYTES: u64 = 64 << 20;
 
 /// The first store that can write locally, or all such stores in a long run.
 fn stores() -> impl Iterator<Item = PathBuf> {
-    let able = stores::all()
-        .into_iter()
-        .filter(|it| !stores::is_redis_6(it));
-    able.take(if is_long() { usize::MAX } else { 1 })
+    let each = stores::each().into_iter();
+    each.filter(|it| !stores::is_redis_6(it))
 }
 
 fn start() -> Option<Datacenters> {
@@ -36,7 +33,7 @@ fn start() -> Option<Datacenters> {
 }
 
 fn start_in_long_runs() -> Option<Datacenters> {
-    is_long().then(start)?
+    test_tier::only_long().and_then(|()| start())
 }
 
 fn start_with(program: &Path, shape: Shape) -> Datacenters {

@@ -6,7 +6,7 @@ use super::content::keys;
 use super::{ask, ask_all, repeat, start_groups};
 
 fn start() -> Option<Groups> {
-    Some(start_groups(&stores::all().pop()?, 3))
+    Some(start_groups(&stores::first()?, 3))
 }
 
 #[track_caller]

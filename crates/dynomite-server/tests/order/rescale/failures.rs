@@ -5,7 +5,7 @@ use dynomite_rig::{Groups, NEW, OLD, Reply, eventually, stores};
 
 use super::content::{assert_same, keys};
 use super::values::LIBRARY;
-use super::{ask, repeat, some_programs, start_groups};
+use super::{ask, repeat, start_groups};
 
 #[track_caller]
 pub fn assert_fails(groups: &mut Groups, cause: FailureCause, text: &str) {
@@ -41,7 +41,7 @@ fn provoke(groups: &Groups, requests: &str) {
 
 #[test]
 fn a_full_target_fails_the_move_until_it_has_room() {
-    for program in some_programs() {
+    for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         let mut target = groups.store(NEW);
         repeat(&mut groups.client(OLD), 100, "SETRANGE key# 100000 x");
@@ -81,7 +81,7 @@ fn a_full_target_fails_the_move_until_it_has_room() {
 
 #[test]
 fn clients_can_stop_a_move_and_the_report_says_how() {
-    let Some(program) = stores::all().pop() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let mut groups = start_groups(&program, 1);

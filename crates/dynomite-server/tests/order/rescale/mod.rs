@@ -7,21 +7,15 @@ pub(super) mod failures;
 mod load;
 pub(super) mod values;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use dynomite_rig::{Connection, Groups, Reply, stores};
+use dynomite_rig::{Connection, Groups, Reply};
 
-use crate::{engine, is_long};
+use crate::engine;
 
 fn start_groups(store: &Path, racks: usize) -> Groups {
     println!("store: {}", store.display());
     Groups::start(&engine(), store, racks)
-}
-
-/// All stores in a long run, and otherwise the last store.
-fn some_programs() -> impl Iterator<Item = PathBuf> {
-    let count = if is_long() { usize::MAX } else { 1 };
-    stores::all().into_iter().rev().take(count)
 }
 
 /// Sends requests that have `; ` between them, and returns their replies.

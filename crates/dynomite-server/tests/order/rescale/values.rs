@@ -7,7 +7,7 @@ use std::thread;
 use dynomite_rig::{Connection, NEW, OLD, Reply, eventually, stores};
 
 use super::content::{assert_same, calls, content, keys};
-use super::{ask, ask_all, dice, repeat, some_programs, start_groups};
+use super::{ask, ask_all, dice, repeat, start_groups};
 use crate::is_long;
 use crate::order::repertoire::{REPERTOIRES, play, prepare};
 
@@ -43,7 +43,7 @@ pub fn fill(client: &mut Connection, prefix: &str, count: usize) {
 
 #[test]
 fn all_types_and_libraries_move_with_each_store() {
-    for program in stores::all() {
+    for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         let mut client = groups.client(OLD);
         fill(&mut client, "small-", 20);
@@ -94,7 +94,7 @@ fn all_types_and_libraries_move_with_each_store() {
 fn a_library_from_the_time_of_one_node_gets_its_guard() {
     const LIBRARY: &str = "FUNCTION LOAD #!lua\tname=l\n\
         redis.register_function('f',function()return\tredis.call('INCR','other')end)";
-    for program in stores::all() {
+    for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         assert_eq!(ask(&mut groups.client(OLD), "INCR other"), Reply::Number(1));
         // Straight at the store, because these engines have two nodes already, and would add the guard.
@@ -130,7 +130,7 @@ const EDITS: &str = "APPEND string %; SETRANGE string #00 %; SETBIT string # 1; 
 
 #[test]
 fn large_keys_move_while_a_client_edits_them() {
-    for (index, program) in some_programs().enumerate() {
+    for (index, program) in stores::each().into_iter().enumerate() {
         let mut groups = start_groups(&program, if is_long() { 3 } else { 1 });
         let twin = groups.bare_store(&program, "twin");
         let mut both = [groups.client(NEW), twin.client()];
@@ -188,7 +188,7 @@ fn large_keys_move_while_a_client_edits_them() {
 fn the_copy_of_a_large_key_follows_every_write_command() {
     const SIZE: usize = 7000;
     let step = if is_long() { 1 } else { 20 };
-    for program in some_programs() {
+    for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         let mut client = groups.client(OLD);
         let mut stores = [OLD, NEW].map(|it| groups.store(it));
@@ -223,7 +223,7 @@ fn the_copy_of_a_large_key_follows_every_write_command() {
 
 #[test]
 fn a_large_key_that_the_target_loses_half_way_begins_again() {
-    let Some(program) = stores::all().pop() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let mut groups = start_groups(&program, 1);
@@ -242,7 +242,7 @@ fn a_large_key_that_the_target_loses_half_way_begins_again() {
 #[test]
 fn a_move_keeps_to_its_rate() {
     const RATE: u64 = 4 << 20;
-    let Some(program) = stores::all().pop() else {
+    let Some(program) = stores::first() else {
         return;
     };
     let mut groups = start_groups(&program, 1);

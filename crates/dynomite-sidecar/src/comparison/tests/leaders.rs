@@ -133,7 +133,7 @@ async fn a_leader_beats_both_followers_only_in_the_keys_that_it_has_written() {
         }
         (term, right)
     };
-    for server in stores::all() {
+    for server in stores::each() {
         let Some((led, found, right)) = compared(&server, prepare).await else {
             return;
         };
@@ -162,7 +162,7 @@ async fn a_field_returns_that_has_expired_only_at_the_followers() {
         }
         (term, ())
     };
-    for server in stores::all() {
+    for server in stores::releases() {
         if knows(&Store::start(&server, &[]), "hpexpire")
             && let Some((led, ..)) = compared(&server, prepare).await
         {

@@ -38,7 +38,7 @@ async fn releases_encodings_and_documented_differences_cause_no_repair() {
     let compact = OTHER_ENCODINGS.map(|it| if it == "1" { "30000" } else { it });
     let Some(first) = stores::first() else { return };
     let mut all = vec![Store::start(&first, &compact)];
-    all.extend(stores::all().iter().map(|it| Store::start(it, &[])));
+    all.extend(stores::releases().iter().map(|it| Store::start(it, &[])));
     for store in &all {
         store.fill();
         fill_large(store, 5000, 2_000_000);
@@ -62,7 +62,7 @@ async fn releases_encodings_and_documented_differences_cause_no_repair() {
 #[tokio::test]
 async fn one_element_of_a_large_key_is_found_and_repaired() {
     // The test above shows that all releases read alike.
-    for server in stores::all().into_iter().take(2) {
+    for server in stores::each().into_iter().take(2) {
         let replicas = three(&server);
         replicas
             .0
@@ -99,7 +99,7 @@ async fn one_element_of_a_large_key_is_found_and_repaired() {
 #[tokio::test]
 async fn lifetimes_of_fields_are_repaired_unless_only_the_clocks_differ() {
     const AT: i64 = 4_102_444_800_000;
-    for server in stores::all() {
+    for server in stores::releases() {
         let replicas = three(&server);
         let wrong = &replicas.0[2].store;
         if !knows(wrong, "hpexpireat") {
@@ -221,13 +221,12 @@ async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration
 #[tokio::test]
 async fn no_piece_blocks_a_store_for_100_ms() {
     const LIMIT: Duration = Duration::from_millis(100);
-    let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
-    let (elements, servers) = if is_long {
-        (1_000_000, usize::MAX)
+    let elements = if test_tier::is_long() {
+        1_000_000
     } else {
-        (100_000, 1)
+        100_000
     };
-    for server in stores::all().iter().rev().take(servers) {
+    for server in &stores::each() {
         let store = Store::start(server, &[]);
         fill_large(&store, elements, 100_000_000);
         let value = |bytes: usize| format!("redis.call('GETRANGE', 'string', 1, {bytes})");

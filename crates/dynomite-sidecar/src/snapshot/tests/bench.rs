@@ -113,7 +113,7 @@ impl Bench {
     }
 
     async fn start_as(ordered: bool) -> Option<Self> {
-        Some(Self::with_store(stores::all().first()?, ordered).await)
+        Some(Self::with_store(&stores::first()?, ordered).await)
     }
 
     pub(super) async fn with_store(binary: &Path, ordered: bool) -> Self {

@@ -61,7 +61,7 @@ async fn assert_restores(bench: &Bench, server: &Path, order: &mut RestoreOrder,
 
 #[tokio::test]
 async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_size() {
-    for server in stores::all() {
+    for server in stores::each() {
         let bench = Bench::with_store(&server, false).await;
         let beside = [(1, BOOKMARK_KEY, "engine"), (1, "stray", "old")];
         let entry = snapshot(&bench, &[&LIVE[..], &beside].concat(), true).await;
@@ -96,7 +96,7 @@ async fn keys_that_an_earlier_restore_has_spread_are_gathered_and_replace_no_liv
     let Some(bench) = Bench::start().await else {
         return;
     };
-    let server = stores::all().remove(0);
+    let server = stores::first().expect("a store");
     let spread = [
         (0, "zero", "old"),
         (1, "page", "old"),

@@ -121,7 +121,7 @@ async fn search(bench: &Bench, commands: &[&str], limit: u16) -> WriteList {
 
 #[tokio::test]
 async fn writes_of_all_chains_are_listed_in_time_order_with_the_gaps() {
-    let Some(server) = stores::all().into_iter().next() else {
+    let Some(server) = stores::first() else {
         return;
     };
     let bench = serving(&server).await;
@@ -239,7 +239,7 @@ async fn assert_refused(bench: &Bench, request: &Value, part: &str) {
 
 #[tokio::test]
 async fn keys_of_every_type_come_back_with_their_expiry() {
-    if let Some(server) = stores::all().into_iter().next() {
+    if let Some(server) = stores::first() {
         let mut bench = serving(&server).await;
         let ring = engine(&bench, &server);
         bench.ask("FLUSHALL");
@@ -259,7 +259,7 @@ async fn keys_of_every_type_come_back_with_their_expiry() {
 
 #[tokio::test]
 async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
-    let Some(server) = stores::all().into_iter().next() else {
+    let Some(server) = stores::first() else {
         return;
     };
     let mut bench = serving(&server).await;

@@ -278,9 +278,7 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
 /// after each failed load.
 #[tokio::test]
 async fn files_that_the_store_cannot_open_fail_the_verification_in_long_runs() {
-    let Some(server) =
-        stores::kvrocks().filter(|_| std::env::var_os("DYNOMITE_TEST_LONG").is_some())
-    else {
+    let Some(server) = test_tier::only_long().and_then(|()| stores::kvrocks()) else {
         return;
     };
     let mut bench = Bench::with_kvrocks(&server).await;

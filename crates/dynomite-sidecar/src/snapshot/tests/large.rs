@@ -68,7 +68,7 @@ async fn there_and_back() {
         let keys = entry.counts().total();
         assert!(matches!(state, RestoreState::Staged { keys: staged, .. } if staged == keys));
         let staged = meter.stop();
-        let target = Store::start(&stores::all().remove(0), &[]);
+        let target = Store::start(&stores::first().expect("a store"), &[]);
         let meter = Meter::start();
         let file = bench.site().staged(&format!("r{attempt}"));
         let (port, playing) = bench::plays(FileSource(file)).await;
@@ -100,7 +100,7 @@ fn local(bench: &Bench, directory: &tempfile::TempDir) -> BackupPlace {
 
 #[test]
 fn kvrocks_files_of_ten_times_the_memory_of_a_sidecar_are_restored_in_long_runs() {
-    if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
+    if test_tier::only_long().is_some() {
         let name = "kvrocks_files_of_ten_times_the_memory_of_a_sidecar_are_restored_in_long_runs";
         as_launched(name, files_there_and_back);
     }

@@ -165,7 +165,7 @@ impl Origin {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_pair_of_stores_carries_the_data_or_is_refused() {
-    let servers = stores::all();
+    let servers = stores::releases();
     let stores: Vec<_> = servers
         .iter()
         .map(|server| (server, release(&Store::start(server, &[]))))
@@ -207,9 +207,9 @@ async fn every_pair_of_stores_carries_the_data_or_is_refused() {
 async fn a_value_over_512_megabytes_is_refused_or_kept_as_the_store_does() {
     let huge = ("SETRANGE|huge|540000000|end", "GETRANGE|huge|540000000|-1");
     let raise = ("CONFIG|SET|proto-max-bulk-len|1gb", "PING");
-    for server in stores::all() {
+    for server in stores::each() {
         assert!(!Origin::new(&server, &[huge]).await.has("GETRANGE"));
-        if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
+        if test_tier::is_long() {
             let origin = Origin::new(&server, &[raise, huge]).await;
             assert!(origin.has("GETRANGE"));
             origin.assert_all_ways(&server).await;

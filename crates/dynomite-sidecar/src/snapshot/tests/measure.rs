@@ -85,11 +85,11 @@ struct Round {
 }
 
 #[test]
-fn a_large_snapshot_is_measured() {
+fn a_large_snapshot_is_measured_in_benchmarks() {
     if std::env::var_os(WANTED).is_some() {
-        as_launched("a_large_snapshot_is_measured", measure);
+        as_launched("a_large_snapshot_is_measured_in_benchmarks", measure);
     } else {
-        println!("{WANTED} is not set: `cargo xtask bench snapshot` measures");
+        test_tier::skip("only `cargo xtask bench snapshot` measures");
     }
 }
 
@@ -174,7 +174,7 @@ impl Measure {
             wanted,
             place,
             attempt: 0,
-            server: stores::all().remove(0),
+            server: stores::first().expect("a store"),
             scratch: tempfile::tempdir().expect("a directory"),
         }
     }

@@ -220,7 +220,7 @@ impl Archive {
 
 #[tokio::test]
 async fn every_store_gives_the_data_of_the_chosen_time() {
-    for server in stores::all() {
+    for server in stores::each() {
         let mut archive = Archive::start(&server, true).await;
         let release = archive.release;
         let mut early = format!(

@@ -86,7 +86,7 @@ impl ScratchPod {
 
     /// A pod that starts its launcher once `may_begin` is true.
     async fn with_launcher(may_begin: fn(&Site) -> bool) -> Option<Self> {
-        Some(Self::with_store(stores::all().into_iter().next()?, may_begin).await)
+        Some(Self::with_store(stores::first()?, may_begin).await)
     }
 
     pub(super) async fn with_store(server: PathBuf, may_begin: fn(&Site) -> bool) -> Self {

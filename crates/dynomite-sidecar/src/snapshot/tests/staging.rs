@@ -137,7 +137,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
         .direct("r1")
         .expect("it is left where it is");
     let (port, playing) = bench::plays(source).await;
-    let store = Store::start(&stores::all().remove(0), &[]);
+    let store = Store::start(&stores::first().expect("a store"), &[]);
     let port = port.to_string();
     let _: String = store.ask(&[b"REPLICAOF", b"127.0.0.1", port.as_bytes()]);
     let wait = async {

@@ -270,7 +270,7 @@ async fn a_store_keeps_to_its_memory_while_it_compacts_and_is_copied() {
     let (Some(donor), Some(mut node)) = tokio::join!(Node::start(), Node::start()) else {
         return;
     };
-    let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
+    let is_long = test_tier::is_long();
     let mebibytes: u64 = if is_long { 1280 } else { 48 };
     let received = node.join(&donor);
     let mut state = 1_u64;

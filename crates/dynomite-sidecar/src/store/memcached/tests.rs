@@ -308,11 +308,7 @@ async fn a_large_copy_shows_progress_and_blocks_no_client_of_its_donor() {
     let Some((donor, own)) = Server::pair() else {
         return;
     };
-    let batches = if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
-        120
-    } else {
-        3
-    };
+    let batches = if test_tier::is_long() { 120 } else { 3 };
     donor.store_many(batches * BATCH_KEYS);
     // These keys need every lock of the hash table, while the copy stands still.
     let reads: Vec<_> = (0..40_000)

@@ -49,7 +49,7 @@ async fn started_with(server: &Path, settings: SettingsByName) -> SettingsByName
 
 #[tokio::test]
 async fn the_table_has_every_setting_of_every_store() {
-    for server in stores::all() {
+    for server in stores::releases() {
         let all = started_with(&server, SettingsByName::new()).await;
         assert!(all.len() > 100);
         assert_eq!(all["databases"], "18");
@@ -64,7 +64,7 @@ async fn the_table_has_every_setting_of_every_store() {
 
 #[tokio::test]
 async fn every_store_starts_with_overridden_settings_and_lifted_limits() {
-    for server in stores::all() {
+    for server in stores::releases() {
         let mut settings = started_with(&server, SettingsByName::new()).await;
         settings.retain(|name, value| {
             "harmful".clone_into(value);

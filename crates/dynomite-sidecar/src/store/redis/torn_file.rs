@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_torn_transaction_is_not_executed_at_a_later_start() {
-        for program in stores::all() {
+        for program in stores::releases() {
             let (dir, mut site) = (Dir::fresh(), site());
             (site.data_dir, site.run_dir) = (dir.to_path_buf(), dir.to_path_buf());
             let (files, socket) = (site.store_dir(), site.store_private_socket());

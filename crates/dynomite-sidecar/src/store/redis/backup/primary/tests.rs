@@ -109,7 +109,7 @@ impl Drop for Primary {
 
 #[test]
 fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
-    for server in stores::all() {
+    for server in stores::each() {
         let origin = Store::start(&server, &[]);
         origin.fill();
         let expected = origin.contents();
@@ -150,7 +150,7 @@ fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
 
 #[test]
 fn a_copy_that_is_cut_off_is_never_called_whole_and_comes_again() {
-    for server in stores::all() {
+    for server in stores::each() {
         let origin = Store::start(&server, &[]);
         origin.fill();
         let expected = origin.contents();
