@@ -63,10 +63,6 @@ impl TestCluster {
 
     /// Runs kubectl and gives back what it said, whether it succeeded or not.
     pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<CommandOutput> {
-        let of_machines = ["cordon", "drain", "taint"];
-        if let Some(verb) = args.iter().find(|it| of_machines.contains(it)) {
-            ensure_alone(verb)?;
-        }
         let direct = match args {
             ["get", "--raw", path] => api::get(&self.kubeconfig, path),
             _ => None,
@@ -143,15 +139,6 @@ impl TestCluster {
 pub fn variable(name: &str) -> Result<String> {
     std::env::var(name)
         .with_context(|| format!("{name} is not set: run these tests by `cargo xtask test`"))
-}
-
-/// Refuses an action on the whole cluster in a test that shares the cluster with others.
-pub(crate) fn ensure_alone(action: &str) -> Result<()> {
-    ensure!(
-        variable("DYNOMITE_E2E_SHARED").is_err(),
-        "{action} would disturb other tests: give this test the need `cluster` in jobs.txt"
-    );
-    Ok(())
 }
 
 /// Runs a command to its end.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::TestCluster;
-use crate::cluster::{ensure_alone, run, variable};
+use crate::cluster::{run, variable};
 use crate::holds;
 use crate::wait_for;
 
@@ -170,9 +170,6 @@ pub fn processor_time(pid: u32) -> Result<Duration> {
 
 /// `cargo xtask cluster ...` on the embedded cluster.
 pub fn cluster(args: &[&str]) -> Result<String> {
-    if !matches!(args, ["exec", "--", ..] | ["status" | "load", ..]) {
-        ensure_alone(&format!("`cluster {}`", args.join(" ")))?;
-    }
     let mut command = Command::new(variable("DYNOMITE_E2E_XTASK")?);
     command.arg("cluster").args(args);
     let output = run(command, None)?;

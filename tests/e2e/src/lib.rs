@@ -56,12 +56,6 @@ pub fn prepare(namespace: &str) -> anyhow::Result<(TestCluster, Namespace)> {
     Ok((cluster, namespace))
 }
 
-/// Whether this is a run with `--long`, in which some tests do more. A test that only such a run
-/// includes has a name that ends in `_in_long_runs`.
-pub fn long() -> bool {
-    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
-}
-
 /// Whether pods run the optimised image of a release, and not the development build.
 pub fn optimised() -> bool {
     std::env::var_os("DYNOMITE_E2E_OPTIMISED").is_some()

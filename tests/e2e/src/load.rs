@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::TestRing;
 use crate::cluster::variable;
 
 /// The counts of a load.
@@ -97,35 +98,26 @@ impl Load {
         Self::start_program("dynomite-load", args)
     }
 
-    /// Starts a load that writes through targets, separated by commas, and tries each write
-    /// twice more; its keys begin with `prefix`.
-    pub fn hammer(targets: &str, prefix: &str) -> Result<Self> {
-        Self::start(&[
-            "hammer",
-            "--targets",
-            targets,
-            "--prefix",
-            prefix,
-            "--retries",
-            "2",
-        ])
+    /// Starts a load that writes through a ring's targets, separated by commas, and reads all keys
+    /// back at its end. Its keys begin with `prefix`, and `more` are options of `dynomite-load hammer`.
+    pub fn writing(ring: &TestRing, targets: &str, prefix: &str, more: &[&str]) -> Result<Self> {
+        let mut args = vec!["hammer", "--targets", targets, "--prefix", prefix];
+        let is_local = ring.get()?["spec"]["consistency"]["read"] == "DC_ONE";
+        args.extend(is_local.then_some("--reads-may-lag"));
+        Self::start(&[&args, more].concat())
     }
 
-    /// Starts a load that writes each key once. Use it across an outage: an overwrite afterwards
+    /// Writes, and tries each write twice more.
+    pub fn hammer(ring: &TestRing, targets: &str, prefix: &str) -> Result<Self> {
+        Self::writing(ring, targets, prefix, &["--retries", "2"])
+    }
+
+    /// Writes each key once, through all racks. Use it across an outage: an overwrite afterwards
     /// would hide a write that was lost.
-    pub fn new_keys(targets: &str, prefix: &str, writers: usize) -> Result<Self> {
+    pub fn new_keys(ring: &TestRing, prefix: &str, writers: usize) -> Result<Self> {
         let (writers, keys) = (writers.to_string(), u64::MAX.to_string());
-        Self::start(&[
-            "hammer",
-            "--targets",
-            targets,
-            "--prefix",
-            prefix,
-            "--writers",
-            &writers,
-            "--keys",
-            &keys,
-        ])
+        let more = ["--writers", &writers, "--keys", &keys];
+        Self::writing(ring, &ring.rack_targets()?.join(","), prefix, &more)
     }
 
     /// Starts another program of this package in the same way; returns once it says that it is

@@ -1,6 +1,6 @@
 //! The operator as its users install it: by helm.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{TestCluster, ensure_alone, run, variable};
+use crate::cluster::{TestCluster, run, variable};
 use crate::{harm, holds, wait_for};
 
 /// The namespace of the release.
@@ -38,10 +38,7 @@ impl Operator {
             variable("DYNOMITE_E2E_ENGINE_IMAGE")?,
         ];
         let operator = Self::new(cluster, &variable("DYNOMITE_E2E_ROOT")?, images)?;
-        // Tests that start together wait here for the first, which installs it.
-        let mark = File::open(variable(MARK)?)?;
-        mark.lock()?;
-        if mark.metadata()?.len() == 0 {
+        if fs::metadata(variable(MARK)?)?.len() == 0 {
             operator.install(&[])?;
             fs::write(variable(MARK)?, "installed")?;
         } else {
@@ -71,7 +68,6 @@ impl Operator {
 
     /// Announces that the test changes the installation, so the next [`Self::ensure`] runs Helm.
     pub fn begin_change(&self) -> Result<()> {
-        ensure_alone("a change of the operator")?;
         Ok(fs::write(variable(MARK)?, "")?)
     }
 

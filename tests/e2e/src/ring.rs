@@ -139,7 +139,7 @@ impl<'a> TestRing<'a> {
 
     /// Waits with `kubectl wait`, as a user would. A timeout error describes the ring.
     pub fn wait_ready(&self) -> Result<()> {
-        // A whole ring starts here, perhaps while other tests start theirs.
+        // A whole ring starts here, perhaps beside a compiler.
         let limit = format!("--timeout={}s", 2 * READY_WITHIN.as_secs());
         let ring = format!("dyn/{}", self.name);
         let args = [

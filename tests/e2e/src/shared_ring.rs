@@ -1,12 +1,18 @@
-//! A ring that the tests of one file share, because making one takes most of their time.
+//! The ring that the tests of one job share, because making one takes most of their time.
 
 use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use crate::{Load, Namespace, Operator, TestCluster, TestRing};
 
-/// A ring by `deploy/examples/three-zones.yaml`, filled with keys.
+/// The namespace of the ring.
+pub const NAMESPACE: &str = "e2e-shared";
+/// How many keys of `dynomite-load fill` the ring has.
+pub const KEYS: &str = "2000";
+
+/// A ring by `deploy/examples/three-zones.yaml`, filled with keys. Each test leaves it Ready.
 #[derive(Debug)]
 pub struct SharedRing {
     /// The cluster it is in.
@@ -15,25 +21,29 @@ pub struct SharedRing {
     pub operator: Operator,
     /// The namespace it is in.
     pub namespace: Namespace,
+    /// The time from its manifest until it was Ready.
+    pub startup: Duration,
 }
 
 impl SharedRing {
-    /// The ring in `cell`, made in a namespace of its own and filled with
-    /// `keys` keys when it is asked for first.
-    pub fn get<'a>(cell: &'a OnceLock<Self>, namespace: &str, keys: &str) -> Result<&'a Self> {
-        if cell.get().is_none() {
-            let cluster = TestCluster::from_env()?;
-            let operator = Operator::ensure(&cluster)?;
-            let namespace = Namespace::create(&cluster, namespace)?;
-            let shared = cell.get_or_init(|| Self {
-                cluster,
-                operator,
-                namespace,
-            });
-            let targets = shared.ring()?.rack_targets()?;
-            Load::run(&["fill", "--target", &targets[0], "--keys", keys])?;
+    /// Makes the ring when it is asked for first.
+    pub fn get() -> Result<&'static Self> {
+        static SHARED: OnceLock<SharedRing> = OnceLock::new();
+        if let Some(shared) = SHARED.get() {
+            return Ok(shared);
         }
-        cell.get().context("the ring could not be made")
+        let cluster = TestCluster::from_env()?;
+        let mut shared = Self {
+            operator: Operator::ensure(&cluster)?,
+            namespace: Namespace::create(&cluster, NAMESPACE)?,
+            startup: Duration::ZERO,
+            cluster,
+        };
+        let begun = Instant::now();
+        let targets = shared.ring()?.rack_targets()?;
+        shared.startup = begun.elapsed();
+        Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
+        Ok(SHARED.get_or_init(|| shared))
     }
 
     /// The ring as the example has it, once it is Ready.

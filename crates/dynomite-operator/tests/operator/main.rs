@@ -1,6 +1,7 @@
 //! The reconcile against an API server in memory: it settles, survives a crash after every write, and bears trouble.
 //! `manifests` and `nodes` test the shipped files and the calls to sidecars.
 
+mod alerts;
 mod certificates;
 mod credentials;
 mod dependents;

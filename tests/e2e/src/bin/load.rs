@@ -71,6 +71,9 @@ enum Command {
         /// After how many writes a writer begins to overwrite its keys.
         #[arg(long, default_value_t = 200)]
         keys: u64,
+        /// Lets a target catch up, because a read at `DC_ONE` may overtake the last writes.
+        #[arg(long)]
+        reads_may_lag: bool,
     },
     /// Asks for a path over HTTP until the answer is 200; fails when the time is up.
     Probe {
@@ -113,14 +116,20 @@ fn main() -> Result<()> {
             prefix,
             retries,
             keys,
-        } => hammer(
-            &targets,
-            writers,
-            &until_input_ends(seconds),
-            &prefix,
-            retries,
-            keys,
-        )?,
+            reads_may_lag,
+        } => {
+            let ended = until_input_ends(seconds);
+            let (mut tally, written) = hammer(&targets, writers, &ended, &prefix, retries, keys);
+            let lag = if reads_may_lag {
+                PATIENCE
+            } else {
+                Duration::ZERO
+            };
+            for target in &targets {
+                read_back(target, &written, lag, &mut tally)?;
+            }
+            tally
+        }
         Command::Probe {
             target,
             path,
@@ -241,7 +250,7 @@ fn hammer(
     prefix: &str,
     retries: usize,
     keys: u64,
-) -> Result<Tally> {
+) -> (Tally, Vec<(String, u64)>) {
     let written: Vec<(Tally, Vec<(String, u64)>)> = thread::scope(|scope| {
         let threads: Vec<_> = (0..writers)
             .map(|writer| {
@@ -262,11 +271,10 @@ fn hammer(
             .examples
             .extend(part.examples.iter().take(EXAMPLES).cloned());
     }
-    let keys: Vec<_> = written.into_iter().flat_map(|(_, keys)| keys).collect();
-    for target in targets {
-        read_back(target, &keys, &mut tally)?;
-    }
-    Ok(tally)
+    (
+        tally,
+        written.into_iter().flat_map(|(_, keys)| keys).collect(),
+    )
 }
 
 /// Writes growing numbers to keys of its own; gives back the last acknowledged number of each.
@@ -315,7 +323,8 @@ fn write_on(
     (tally, last.into_iter().collect())
 }
 
-fn read_back(target: &str, keys: &[(String, u64)], tally: &mut Tally) -> Result<()> {
+/// A target that is behind gets the time `lag`, and only once.
+fn read_back(target: &str, keys: &[(String, u64)], lag: Duration, tally: &mut Tally) -> Result<()> {
     let mut connection = once_routed(target, connect)?;
     let mut behind_since = None;
     for batch in keys.chunks(usize::try_from(BATCH)?) {
@@ -330,10 +339,9 @@ fn read_back(target: &str, keys: &[(String, u64)], tally: &mut Tally) -> Result<
         let begin = Instant::now();
         let found = loop {
             match pipe.query::<Vec<Option<u64>>>(&mut connection) {
-                // A read at DC_ONE may overtake the last writes. A target gets this time only once.
                 Ok(found)
                     if is_behind(&found)
-                        && behind_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
+                        && behind_since.get_or_insert_with(Instant::now).elapsed() < lag => {}
                 Ok(found) => break found,
                 // A node that is being replaced closes its connections.
                 Err(_) if begin.elapsed() < PATIENCE => {

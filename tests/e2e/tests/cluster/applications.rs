@@ -1,5 +1,5 @@
 //! The applications of `tests/applications`, at a ring's Service while the leaders are
-//! killed. The long run writes the table of frameworks in `docs/reference/clients.md`.
+//! killed. They make the table of frameworks in `docs/reference/clients.md`.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -39,7 +39,6 @@ struct Application {
     several_nodes: &'static str,
     /// Its requirements with Kvrocks. They come from a run by hand, which these tests do not repeat.
     kvrocks: &'static str,
-    in_ci: bool,
 }
 
 const AS_IT_IS: &str = "as it is";
@@ -52,7 +51,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "asynq",
@@ -60,7 +58,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "bullmq",
@@ -68,7 +65,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: "`prefix: \"{bull}\"`",
         kvrocks: "`skipVersionCheck: true`",
-        in_ci: true,
     },
     Application {
         folder: "celery",
@@ -76,7 +72,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: "`global_keyprefix: \"{celery}\"` for broker and results",
         kvrocks: AS_IT_IS,
-        in_ci: true,
     },
     Application {
         folder: "channels",
@@ -84,7 +79,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "django",
@@ -92,7 +86,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: "`allow_flush`",
         several_nodes: "the same; `set_many` and `delete_pattern` need a hash tag in `KEY_PREFIX`",
         kvrocks: "`allow_flush`",
-        in_ci: true,
     },
     Application {
         folder: "flask-limiter",
@@ -100,7 +93,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
-        in_ci: true,
     },
     Application {
         folder: "laravel",
@@ -108,7 +100,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: "`allow_flushdb: \"1\"`",
         several_nodes: "the same; queue `{default}`",
         kvrocks: "`allow_flush`; the cache in database 0",
-        in_ci: false,
     },
     Application {
         folder: "redisson",
@@ -116,7 +107,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "rq",
@@ -124,7 +114,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: IN_DATABASE_1,
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "sidekiq",
@@ -132,7 +121,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: "`namespace: \"{sidekiq}\"`",
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "socket.io",
@@ -140,7 +128,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: AS_IT_IS,
         kvrocks: AS_IT_IS,
-        in_ci: true,
     },
     Application {
         folder: "spring",
@@ -148,7 +135,6 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: "`spring.session.data.redis.namespace={session}`",
         kvrocks: AS_IT_IS,
-        in_ci: false,
     },
     Application {
         folder: "walrus",
@@ -156,44 +142,23 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: IN_DATABASE_1,
         kvrocks: "as it is; a failover is not tested",
-        in_ci: false,
     },
 ];
 
 impl Application {
     fn row(&self, versions: &str) -> String {
         format!(
-            "| [{}](../../tests/applications/{}) | {versions} | {} | {} | {} | {} |\n",
-            self.framework,
-            self.folder,
-            self.one_node,
-            self.several_nodes,
-            self.kvrocks,
-            if self.in_ci { "yes" } else { "long runs" },
+            "| [{}](../../tests/applications/{}) | {versions} | {} | {} | {} |\n",
+            self.framework, self.folder, self.one_node, self.several_nodes, self.kvrocks,
         )
     }
 }
 
 #[test]
-fn applications_work_while_leaders_are_killed() -> Result<()> {
-    let chosen: Vec<_> = APPLICATIONS.iter().filter(|it| it.in_ci).collect();
-    let rows = try_applications("e2e-applications", 2, &chosen)?;
-    let page = fs::read_to_string(in_checkout(PAGE)?)?;
-    for row in rows {
-        ensure!(
-            page.contains(&row),
-            "{PAGE} lacks this row; run `cargo xtask test e2e --filter all_applications`:\n{row}"
-        );
-    }
-    Ok(())
-}
-
-#[test]
-fn all_applications_work_and_make_the_table_in_long_runs() -> Result<()> {
-    let chosen: Vec<_> = APPLICATIONS.iter().collect();
-    let rows = try_applications("e2e-applications-one", 1, &chosen);
+fn all_applications_work_and_make_the_table() -> Result<()> {
+    let rows = try_applications("e2e-applications-one", 1);
     // One run reports the failures of both rings.
-    let several = try_applications("e2e-applications-two", 2, &chosen);
+    let several = try_applications("e2e-applications-two", 2);
     let rows = rows?;
     several?;
 
@@ -201,10 +166,18 @@ fn all_applications_work_and_make_the_table_in_long_runs() -> Result<()> {
     let page = fs::read_to_string(&path)?;
     let (before, rest) = page.split_once(TABLE_BEGIN).context(TABLE_BEGIN)?;
     let (_, after) = rest.split_once(TABLE_END).context(TABLE_END)?;
-    let head = "| framework | versions | one node in each rack | several nodes in each rack | Kvrocks | in CI |\n\
-                |---|---|---|---|---|---|\n";
+    let head = "| framework | versions | one node in each rack | several nodes in each rack | Kvrocks |\n\
+                |---|---|---|---|---|\n";
     let table = [before, TABLE_BEGIN, head, &rows.concat(), TABLE_END, after];
-    Ok(fs::write(path, table.concat())?)
+    if variable("DYNOMITE_WRITE_DOCS").is_ok() {
+        return Ok(fs::write(path, table.concat())?);
+    }
+    ensure!(
+        page == table.concat(),
+        "{PAGE} has another table: run this test with DYNOMITE_WRITE_DOCS=1\n{}",
+        rows.concat()
+    );
+    Ok(())
 }
 
 fn in_checkout(path: &str) -> Result<PathBuf> {
@@ -226,21 +199,21 @@ fn manifest(nodes_per_rack: usize) -> Value {
     })
 }
 
-/// Runs applications side by side on a new ring, and returns their rows of the table.
-fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result<Vec<String>> {
+/// Runs the applications side by side on a new ring, and returns their rows of the table.
+fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     let begin = Instant::now();
     let reached = |step: &str| println!("{name}: {step} after {} s", begin.elapsed().as_secs());
     let (cluster, namespace) = prepare(name)?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest(nodes).to_string())?;
-    install_all(chosen)?;
+    install_all()?;
     reached("installed");
     ring.wait_ready()?;
     wait_ordered(&cluster, &ring, SETTLED_WITHIN)?;
     ring.wait_settled(3 * nodes, SETTLED_WITHIN)?;
     reached("ring ready");
 
-    let start = |it: &&Application| Running::start(it.folder, &ring, nodes);
-    let mut running: Vec<Running> = chosen.iter().map(start).collect::<Result<_>>()?;
+    let start = |it: &Application| Running::start(it.folder, &ring, nodes);
+    let mut running: Vec<Running> = APPLICATIONS.iter().map(start).collect::<Result<_>>()?;
     for application in &mut running {
         application.wait_for_line("halfway");
     }
@@ -272,7 +245,7 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
 
     // A cache's `clear()` empties a whole database, so the applications end one after the other.
     let (mut rows, mut failures) = (Vec::new(), String::new());
-    for (application, running) in chosen.iter().zip(running) {
+    for (application, running) in APPLICATIONS.iter().zip(running) {
         match running.finish() {
             Ok(versions) => rows.push(application.row(&versions)),
             Err(error) => writeln!(failures, "{name}: {}: {error:#}", application.folder)?,
@@ -284,13 +257,13 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
     Ok(rows)
 }
 
-fn install_all(chosen: &[&Application]) -> Result<()> {
+fn install_all() -> Result<()> {
     thread::scope(|scope| {
-        let start = |it: &&Application| {
+        let start = |it: &Application| {
             let folder = it.folder;
             scope.spawn(move || install(folder))
         };
-        let installing: Vec<_> = chosen.iter().map(start).collect();
+        let installing: Vec<_> = APPLICATIONS.iter().map(start).collect();
         installing
             .into_iter()
             .try_for_each(|it| it.join().map_err(|_| anyhow!("an installation panicked"))?)

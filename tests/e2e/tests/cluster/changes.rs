@@ -3,45 +3,28 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm;
 use dynomite_e2e::ring::open_example;
-use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, holds, long, wait_for};
+use dynomite_e2e::shared_ring::{KEYS, NAMESPACE};
+use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
-const NAMESPACE: &str = "e2e-changes";
-const KEYS: &str = "500";
 /// The time limit for rolling a change through all six nodes.
 const ROLLED_WITHIN: Duration = Duration::from_mins(5);
 /// The time limit for repairing manual damage.
 const REPAIRED_WITHIN: Duration = Duration::from_secs(30);
 
-/// The ring all tests share, filled with keys.
-fn fixture() -> Result<&'static SharedRing> {
-    static RING: OnceLock<SharedRing> = OnceLock::new();
-    SharedRing::get(&RING, NAMESPACE, KEYS)
-}
-
 #[test]
 fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     let targets = ring.rack_targets()?.join(",");
-    let args = [
-        "hammer",
-        "--targets",
-        &targets,
-        "--prefix",
-        "roll",
-        "--seconds",
-        "600",
-    ];
-    let writer = Load::start(&args)?;
+    let writer = Load::writing(&ring, &targets, "roll", &["--seconds", "600"])?;
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "32768"}}}}))?;
     let mut saw_one_leave = false;
     let begin = Instant::now();
@@ -74,7 +57,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     let wrote = writer.stop()?;
     assert!(saw_one_leave, "no node has left the endpoints");
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
-    if !long() {
+    if !test_tier::is_long() {
         // Applying the example again does not take out what only a patch has put in.
         return Ok(());
     }
@@ -95,12 +78,11 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
 fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
     /// 65 % of 320 MiB in whole hundredths, as the planner reckons.
     const MAX_MEMORY: u64 = 320 * 1024 * 1024 / 100 * 65;
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let (before, restarted) = (ring.pod_uids()?, ring.restarts()?);
     let targets = ring.rack_targets()?.join(",");
-    let args = ["hammer", "--targets", &targets, "--prefix", "grow"];
-    let writer = Load::start(&args)?;
+    let writer = Load::writing(&ring, &targets, "grow", &[])?;
     let memory =
         |limit: &str| json!({"spec": {"store": {"resources": {"limits": {"memory": limit}}}}});
     ring.patch(&memory("320Mi"))?;
@@ -148,7 +130,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
 
 #[test]
 fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let memory = |limit: &str, request: &str| {
         json!({"spec": {"store": {"resources": {
@@ -180,8 +162,8 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
 }
 
 #[test]
-fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()> {
+    let fixture = SharedRing::get()?;
     // A ring of its own: the example's size could not be had again.
     let namespace = Namespace::create(&fixture.cluster, "e2e-volumes")?;
     let text = open_example("three-zones.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
@@ -255,7 +237,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
     })
     .map_err(|error| error.context(ring.describe()))?;
     racks_come_and_go(&ring)?;
-    if long() {
+    if test_tier::is_long() {
         quota_is_told_and_raising_it_heals(&ring, &kubectl)?;
     }
     Ok(())
@@ -269,14 +251,7 @@ fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let filled = Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     assert_eq!(filled.acknowledged.to_string(), KEYS);
-    let hammer = [
-        "hammer",
-        "--targets",
-        &targets.join(","),
-        "--prefix",
-        "racks",
-    ];
-    let writer = Load::start(&hammer)?;
+    let writer = Load::writing(ring, &targets.join(","), "racks", &[])?;
     let declared = ring.get()?["spec"]["racks"].clone();
     let mut racks = declared.as_array().cloned().context("a list of racks")?;
     racks.push(json!({"name": "dc1-d", "zone": "zone-a"}));
@@ -329,7 +304,7 @@ fn quota_is_told_and_raising_it_heals(
 
 #[test]
 fn live_settings_restart_nothing() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     ring.patch(&json!({"spec": {
@@ -351,7 +326,7 @@ fn live_settings_restart_nothing() -> Result<()> {
 
 #[test]
 fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     let victim = "ring-dc1-a-1";
@@ -382,8 +357,8 @@ fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
 }
 
 #[test]
-fn upgrade_of_the_operator_restarts_no_ring_pod_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn upgrade_of_the_operator_restarts_no_ring_pod() -> Result<()> {
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     let names = |pods: Vec<Value>| -> Vec<String> {
@@ -449,7 +424,7 @@ fn another_name_of_the_operators_image() -> Result<String> {
 
 #[test]
 fn wrong_manual_changes_are_undone() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     for (kind, name) in [
@@ -501,7 +476,7 @@ fn wrong_manual_changes_are_undone() -> Result<()> {
 fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
     /// How long the operator is watched.
     const WINDOW: Duration = Duration::from_mins(1);
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let status = harm::cluster(&["status"])?;
     let audit = status
@@ -570,7 +545,7 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
 
 #[test]
 fn bad_image_breaks_no_pod_and_reverting_heals() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let image = ring.get()?["spec"]["store"]["image"].clone();
     ring.patch(&json!({"spec": {"store": {"image": "localhost/no-such-image:1"}}}))?;
@@ -599,8 +574,8 @@ fn bad_image_breaks_no_pod_and_reverting_heals() -> Result<()> {
 }
 
 #[test]
-fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn zone_without_nodes_is_told_and_the_other_racks_serve() -> Result<()> {
+    let fixture = SharedRing::get()?;
     let text = open_example("memory-only.yaml")?;
     let wrong = text.replace("zone-c", "zone-x");
     let ring = TestRing::manifest(&fixture.cluster, &fixture.namespace, &wrong)?;
@@ -635,7 +610,7 @@ fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result
 
 #[test]
 fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let tokens = ring.tokens()?;
     let ca = || fixture.kubectl(&["get", "secret/ring-ca", r"-o=jsonpath={.data.ca\.crt}"]);
@@ -671,5 +646,5 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
 
 #[test]
 fn zz_the_namespace_goes_away() -> Result<()> {
-    fixture()?.namespace.delete(Duration::from_mins(2))
+    SharedRing::get()?.namespace.delete(Duration::from_mins(2))
 }

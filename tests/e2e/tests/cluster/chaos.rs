@@ -153,13 +153,16 @@ fn ring_survives_chaos() -> Result<()> {
 }
 
 #[test]
-fn classical_mode_survives_chaos_in_long_runs() -> Result<()> {
+fn classical_mode_survives_chaos() -> Result<()> {
     survive(Some("Classical"))
 }
 
 fn survive(order: Option<&str>) -> Result<()> {
-    let minutes = number("DYNOMITE_CHAOS_MINUTES", 5)?;
-    let seed = number("DYNOMITE_TEST_SEED", 1)?;
+    let minutes = number(
+        "DYNOMITE_CHAOS_MINUTES",
+        if test_tier::is_long() { 5 } else { 2 },
+    )?;
+    let seed = number(test_tier::SEED, 1)?;
     println!("{minutes} minutes of harm, seed {seed}");
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
@@ -225,7 +228,7 @@ fn survive(order: Option<&str>) -> Result<()> {
 /// The cut of a classical ring. Comparisons are off: they would repair a missing or doubled write before the
 /// test could see it.
 #[test]
-fn copies_take_over_to_the_write_without_repairs_in_long_runs() -> Result<()> {
+fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-copies")?;

@@ -43,7 +43,7 @@ fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> R
     wait_whole(&cluster, &ring, RACKS.len())?;
     let (pods, restarts) = (ring.pod_uids()?, ring.restarts()?);
 
-    let load = Load::new_keys(&ring.rack_targets()?.join(","), "kept", 2)?;
+    let load = Load::new_keys(&ring, "kept", 2)?;
     wait_new_keys(&ring)?;
     under_load(&ring, "switch", || {
         ring.patch(&json!({"spec": {"consistency": {"durability": "Disk"}}}))?;

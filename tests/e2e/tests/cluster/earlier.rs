@@ -257,12 +257,11 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         world.ring.wait_settled(PODS, DONE_WITHIN)?;
         recording::save(&cluster, &world.ring, &storage, Path::new(&folder))?;
     }
-    let targets = world.ring.rack_targets()?.join(",");
     let closed = ring_with_users(&cluster, &namespace)?;
 
     println!("the new operator, and pods of the earlier release");
     let pods = world.ring.pod_uids()?;
-    let load = Load::new_keys(&targets, "upgraded", 2)?;
+    let load = Load::new_keys(&world.ring, "upgraded", 2)?;
     Operator::ensure(&cluster)?;
     world
         .ring
@@ -297,7 +296,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
 
     println!("the pods are renewed");
     let pods = world.ring.pod_uids()?;
-    let load = Load::new_keys(&targets, "renewed", 2)?;
+    let load = Load::new_keys(&world.ring, "renewed", 2)?;
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
     world.ring.patch(&approved)?;
@@ -336,7 +335,7 @@ fn go_back(world: &World<'_>) -> Result<()> {
     wait_ordered(world.cluster, &world.ring, DONE_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
     let (pods, before) = (world.ring.pod_uids()?, world.held()?);
-    let load = Load::new_keys(&world.ring.rack_targets()?.join(","), "back", 2)?;
+    let load = Load::new_keys(&world.ring, "back", 2)?;
     world
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
@@ -375,7 +374,7 @@ fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
     let (pods, ranges) = (ring.pod_uids()?, ring.get()?["status"]["ranges"].take());
     assert_eq!(ranges.as_array().map(Vec::len), Some(2));
 
-    let load = Load::new_keys(&ring.rack_targets()?.join(","), "refused", 2)?;
+    let load = Load::new_keys(ring, "refused", 2)?;
     Operator::earlier(&cluster)?;
     ring.wait_status(&["TokenRecordUnreadable"], DONE_WITHIN)?;
     Operator::ensure(&cluster)?;

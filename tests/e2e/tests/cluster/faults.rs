@@ -3,20 +3,18 @@
 //!
 //! All tests share one ring, which must be Ready again after each of them.
 
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::data::level;
 use dynomite_e2e::harm::{self, Cordon, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
+use dynomite_e2e::shared_ring::{KEYS, NAMESPACE};
 use dynomite_e2e::{
     CommandOutput, EndpointWatch, Load, SharedRing, Tally, TestCluster, TestRing, holds, wait_for,
 };
 use dynomite_e2e::{canary, order};
 use serde_json::json;
 
-const NAMESPACE: &str = "e2e-faults";
-const KEYS: &str = "2000";
 /// The time limit for a node that cannot serve to leave the endpoints.
 const WITHDRAWN_WITHIN: Duration = Duration::from_secs(3);
 /// The time limit for a node to serve again after it lost a process or its pod.
@@ -30,12 +28,6 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// The time limit for a node to get a fresh pod, a fresh volume and all data.
 const REPLACED_WITHIN: Duration = Duration::from_mins(3);
-
-/// The ring all tests share, filled with keys.
-fn fixture() -> Result<&'static SharedRing> {
-    static RING: OnceLock<SharedRing> = OnceLock::new();
-    SharedRing::get(&RING, NAMESPACE, KEYS)
-}
 
 /// A writer through every rack, and a reader at the node that is harmed.
 struct Witnesses {
@@ -52,7 +44,7 @@ impl Witnesses {
             ring.namespace()
         );
         Ok(Self {
-            writer: Load::hammer(&targets, name)?,
+            writer: Load::hammer(ring, &targets, name)?,
             reader: Load::start(&["watch", "--target", &node, "--keys", KEYS])?,
         })
     }
@@ -86,7 +78,7 @@ fn harmed(
     name: &str,
     harm: impl FnOnce(&TestRing) -> Result<()>,
 ) -> Result<Duration> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let token = ring.tokens()?.get(victim).copied();
     let witnesses = Witnesses::of(&ring, victim, name)?;
@@ -128,7 +120,7 @@ fn harmed(
 #[test]
 fn killed_store_leaves_the_endpoints_and_returns_warm() -> Result<()> {
     const VICTIM: &str = "ring-dc1-a-0";
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     // The last line of its log then has data, as the lines of a crash report do.
     ring.redis_cli(VICTIM, &["CONFIG", "SET", "crash-log-enabled", "no"])?;
@@ -147,7 +139,7 @@ fn killed_store_leaves_the_endpoints_and_returns_warm() -> Result<()> {
 }
 
 #[test]
-fn killed_engine_leaves_the_endpoints_and_returns_warm_in_long_runs() -> Result<()> {
+fn killed_engine_leaves_the_endpoints_and_returns_warm() -> Result<()> {
     harmed("ring-dc1-b-1", "engine", |ring| {
         harm::kill(&ring.pod_uids()?["ring-dc1-b-1"], ENGINE)
     })
@@ -156,7 +148,7 @@ fn killed_engine_leaves_the_endpoints_and_returns_warm_in_long_runs() -> Result<
 
 #[test]
 fn killed_pod_leaves_the_endpoints_and_returns_warm() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let victim = "ring-dc1-c-0";
     let before = fixture.ring()?.pod_uids()?[victim].clone();
     harmed(victim, "pod", |ring| {
@@ -192,7 +184,7 @@ fn hung_sidecar_does_not_take_its_node_out() -> Result<()> {
 
 /// A sidecar gets a signal; another takes its place, and Kubernetes sees nothing of it.
 fn harmed_sidecar(signal: &str) -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let victim = "ring-dc1-a-1";
     let uid = ring.pod_uids()?[victim].clone();
@@ -238,12 +230,12 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
 }
 
 #[test]
-fn zone_cut_off_leaves_two_that_serve_and_comes_back_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let uids = ring.pod_uids()?;
     let targets = ring.rack_targets()?[..2].join(",");
-    let writer = Load::hammer(&targets, "zone")?;
+    let writer = Load::hammer(&ring, &targets, "zone")?;
     {
         let _cut = CutOff::node("node3")?;
         for victim in ["ring-dc1-c-0", "ring-dc1-c-1"] {
@@ -266,12 +258,12 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back_in_long_runs() -> Result<()
 }
 
 #[test]
-fn lost_packets_cost_time_and_no_write_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn lost_packets_cost_time_and_no_write() -> Result<()> {
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let uids = ring.pod_uids()?;
     let targets = ring.rack_targets()?[..2].join(",");
-    let writer = Load::hammer(&targets, "loss")?;
+    let writer = Load::hammer(&ring, &targets, "loss")?;
     for way in [Way::In, Way::Out] {
         let _loss = OneWay::losing("node3", way, 20)?;
         for target in &ring.rack_targets()?[..2] {
@@ -298,7 +290,7 @@ fn replaced(
     name: &str,
     harm: impl FnOnce(&TestRing) -> Result<()>,
 ) -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let (tokens, uids) = (ring.tokens()?, ring.pod_uids()?);
     let mut claims = Vec::new();
@@ -306,7 +298,7 @@ fn replaced(
         claims.push(claim(fixture, victim)?);
     }
     let targets = ring.rack_targets()?.join(",");
-    let writer = Load::hammer(&targets, name)?;
+    let writer = Load::hammer(&ring, &targets, name)?;
     let begin = Instant::now();
     harm(&ring)?;
     wait_for("fresh pods and volumes", REPLACED_WITHIN, || {
@@ -336,11 +328,11 @@ fn replaced(
 }
 
 #[test]
-fn node_is_replaced_on_a_persons_word_in_long_runs() -> Result<()> {
+fn node_is_replaced_on_a_persons_word() -> Result<()> {
     let victim = "ring-dc1-b-0";
     replaced(&[victim], "replace", |ring| {
         let word = format!("dynomite.io/replace={}", ring.pod_uids()?[victim]);
-        fixture()?
+        SharedRing::get()?
             .kubectl(&["annotate", "pod", victim, &word])
             .map(drop)
     })
@@ -350,7 +342,7 @@ fn node_is_replaced_on_a_persons_word_in_long_runs() -> Result<()> {
 fn node_with_a_lost_volume_is_replaced() -> Result<()> {
     let victim = "ring-dc1-a-1";
     replaced(&[victim], "lost", |_| {
-        let fixture = fixture()?;
+        let fixture = SharedRing::get()?;
         let claim = format!("data-{victim}");
         let volume =
             fixture.kubectl(&["get", "pvc", &claim, "-o", "jsonpath={.spec.volumeName}"])?;
@@ -393,11 +385,11 @@ impl Drop for Gone {
 }
 
 #[test]
-fn nodes_of_a_machine_that_is_gone_are_replaced_in_long_runs() -> Result<()> {
+fn nodes_of_a_machine_that_is_gone_are_replaced() -> Result<()> {
     // Kubernetes takes its time to give a machine up.
     let victims = ["ring-dc1-c-0", "ring-dc1-c-1"];
     replaced(&victims, "machine", |ring| {
-        let cluster = &fixture()?.cluster;
+        let cluster = &SharedRing::get()?.cluster;
         let gone = Gone::node(cluster, "node3")?;
         ring.wait_unready("Unschedulable", "dc1-c", REPLACED_WITHIN)?;
         assert_eq!(
@@ -425,7 +417,7 @@ fn evict(fixture: &SharedRing, pod: &str) -> Result<CommandOutput> {
 
 #[test]
 fn eviction_takes_one_replica_at_a_time() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let (victim, replica) = ("ring-dc1-c-1", "ring-dc1-a-1");
     fixture.ring()?;
     // After the test before, the budget may count the returned pods later than the ring's status does.
@@ -457,11 +449,11 @@ fn eviction_takes_one_replica_at_a_time() -> Result<()> {
 
 #[test]
 fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;
     let targets = ring.rack_targets()?[..2].join(",");
-    let writer = Load::hammer(&targets, "drain")?;
+    let writer = Load::hammer(&ring, &targets, "drain")?;
     {
         let _cordoned = Cordon::of(&fixture.cluster, "kubernetes.io/hostname=node3")?;
         // The operator and the name server stay, because later tests need them.
@@ -494,14 +486,13 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
 }
 
 #[test]
-fn ring_lives_without_operator_and_api_server_in_long_runs() -> Result<()> {
-    let fixture = fixture()?;
+fn ring_lives_without_operator_and_api_server() -> Result<()> {
+    let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let uids = ring.pod_uids()?;
     let victim = "ring-dc1-b-0";
     let address = ring.address(victim)?;
-    let long = dynomite_e2e::long();
-    let away = Duration::from_secs(if long { 120 } else { 20 });
+    let away = Duration::from_secs(if test_tier::is_long() { 120 } else { 20 });
     fixture.operator.scale(0)?;
     let witnesses = Witnesses::of(&ring, victim, "away")?;
     let begin = Instant::now();
@@ -533,6 +524,6 @@ fn ring_lives_without_operator_and_api_server_in_long_runs() -> Result<()> {
 
 #[test]
 fn zz_the_namespace_goes_away() -> Result<()> {
-    let fixture = fixture()?;
+    let fixture = SharedRing::get()?;
     fixture.namespace.delete(Duration::from_mins(2))
 }

@@ -287,6 +287,6 @@ fn a_ring_on_disk_survives_faults_and_is_restored() -> Result<()> {
 }
 
 #[test]
-fn a_ring_holds_four_times_its_memory_in_long_runs() -> Result<()> {
+fn a_ring_holds_four_times_its_memory() -> Result<()> {
     survives_and_is_restored(4 * MEMORY_MIB, &[3, 1], true)
 }

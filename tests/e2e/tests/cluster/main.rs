@@ -1,7 +1,7 @@
 //! The tests that need a cluster. They are one program, because each program takes seconds to link.
 //!
-//! `jobs.txt` says which tests run in one process, in alphabetical order, so that they may share a ring.
-//! It also says which tests may harm the whole cluster.
+//! `tests/jobs.txt` says which tests run in one process, in alphabetical order, so that they may share a ring.
+//! Each job has the cluster to itself.
 
 mod access;
 mod api;

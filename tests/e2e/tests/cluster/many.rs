@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Load, TestCluster, TestRing, data, long, operator, power, prepare, wait_for};
+use dynomite_e2e::{Load, TestCluster, TestRing, data, operator, power, prepare, wait_for};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -22,8 +22,8 @@ const WRITTEN_RINGS: usize = 3;
 const KEYS: &str = "200";
 
 #[test]
-fn small_rings_that_were_off_together_come_back_together_in_long_runs() -> Result<()> {
-    let count = if long() { 20 } else { 5 };
+fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
+    let count = if test_tier::is_long() { 20 } else { 5 };
     let (cluster, namespace) = prepare("e2e-many")?;
     let apply = || -> Result<Vec<TestRing<'_>>> {
         let ring = |i| TestRing::small(&cluster, &namespace, &format!("ring{i}"), &RACKS, "Volume");
@@ -35,8 +35,7 @@ fn small_rings_that_were_off_together_come_back_together_in_long_runs() -> Resul
         Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     }
 
-    let start_load =
-        |ring: &TestRing<'_>| Load::new_keys(&ring.rack_targets()?.join(","), "off", 1);
+    let start_load = |ring: &TestRing<'_>| Load::new_keys(ring, "off", 1);
     let loads: Vec<Load> = rings
         .iter()
         .take(WRITTEN_RINGS)

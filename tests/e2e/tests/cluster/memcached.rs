@@ -98,7 +98,7 @@ fn heals(
 }
 
 #[test]
-fn crashes_and_a_partition_bring_no_value_back_in_long_runs() -> Result<()> {
+fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-memcached-faults")?;
     let ring = start(&cluster, &namespace, "DC_QUORUM")?;
     let running = load(&ring, "300")?;

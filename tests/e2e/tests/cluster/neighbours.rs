@@ -75,8 +75,7 @@ fn wake(namespace: &Namespace, ring: &TestRing<'_>) -> Result<()> {
 }
 
 #[test]
-fn a_ring_wakes_beside_busy_neighbours_and_only_a_hung_sidecar_is_killed_in_long_runs() -> Result<()>
-{
+fn a_ring_wakes_beside_busy_neighbours_and_only_a_hung_sidecar_is_killed() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-neighbours")?;
     let ring = TestRing::manifest(&cluster, &namespace, &readme_ring()?.to_string())?;
     ring.wait_settled(PODS, WITHIN)?;

@@ -52,7 +52,7 @@ fn roles_only_run_the_rings_of_the_named_namespaces() -> Result<()> {
 }
 
 #[test]
-fn ring_lives_on_while_the_release_is_gone_in_long_runs() -> Result<()> {
+fn ring_lives_on_while_the_release_is_gone() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-release")?;

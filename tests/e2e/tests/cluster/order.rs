@@ -61,9 +61,8 @@ pub(crate) fn under_load(
     change: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     let (targets, keys) = (ring.rack_targets()?.join(","), u64::MAX.to_string());
-    let args = ["hammer", "--targets", &targets, "--prefix", prefix];
     let more = ["--writers", "3", "--retries", "2", "--keys", &keys];
-    let load = Load::start(&[args.as_slice(), more.as_slice()].concat())?;
+    let load = Load::writing(ring, &targets, prefix, &more)?;
     change()?;
     let tally = load.stop()?;
     ensure!(
@@ -129,7 +128,7 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
 }
 
 #[test]
-fn a_new_ring_in_one_order_is_rolled_and_restored_in_long_runs() -> Result<()> {
+fn a_new_ring_in_one_order_is_rolled_and_restored() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-order-new")?;
     ObjectStorage::start(&cluster, &namespace)?;
     let mut ordered = manifest(&["a", "b"], "DC_ONE", "One");

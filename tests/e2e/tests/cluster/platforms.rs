@@ -263,8 +263,7 @@ fn literal(value: &Value) -> String {
 }
 
 #[test]
-fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions_in_long_runs()
--> Result<()> {
+fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-store-image")?;
     let ring = TestRing::small(&cluster, &namespace, "ring", &["a"], "Volume")?;
     ring.wait_ready()?;

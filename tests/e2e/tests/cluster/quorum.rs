@@ -47,8 +47,12 @@ fn write(cluster: &TestCluster, ring: &TestRing, service: &str, retries: &str) -
     let address = cluster.kubectl(&[&get[..], &address].concat())?;
     let target = format!("{address}:8102");
     Load::wait_routed(&target)?;
-    let args = ["hammer", "--targets", &target, "--prefix", service];
-    Load::start(&[&args[..], &["--retries", retries, "--seconds", "600"]].concat())
+    Load::writing(
+        ring,
+        &target,
+        service,
+        &["--retries", retries, "--seconds", "600"],
+    )
 }
 
 fn assert_whole(tally: &Tally) {
@@ -57,7 +61,7 @@ fn assert_whole(tally: &Tally) {
 }
 
 #[test]
-fn racks_that_cannot_start_yet_fail_no_write_in_long_runs() -> Result<()> {
+fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-quorum")?;
     let ring = ring(&cluster, &namespace, &["a", "b", "c"])?;
     let writer = write(&cluster, &ring, "ring-a", "0")?;

@@ -196,7 +196,7 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
     if has_databases {
         databases::fill(&place.cluster, &ring, "kept")?;
     }
-    let load = Load::new_keys(&ring.rack_targets()?.join(","), "deleted", 4)?;
+    let load = Load::new_keys(&ring, "deleted", 4)?;
     writes_go_on(&ring, "ring-dc1-b-0", 200)?;
     place.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
     let begin = Instant::now();

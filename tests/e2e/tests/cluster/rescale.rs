@@ -370,7 +370,7 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
 }
 
 #[test]
-fn one_rack_with_snapshots_grows_restores_and_shrinks_in_long_runs() -> Result<()> {
+fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-rescale-one")?;
     let scene = Scene::new(&cluster, &namespace, 1, "rdb")?;
     let resize = |nodes: usize| {
@@ -397,7 +397,7 @@ fn one_rack_with_snapshots_grows_restores_and_shrinks_in_long_runs() -> Result<(
 }
 
 #[test]
-fn five_nodes_come_and_go_while_pods_are_killed_in_long_runs() -> Result<()> {
+fn five_nodes_come_and_go_while_pods_are_killed() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-rescale-five")?;
@@ -431,7 +431,7 @@ fn five_nodes_come_and_go_while_pods_are_killed_in_long_runs() -> Result<()> {
 }
 
 #[test]
-fn the_dyno_client_works_through_changes_of_size_in_long_runs() -> Result<()> {
+fn the_dyno_client_works_through_changes_of_size() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let app = format!("{}/tests/applications/app", variable("DYNOMITE_E2E_ROOT")?);

@@ -95,7 +95,7 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
         ))
     };
 
-    let load = Load::start(&["hammer", "--targets", &target(&ring)?, "--retries", "0"])?;
+    let load = Load::writing(&ring, &target(&ring)?, "hammer", &["--retries", "0"])?;
     lead_in(&ring, ZONES[away])?;
     lead_in(&ring, "a")?;
     let tally = load.stop()?;

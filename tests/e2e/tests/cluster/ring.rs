@@ -1,42 +1,39 @@
 //! The main path: a manifest becomes a ring that serves, and says what a person needs to know.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_e2e::canary;
+use dynomite_e2e::data::level;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::ring::READY_WITHIN;
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
+use dynomite_e2e::{Load, SharedRing, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
 
 const KEYS: u64 = 10_000;
 
 #[test]
 fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
-    let cluster = TestCluster::from_env()?;
-    let operator = Operator::ensure(&cluster)?;
-    let namespace = Namespace::create(&cluster, "e2e-ring")?;
-    let begin = Instant::now();
-    let ring = TestRing::example(&cluster, &namespace, "three-zones.yaml")?;
-    ring.wait_ready()?;
-    let took = begin.elapsed();
+    let shared = SharedRing::get()?;
+    let (ring, took) = (shared.ring()?, shared.startup);
     println!("from apply to Ready: {:.1} s", took.as_secs_f64());
     ensure!(took < Duration::from_mins(1), "took {} s", took.as_secs());
-
+    ring.wait_settled(6, READY_WITHIN)?;
     check_tokens(&ring)?;
     check_data(&ring)?;
     ring.wait_settled(6, READY_WITHIN)?;
-    check_words(&cluster, &ring)?;
-    check_differences(&cluster, &ring)?;
-    check_tokens_survive(&cluster, &operator, &ring)?;
-    check_data(&ring)
+    check_words(&shared.cluster, &ring)
 }
 
 /// Data that only one store has, as after a race of two writers in a classical ring, is reported,
 /// and repaired if allowed.
-fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
+#[test]
+fn differences_are_told_and_repaired() -> Result<()> {
+    let shared = SharedRing::get()?;
+    let (cluster, ring) = (&shared.cluster, &shared.ring()?);
+    ring.wait_settled(6, READY_WITHIN)?;
     let uids = ring.pod_uids()?;
     let compare = |repair: bool| {
         let spec = json!({"enabled": true, "intervalSeconds": 10, "repair": repair});
@@ -128,13 +125,7 @@ fn check_data(ring: &TestRing) -> Result<()> {
     let written = Load::run(&["fill", "--target", &targets[0], "--keys", &keys])?;
     assert_eq!(written.acknowledged, KEYS);
     // A quorum does not wait for the third rack, whose reads are local.
-    wait_for("every rack to have the keys", READY_WITHIN, || {
-        let mut copies = 0;
-        for pod in ring.pod_uids()?.keys() {
-            copies += ring.redis_cli(pod, &["DBSIZE"])?.parse::<u64>()?;
-        }
-        Ok(holds(copies >= 3 * KEYS, copies))
-    })?;
+    level(ring)?;
     for target in &targets {
         let read = Load::run(&["verify", "--target", target, "--keys", &keys])?;
         assert_eq!(
@@ -172,11 +163,12 @@ fn check_words(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
 }
 
 /// Tokens outlive the pods, the operator and the status they are written in.
-fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestRing) -> Result<()> {
+#[test]
+fn tokens_survive_a_wiped_status() -> Result<()> {
+    let shared = SharedRing::get()?;
+    let (operator, ring) = (&shared.operator, &shared.ring()?);
     let before = ring.tokens()?;
     let pods = ring.pod_uids()?;
-    let namespace = ["-n", ring.namespace()];
-    let kubectl = |args: &[&str]| cluster.kubectl(&[args, &namespace].concat());
     let wipe = [
         "patch",
         "dyn",
@@ -188,10 +180,10 @@ fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestR
     ];
     // The operator that comes next finds no word of the tokens in the status, and new pods.
     operator.scale(0)?;
-    kubectl(&wipe)?;
+    shared.kubectl(&wipe)?;
     let gone = ["ring-dc1-a-0", "ring-dc1-a-1"];
     for pod in gone {
-        kubectl(&["delete", "pod", pod, "--wait=false"])?;
+        shared.kubectl(&["delete", "pod", pod, "--wait=false"])?;
     }
     assert!(ring.tokens()?.is_empty(), "the status is wiped");
     operator.scale(1)?;
@@ -203,7 +195,7 @@ fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestR
     }
     // By the status alone, while the operator runs.
     let pods = ring.pod_uids()?;
-    kubectl(&wipe)?;
+    shared.kubectl(&wipe)?;
     wait_for(
         "the status to be written again",
         Duration::from_secs(30),
@@ -214,5 +206,5 @@ fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestR
     )?;
     ring.wait_settled(6, Duration::from_mins(1))?;
     assert_eq!(ring.pod_uids()?, pods, "no pod was restarted");
-    Ok(())
+    check_data(ring)
 }

@@ -11,8 +11,7 @@ use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, harm, wait_for};
 const ROUNDS: usize = 3;
 /// How much longer than bare pods a ring may take.
 const RATIO: f64 = 1.5;
-/// The operator's time budget for a ring until it is Ready, in seconds: all reconciles
-/// with their API calls, without the waits for the nodes and for a processor.
+/// The processor time of all reconciles of a ring until it is Ready, in seconds.
 const OWN_SHARE: f64 = 2.0;
 /// The time limit for a ring, or the bare pods, to be up.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -72,37 +71,20 @@ fn median(mut times: Vec<f64>) -> f64 {
     times[times.len() / 2]
 }
 
-/// For how many seconds the operator's first thread, which reconciles, has run and has waited for a
-/// processor. Both are zero if the operator is on another machine.
-fn thread_times(operator: &Operator) -> Result<[f64; 2]> {
+/// For how many seconds the operator's first thread, which reconciles, has run.
+fn thread_time(operator: &Operator) -> Result<f64> {
     let pods = operator.pods()?;
     let uid = pods.first().and_then(|pod| pod["metadata"]["uid"].as_str());
     let running = harm::processes(uid.context("there is no operator")?, harm::OPERATOR)?;
-    let Some(pid) = running.first() else {
-        return Ok([0.0; 2]);
-    };
+    let pid = running
+        .first()
+        .context("the operator runs on another machine")?;
     let text = fs::read_to_string(format!("/proc/{pid}/schedstat"))?;
-    let mut fields = text.split(' ');
-    let mut seconds = || anyhow::Ok(fields.next().context("a time")?.parse::<f64>()? / 1e9);
-    Ok([seconds()?, seconds()?])
-}
-
-/// The operator's time spent on the ring since its [`thread_times`] were `before`, in seconds.
-///
-/// Six starting pods keep a small machine busy, so a reconcile there waits longer than it runs.
-fn share(operator: &Operator, namespace: &Namespace, before: [f64; 2]) -> Result<f64> {
-    let labels = [("namespace", namespace.name.as_str()), ("part", "own")];
-    let own = operator.metric("dynomite_cluster_reconcile_seconds_total", &labels)?;
-    anyhow::ensure!(own > 0.0, "the operator has not counted its time");
-    let now = thread_times(operator)?;
-    let [ran, waited] = [0, 1].map(|it| now[it] - before[it]);
-    println!("reconciles took {own:.2} s; their thread ran {ran:.2} s and waited {waited:.2} s");
-    Ok(ran.max(own - waited))
+    Ok(text.split(' ').next().context("a time")?.parse::<f64>()? / 1e9)
 }
 
 #[test]
-fn ring_comes_up_about_as_fast_as_bare_pods_in_long_runs() -> Result<()> {
-    // Beside other tests nothing could be judged but the limit, which `ring` judges.
+fn ring_comes_up_about_as_fast_as_bare_pods() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
@@ -129,23 +111,23 @@ fn ring_comes_up_about_as_fast_as_bare_pods_in_long_runs() -> Result<()> {
         namespace.delete(LIMIT)?;
 
         let namespace = Namespace::create(&cluster, &format!("e2e-startup-{round}"))?;
-        let before = thread_times(&operator)?;
+        let before = thread_time(&operator)?;
         let begin = Instant::now();
         let ring = TestRing::example(&cluster, &namespace, "three-zones.yaml")?;
         ring.wait_ready()?;
         rings.push(begin.elapsed().as_secs_f64());
-        shares.push(share(&operator, &namespace, before)?);
+        shares.push(thread_time(&operator)? - before);
         namespace.delete(LIMIT * 2)?;
     }
     let (ring, bare) = (median(rings.clone()), median(bares.clone()));
     println!(
-        "ring {rings:.1?} s, bare pods {bares:.1?} s, ratio {:.2}; the operator's own share {shares:.2?} s",
+        "ring {rings:.1?} s, bare pods {bares:.1?} s, ratio {:.2}; the operator's processor time {shares:.2?} s",
         ring / bare
     );
     let share = median(shares);
     assert!(
         share <= OWN_SHARE,
-        "the operator took {share:.2} s for itself"
+        "the operator took {share:.2} s of processor time"
     );
     assert!(ring < LIMIT.as_secs_f64(), "{ring} s");
     assert!(

@@ -146,7 +146,7 @@ fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String,
 }
 
 #[test]
-fn trouble_with_the_api_server_changes_nothing_in_the_end_in_long_runs() -> Result<()> {
+fn trouble_with_the_api_server_changes_nothing_in_the_end() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     operator.scale(0)?;

@@ -47,7 +47,7 @@ fn delete_class(cluster: &TestCluster, name: &str) -> Result<()> {
 }
 
 #[test]
-fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can_in_long_runs() -> Result<()> {
+fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
     const CLASS: &str = "e2e-late";
     let (cluster, namespace) = prepare("e2e-unbound")?;
     delete_class(&cluster, CLASS)?;
@@ -98,7 +98,7 @@ fn findings(ring: &TestRing, node: &str) -> Result<Vec<String>> {
 }
 
 #[test]
-fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result<()> {
+fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     const CLASS: &str = "e2e-small";
     // In short runs chaos fills disks.
     let cluster = TestCluster::from_env()?;
@@ -110,7 +110,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
     let targets = ring.rack_targets()?;
     Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     let all = targets.join(",");
-    let writer = Load::hammer(&all, "full")?;
+    let writer = Load::hammer(&ring, &all, "full")?;
     let victim = "full-dc1-b-0";
     let uids = ring.pod_uids()?;
     wait_for("the full disk to be told", TOLD_WITHIN, || {

@@ -37,7 +37,7 @@ fn a_ring_closes_rotates_and_opens_under_load() -> Result<()> {
 
 /// The enforcer of policies and the other clients take minutes to build.
 #[test]
-fn with_enforced_policies_and_all_clients_in_long_runs() -> Result<()> {
+fn with_enforced_policies_and_all_clients() -> Result<()> {
     harm::cluster(&["policies", "on"])?;
     let outcome = close_rotate_open(
         &["redis-cli", "redis-py", "node-redis", "go-redis", "lettuce"],

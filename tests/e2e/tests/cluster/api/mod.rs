@@ -529,6 +529,15 @@ fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
     Ok(())
 }
 
+/// Users can apply each example as it is.
+#[test]
+fn every_example_is_accepted() -> Result<()> {
+    let root = dynomite_e2e::cluster::variable("DYNOMITE_E2E_ROOT")?;
+    let path = format!("{root}/deploy/examples");
+    let args = ["apply", "-n", "default", "--dry-run=server", "-f", &path];
+    cluster_with_definitions()?.kubectl(&args).map(drop)
+}
+
 #[test]
 fn defaults_are_filled_in_by_the_server() -> Result<()> {
     let cluster = cluster_with_definitions()?;

@@ -26,8 +26,7 @@ fn keys(ring: &TestRing, pod: &str, word: &str) -> Result<BTreeSet<String>> {
 /// Writes through a ring for a moment.
 fn write(ring: &TestRing, word: &str) -> Result<u64> {
     let targets = ring.rack_targets()?.join(",");
-    let args = ["hammer", "--targets", &targets, "--prefix", word];
-    let load = Load::start(&[&args[..], &["--seconds", "2"]].concat())?;
+    let load = Load::writing(ring, &targets, word, &["--seconds", "2"])?;
     let tally = load.end_of_itself()?;
     assert_eq!((tally.failed, tally.lost), (0, 0), "{:?}", tally.examples);
     Ok(tally.acknowledged)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, long, wait_for};
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 use crate::plugin::programs::Plugin;
@@ -18,7 +18,7 @@ const RELAY_HOST: &str = "198.18.0.1";
 const COUNTERS: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', 'count:*')) do all[key] = tonumber(redis.call('GET', key)) end return cjson.encode(all)";
 
 pub fn tokens() -> usize {
-    if long() { 2 } else { 1 }
+    if test_tier::is_long() { 2 } else { 1 }
 }
 
 /// Cuts the regions off from each other until it is dropped.
@@ -112,7 +112,7 @@ impl<'a> Region<'a> {
 
     pub fn start_counting(&self, stage: &str) -> Result<Load> {
         let prefix = format!("count:{stage}:{}", self.namespace.name);
-        let width = if long() { "100" } else { "10" };
+        let width = if test_tier::is_long() { "100" } else { "10" };
         Load::start_program(
             "dynomite-counters",
             &[&service(self.namespace, "ring", 8102)?, &prefix, width],

@@ -171,8 +171,7 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernations_in_long_runs()
--> Result<()> {
+fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernations() -> Result<()> {
     let plugin = Plugin("e2e-plugin-open");
     let (cluster, namespace) = prepare(plugin.0)?;
     for (name, racks) in [
@@ -188,7 +187,7 @@ fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernation
         });
         TestRing::manifest(&cluster, &namespace, &manifest.to_string())?.wait_ready()?;
         // A later round stops right after the copies of the start.
-        for round in 1..=if dynomite_e2e::long() { 3 } else { 1 } {
+        for round in 1..=if test_tier::is_long() { 3 } else { 1 } {
             plugin.run(&format!("cli {name} -- INCR rounds"))?;
             plugin.run(&format!("hibernate {name} --yes --timeout 4m"))?;
             plugin.run(&format!("resume {name} --timeout 4m"))?;
@@ -361,7 +360,7 @@ fn hibernate(cluster: &TestCluster, ring: &TestRing<'_>, prometheus: &Prometheus
 }
 
 #[test]
-fn restart_waits_for_its_window_and_replace_does_not_in_long_runs() -> Result<()> {
+fn restart_waits_for_its_window_and_replace_does_not() -> Result<()> {
     let (_, _, ring) = shared()?;
     PLUGIN.run("cli -- SET kept yes")?;
     let cron = (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(12))

@@ -43,7 +43,7 @@ fn expect(ring: &TestRing<'_>, trouble: &str, cause: &str) -> Result<()> {
 }
 
 #[test]
-fn the_first_line_names_the_cause_of_five_troubles_in_long_runs() -> Result<()> {
+fn the_first_line_names_the_cause_of_five_troubles() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let _disks = SmallDisks::make(&cluster, PLUGIN.0, 1, 48)?;

@@ -52,7 +52,7 @@ fn kill(part: Part, fixture: &Fixture, ring: &TestRing<'_>, operator: &Operator)
 }
 
 #[test]
-fn a_restore_survives_killed_processes_with_all_of_the_backup_in_long_runs() -> Result<()> {
+fn a_restore_survives_killed_processes_with_all_of_the_backup() -> Result<()> {
     let fixture = Fixture::get()?;
     let operator = Operator::ensure(&fixture.cluster)?;
     let ring = fixture.ring("ring", &json!({"backup": {"stores": stores()}}))?;

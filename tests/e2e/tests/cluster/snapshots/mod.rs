@@ -12,15 +12,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::canary;
 use dynomite_e2e::data::{DataDigest, level};
+use dynomite_e2e::shared_ring::NAMESPACE;
 use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    EndpointWatch, Namespace, ObjectStorage, Person, TestCluster, TestRing, data, databases, holds,
-    long, prepare, wait_for,
+    EndpointWatch, Namespace, ObjectStorage, Person, SharedRing, TestCluster, TestRing, data,
+    databases, holds, wait_for,
 };
 use serde_json::{Value, json};
 
-const NAMESPACE: &str = "e2e-snapshots";
 /// How long a backup or a restore of little data may take.
 const DONE_WITHIN: Duration = Duration::from_mins(2);
 /// Keys of one kind that each filling writes, besides those of every type.
@@ -28,7 +28,7 @@ const KEYS: usize = 500;
 
 struct Fixture {
     cluster: TestCluster,
-    namespace: Namespace,
+    namespace: &'static Namespace,
 }
 
 impl Fixture {
@@ -38,19 +38,20 @@ impl Fixture {
         if let Some(fixture) = FIXTURE.get() {
             return Ok(fixture);
         }
-        let (cluster, namespace) = prepare(NAMESPACE)?;
+        let shared = SharedRing::get()?;
+        let (cluster, namespace) = (shared.cluster.clone(), &shared.namespace);
         let fixture = FIXTURE.get_or_init(|| Self { cluster, namespace });
-        ObjectStorage::start(&fixture.cluster, &fixture.namespace)?;
+        ObjectStorage::start(&fixture.cluster, fixture.namespace)?;
         Ok(fixture)
     }
 
     fn storage(&self) -> ObjectStorage<'_> {
-        ObjectStorage::of(&self.cluster, &self.namespace)
+        ObjectStorage::of(&self.cluster, self.namespace)
     }
 
     /// A ring that may be backed up, Ready. It differs from the example in `changes`.
     fn ring(&self, name: &str, changes: &Value) -> Result<TestRing<'_>> {
-        let ring = TestRing::manifest(&self.cluster, &self.namespace, &manifest(name, changes)?)?;
+        let ring = TestRing::manifest(&self.cluster, self.namespace, &manifest(name, changes)?)?;
         ring.wait_ready()?;
         Ok(ring)
     }
@@ -189,18 +190,6 @@ fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Users can apply each example as it is.
-#[test]
-fn every_example_is_accepted() -> Result<()> {
-    let fixture = Fixture::get()?;
-    let root = dynomite_e2e::cluster::variable("DYNOMITE_E2E_ROOT")?;
-    let path = format!("{root}/deploy/examples");
-    // Use a namespace without such a ring: the examples would change its immutable fields.
-    let args = ["apply", "-n", "default", "--dry-run=server", "-f", &path];
-    fixture.cluster.kubectl(&args)?;
-    Ok(())
-}
-
 /// Backups by object and by annotation are there, with a manifest that counts every key.
 #[test]
 fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
@@ -215,7 +204,7 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
     );
     let directory = text(&backup, "/status/directory");
     ensure!(
-        directory.starts_with("team/backups/e2e-snapshots/ring/"),
+        directory.starts_with(&format!("team/backups/{NAMESPACE}/ring/")),
         "{directory}"
     );
     let prefix = format!("{}/", directory.trim_end_matches('/'));
@@ -480,7 +469,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
 /// Every replica of a token is lost with its volume, which is what backups are for; the other
 /// token is not touched.
 #[test]
-fn a_token_comes_back_after_losing_all_replicas_in_long_runs() -> Result<()> {
+fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "replicated")?;
@@ -566,7 +555,7 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     }
     let tag = again.get()?["status"]["hashTag"].clone();
     ensure!(tag == "{}", "the backup's hash tag has become {tag}");
-    if long() {
+    if test_tier::is_long() {
         refreshed(fixture, &again, &source, before)?;
     }
     fixture.kubectl(&["delete", "dyn", "again", "--timeout=120s"])?;
@@ -585,7 +574,7 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
 /// Three restores keep every key, type and expiry: the file of a standalone Redis; one token from
 /// a backup that lost its resource, while the other token serves; and Dynomite-manager's files.
 #[test]
-fn files_of_others_and_single_tokens_are_restored_in_long_runs() -> Result<()> {
+fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     let file = data::foreign(&fixture.cluster, &ring, "moved", KEYS)?;

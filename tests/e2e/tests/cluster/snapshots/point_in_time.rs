@@ -22,24 +22,36 @@ const ROUND: usize = 20;
 /// What the loss of a whole ring may cost with the default interval.
 const LOSS: Duration = Duration::from_secs(15);
 
-#[test]
-fn an_archive_undoes_mistakes_and_the_loss_of_all_volumes() -> Result<()> {
-    let fixture = Fixture::get()?;
-    let key = "--from-literal=first=canary-0123456789abcdef012345678";
-    fixture.kubectl(&["create", "secret", "generic", "archive-keys", key])?;
-    let encryption = json!({"keySecret": "archive-keys", "keyId": "first"});
-    let backup = json!({"stores": stores(), "encryption": encryption, "log": {}});
-    let ring = fixture.ring("past", &json!({"backup": backup}))?;
+/// Gives a ring an encrypted archive. `None` with Netflix's engine, which keeps no log.
+fn archived<'a>(fixture: &'a Fixture, name: &str) -> Result<Option<TestRing<'a>>> {
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "archive-keys"},
+        "stringData": {"first": "canary-0123456789abcdef012345678"},
+    });
+    fixture.cluster.apply(NAMESPACE, &secret.to_string())?;
+    let ring = fixture.ring(name, &json!({"backup": backup()}))?;
     if !databases::are_possible(&ring)? {
-        // Netflix's engine keeps no log.
         ensure!(ring.condition("LogArchived")?.0 == "False");
-        return fixture.kubectl(&["delete", "dyn", "past"]).map(drop);
+        return Ok(None);
     }
     wait_for_window(&ring, Timestamp::MIN)?;
     fixture.fill(&ring, "canary")?;
     databases::fill(&fixture.cluster, &ring, "then")?;
-    let (then, data_then) = (Timestamp::now(), whole(&ring)?);
+    Ok(Some(ring))
+}
 
+fn backup() -> Value {
+    let encryption = json!({"keySecret": "archive-keys", "keyId": "first"});
+    json!({"stores": stores(), "encryption": encryption, "log": {}})
+}
+
+#[test]
+fn an_archive_undoes_a_deletion_and_a_restore() -> Result<()> {
+    let fixture = Fixture::get()?;
+    let Some(ring) = archived(fixture, "ring")? else {
+        return Ok(());
+    };
+    let (then, data_then) = (Timestamp::now(), whole(&ring)?);
     undo_a_deletion(fixture, &ring)?;
     databases::fill(&fixture.cluster, &ring, "later")?;
     let data_later = whole(&ring)?;
@@ -48,17 +60,34 @@ fn an_archive_undoes_mistakes_and_the_loss_of_all_volumes() -> Result<()> {
     databases::check(&fixture.cluster, &ring, "then")?;
     let forth = restore(fixture, &ring, "forth", text(&back, "/status/undoTime"))?;
     ensure!(whole(&ring)? == data_later, "the restore is not undone");
-
+    databases::check(&fixture.cluster, &ring, "later")?;
     wait_for_window(&ring, text(&forth, "/status/committedAt").parse()?)?;
-    show_windows()?;
+    // The window from before the restores is still there.
+    let listed = PLUGIN.run("backups ring")?;
+    ensure!(listed.matches("Z to ").count() >= 2, "{listed}");
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY, "canary:"])?;
+    // Later tests compare a backup's count of keys with database 0.
+    databases::clear(&fixture.cluster, &ring)
+}
+
+#[test]
+fn the_archive_of_a_restored_ring_outlives_all_its_volumes() -> Result<()> {
+    let fixture = Fixture::get()?;
+    let Some(ring) = archived(fixture, "past")? else {
+        return fixture.kubectl(&["delete", "dyn", "past"]).map(drop);
+    };
+    let (then, data_then) = (Timestamp::now(), whole(&ring)?);
+    fixture.fill(&ring, "canary-wrong")?;
+    let back = restore(fixture, &ring, "past-back", &then.to_string())?;
+    wait_for_window(&ring, text(&back, "/status/committedAt").parse()?)?;
+    show_windows()?;
     let rounds = lose_under_load(fixture, &ring)?;
     let bootstrap = json!({"restoreFrom": {"from": {"time": "latest"}}});
-    let spec = json!({"backup": backup, "nodesPerRack": 1, "bootstrap": bootstrap});
+    let spec = json!({"backup": backup(), "nodesPerRack": 1, "bootstrap": bootstrap});
     let ring = fixture.ring("past", &spec)?;
     check_loss(fixture, &ring, &rounds)?;
-    ensure!(level_of(&ring, "canary*")? == [data_later]);
-    databases::check(&fixture.cluster, &ring, "later")?;
+    ensure!(level_of(&ring, "canary*")? == [data_then]);
+    databases::check(&fixture.cluster, &ring, "then")?;
     fixture.kubectl(&["delete", "dyn", "past", "--wait=false"])?;
     Ok(())
 }
@@ -75,18 +104,19 @@ fn wait_for_window(ring: &TestRing<'_>, after: Timestamp) -> Result<()> {
 }
 
 fn restore(fixture: &Fixture, ring: &TestRing<'_>, name: &str, time: &str) -> Result<Value> {
-    let done = fixture.restore_some(name, &json!({"time": time}), &json!({"cluster": "past"}))?;
+    let done =
+        fixture.restore_some(name, &json!({"time": time}), &json!({"cluster": ring.name}))?;
     ring.wait_ready()?;
     Ok(done)
 }
 
 /// The steps of the guide. One of the deleted keys is written anew, and must keep its new value.
 fn undo_a_deletion(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
-    let ask = |text: &str| ask_engine(&fixture.cluster, ring, POD, text);
+    let ask = |text: &str| ask_engine(&fixture.cluster, ring, "ring-dc1-a-0", text);
     let keys: Vec<_> = (0..KEYS).map(|it| format!("canary:plain:{it}")).collect();
     let keys = keys.join(" ");
     ask(&format!("DEL {keys}\nSET canary:plain:0 newer\n"))?;
-    let listed = PLUGIN.run("writes canary:plain:* past --command DEL")?;
+    let listed = PLUGIN.run("writes canary:plain:* ring --command DEL")?;
     let advice = listed
         .lines()
         .find_map(|it| it.trim().strip_prefix("kubectl dynomite "));
@@ -101,10 +131,7 @@ fn undo_a_deletion(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The window from before the restores is still there.
 fn show_windows() -> Result<()> {
-    let listed = PLUGIN.run("backups past")?;
-    ensure!(listed.matches("Z to ").count() >= 2, "{listed}");
     let mut command = PLUGIN.command("ui past")?;
     let (_server, address) = Background::server(&mut command, "127.0.0.1:")?;
     let page = Browser::open(&format!("http://{address}/"))?;

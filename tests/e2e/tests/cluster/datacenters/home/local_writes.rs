@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{LIMIT, PAUSE_LIMIT, Partition, Region, Regions, with_regions};
 
 #[test]
-fn local_writes_outlast_disasters_in_long_runs() -> Result<()> {
+fn local_writes_outlast_disasters() -> Result<()> {
     with_regions("e2e-local", |regions| {
         regions.switch_local_writes(true)?;
         regions.overflow_while_writing().context("overflow")?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::load::Counters;
-use dynomite_e2e::{Load, Namespace, Operator, TestCluster, data, harm, long, order, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, data, harm, order, wait_for};
 use jiff::Timestamp;
 
 use super::region::{LIMIT, Partition, Region, tokens};
@@ -67,7 +67,7 @@ impl Regions<'_> {
             "a node has copied"
         );
         self.stage("killed-leaders", Self::kill_leaders)?;
-        if long() {
+        if test_tier::is_long() {
             self.stage("overflow", Self::overflow)?;
             for client in self.stage("rolls", Self::roll)? {
                 ensure!(client.failures.is_empty(), "{:?}", client.failures);
