@@ -15,7 +15,7 @@ use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::mutual_tls::read_page;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, holds, order, wait_for,
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, holds, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -30,19 +30,12 @@ const CALLERS: &str = "198.18.0.0/24";
 /// Every secret that the test chooses begins with it.
 const CHOSEN: &str = "canary-77e1";
 
+/// The enforcer of policies and some of the clients take minutes to build.
 #[test]
 fn a_ring_closes_rotates_and_opens_under_load() -> Result<()> {
-    close_rotate_open(&["redis-cli", "redis-py", "node-redis"], false)
-}
-
-/// The enforcer of policies and the other clients take minutes to build.
-#[test]
-fn with_enforced_policies_and_all_clients() -> Result<()> {
     harm::cluster(&["policies", "on"])?;
-    let outcome = close_rotate_open(
-        &["redis-cli", "redis-py", "node-redis", "go-redis", "lettuce"],
-        true,
-    );
+    let outcome =
+        close_rotate_open(&["redis-cli", "redis-py", "node-redis", "go-redis", "lettuce"]);
     harm::cluster(&["policies", "off"])?;
     outcome
 }
@@ -59,7 +52,7 @@ fn manifest(name: &str, racks: &[&str], fields: &Value) -> String {
     json!({"apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster", "metadata": {"name": name}, "spec": spec}).to_string()
 }
 
-fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()> {
+fn close_rotate_open(clients: &[&str]) -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-access")?;
@@ -99,7 +92,7 @@ fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()
     ensure!(scene.ask_redis(&anonymous, "PING")?.starts_with('-'));
     ensure!(
         !scene.shows_data(&[8101, 8102, 8333, 8443], || scene
-            .warm_up_back_up_and_compare(policies_are_enforced))?,
+            .warm_up_back_up_and_compare())?,
         "a packet holds data in clear"
     );
     scene.connect_by_uri(clients)?;
@@ -108,9 +101,7 @@ fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()
     scene.walk(&operator)?;
     scene.close_plain_port()?;
     scene.use_client_certificates()?;
-    if policies_are_enforced {
-        scene.check_policy()?;
-    }
+    scene.check_policy()?;
     scene.serve_on_with_bad_input()?;
 
     let mut secrets = scene.generated_secrets()?;
@@ -192,13 +183,10 @@ impl Scene<'_> {
         self.wait_followed("AllClosed")
     }
 
-    fn warm_up_back_up_and_compare(&self, policies_are_enforced: bool) -> Result<()> {
+    fn warm_up_back_up_and_compare(&self) -> Result<()> {
         let (begin, uids) = (jiff::Timestamp::now(), self.ring.pod_uids()?);
         let report = |pod: &str| -> Result<Value> {
-            // A port-forward passes a policy, but starts two programs for each poll.
-            if !policies_are_enforced {
-                return order::report(self.cluster, &self.ring, pod);
-            }
+            // Only a port-forward passes the policy.
             Ok(serde_json::from_str(&read_page(
                 self.cluster,
                 &self.ring,
