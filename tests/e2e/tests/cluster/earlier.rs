@@ -1,5 +1,5 @@
 //! Rings, volumes and backups of an earlier release go on under this one:
-//! `cargo xtask test e2e --from COMMIT --filter earlier`.
+//! `cargo xtask test e2e --from COMMIT`.
 //!
 //! If `DYNOMITE_E2E_RECORD` names a folder, the test also saves that release's documents there.
 
@@ -57,6 +57,12 @@ fn earlier_release_knows(field: &str) -> Result<bool> {
 /// The other releases show that a ring without such a key goes back without a setting.
 fn has_stray() -> Result<bool> {
     earlier_release_knows("home")
+}
+
+/// The store's database in which the earlier release keeps the stray. Databases came with `durability`.
+fn first_place_of_stray() -> Result<u32> {
+    let has_databases = earlier_release_knows("durability")?;
+    Ok(if has_databases { number_in_store(1) } else { 1 })
 }
 
 struct World<'a> {
@@ -142,11 +148,14 @@ impl World<'_> {
     fn leave_stray(&self) -> Result<()> {
         if has_stray()? {
             wait_ordered(self.cluster, &self.ring, DONE_WITHIN)?;
+            if first_place_of_stray()? != 1 {
+                databases::wait_on(self.cluster, &self.ring, "ring-dc1-a-0")?;
+            }
             let script = "redis.call('SELECT', 1) return redis.call('SET', KEYS[1], 'kept')";
             let line = format!("EVAL \"{script}\" 1 stray\n");
             data::ask_engine(self.cluster, &self.ring, "ring-dc1-a-0", &line)?;
         }
-        self.stores_have_stray(1)
+        self.stores_have_stray(first_place_of_stray()?)
     }
 
     fn stores_have_stray(&self, in_store: u32) -> Result<()> {
@@ -292,7 +301,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.renewed(&pods)?;
     ensure!(world.held()? == second, "the volumes have something else");
     world.runs_earlier_image()?;
-    world.stores_have_stray(1)?;
+    world.stores_have_stray(first_place_of_stray()?)?;
 
     println!("the pods are renewed");
     let pods = world.ring.pod_uids()?;
