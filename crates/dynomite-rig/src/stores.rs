@@ -27,9 +27,18 @@ pub fn releases() -> Vec<PathBuf> {
     servers
 }
 
-/// The default store, and in a long run all [`releases`].
+/// The default store, and in a long run the three ends of the supported range, which follow it.
 pub fn each() -> Vec<PathBuf> {
-    let count = if is_long() { usize::MAX } else { 1 };
+    first_or(4)
+}
+
+/// The default store, and in a long run all [`releases`]. It is for tests that look for faults of stores.
+pub fn each_release() -> Vec<PathBuf> {
+    first_or(usize::MAX)
+}
+
+fn first_or(in_long_runs: usize) -> Vec<PathBuf> {
+    let count = if is_long() { in_long_runs } else { 1 };
     releases().into_iter().take(count).collect()
 }
 

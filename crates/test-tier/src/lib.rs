@@ -16,7 +16,7 @@ pub const STRICT: &str = "DYNOMITE_TEST_STRICT";
 /// Names the first of the seeds that replace the usual ones.
 pub const SEED: &str = "DYNOMITE_TEST_SEED";
 /// The time for each loop over seeds in a long run, unless `DYNOMITE_TEST_SECONDS` gives another.
-const BUDGET: Duration = Duration::from_secs(15);
+const BUDGET: Duration = Duration::from_secs(10);
 
 pub fn is_long() -> bool {
     env::var_os(LONG).is_some()

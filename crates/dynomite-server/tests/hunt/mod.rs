@@ -95,7 +95,7 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
 
 #[test]
 fn replicas_stay_equal_with_redis_and_valkey() {
-    for program in stores::each() {
+    for program in stores::each_release() {
         hunt(Ground::new(engine(), &program), &DISTURBANCES, 3);
     }
 }

@@ -70,7 +70,7 @@ fn random_requests_get_the_answers_of_a_bare_store() {
         long: 18,
     };
     compare_with(
-        &stores::each(),
+        &stores::each_release(),
         rounds,
         &commands::all(GROUPS)
             .chain(commands::all(databases::GROUPS))
