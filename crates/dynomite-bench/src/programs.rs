@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use dynomite_rig::{Engine, Programs};
 use workshop::image::{self, Name};
 use workshop::stage::Stages;
@@ -77,8 +77,7 @@ pub fn earlier_engine(commit: &str) -> Result<Engine> {
 }
 
 pub fn store(name: Name, program: &str) -> Result<PathBuf> {
-    image::server(name, program, &mut Stages::new())?
-        .with_context(|| format!("this machine cannot build the image with {program}"))
+    image::server(name, program, &mut Stages::new())
 }
 
 /// The store of README's ring.

@@ -423,13 +423,6 @@ impl RunningCluster {
         Ok(())
     }
 
-    /// Gives an embedded cluster so many times an ordinary program's share of busy processors.
-    pub fn set_weight(&self, weight: u32) {
-        if let (Ok(layout), Ok(hierarchies)) = (self.layout(), Hierarchies::find()) {
-            hierarchies.weigh(&layout.cgroup(), weight);
-        }
-    }
-
     pub fn component(&self, component: &str, action: ComponentAction) -> Result<()> {
         let request = Request::Component(component.to_owned(), action);
         control::ask(&self.layout()?, &request).map(drop)

@@ -4,14 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::image::{self, Name, unpacked};
 use crate::prebuilt::{self, Package, PackageSet, VALKEY, VALKEY_WITH_LIBRARIES};
 use crate::process;
 use crate::stage::Stages;
 
-/// The newest and the oldest supported release of each vendor. Valkey 8 comes from its image.
+/// The newest and the oldest supported release of each vendor, and the release from which a test rolls
+/// a ring to the newest Redis. Valkey 8 comes from its image.
 const ENDS: &[PackageSet] = &[
     PackageSet {
         name: "redis",
@@ -30,17 +31,15 @@ const ENDS: &[PackageSet] = &[
         }],
     },
     VALKEY,
+    PackageSet {
+        name: "redis",
+        version: "7.2.11",
+        packages: &[Package {
+            file: "redis-server-7.2.11-h26f9b46_0.conda",
+            digest: "b3c7deed195bd314ae452ba917863039351946188284667556ecdd102e2cf704",
+        }],
+    },
 ];
-
-/// The release from which a test rolls a ring to the newest Redis.
-const OLDER: PackageSet = PackageSet {
-    name: "redis",
-    version: "7.2.11",
-    packages: &[Package {
-        file: "redis-server-7.2.11-h26f9b46_0.conda",
-        digest: "b3c7deed195bd314ae452ba917863039351946188284667556ecdd102e2cf704",
-    }],
-};
 
 /// The releases between them that have a package.
 const BETWEEN: &[PackageSet] = &[
@@ -52,7 +51,6 @@ const BETWEEN: &[PackageSet] = &[
             digest: "249629ac67a149179cb30bfa98802a61c2b8d6ed46e467c040bcc83f36401f60",
         }],
     },
-    OLDER,
     PackageSet {
         name: "redis",
         version: "7.4.7",
@@ -80,10 +78,9 @@ const BETWEEN: &[PackageSet] = &[
 ];
 
 /// The servers for tests, each with `redis-cli` or `memccapable` beside it.
-#[derive(Clone, Default)]
 pub struct StoreServers {
-    /// The servers with which tests are repeated.
-    pub each: Vec<PathBuf>,
+    /// The releases of Redis and Valkey, with the default store first, and then the ends of the range.
+    pub releases: Vec<PathBuf>,
     /// The servers and tools for particular tests, each with the environment variable that names it.
     pub named: Vec<(&'static str, PathBuf)>,
 }
@@ -114,34 +111,26 @@ pub fn plain(stages: &mut Stages) -> Result<PlainStore> {
     found.context("no store could be fetched: install Valkey or Redis, with its client")
 }
 
-/// Fetches the servers. Machines that cannot run conda-forge's programs get the stores of the
-/// images, and machines that cannot build images get a [`plain`] store.
+/// Fetches the servers, with the releases between the ends if `all` are wanted.
 pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
-    let of_images = image::stores(stages)?;
-    let mut servers = StoreServers::default();
-    if let Some(redis) = of_images.first().filter(|_| prebuilt::run_here()) {
-        let root = redis.parent().context("an image has a directory")?;
-        for release in ENDS.iter().chain(if all { BETWEEN } else { &[] }) {
-            servers.each.push(server(release, root, stages)?);
-        }
-        let older = server(&OLDER, root, stages)?;
-        servers.named.push(("DYNOMITE_OLDER_STORE", older));
-    } else if of_images.is_empty() {
-        servers.each.push(plain(stages)?.server);
-    } else {
-        servers.each = of_images;
+    let need = "the tests' stores need Debian or Ubuntu on x86-64; `cargo test` takes those of this machine";
+    ensure!(prebuilt::run_here(), need);
+    image::check_prerequisites().context(need)?;
+    let redis = image::server(Name::Redis, "redis-server", stages)?;
+    let root = redis.parent().context("an image has a directory")?;
+    let mut releases = vec![image::server(Name::Valkey8, "valkey-server", stages)?];
+    for release in ENDS.iter().chain(if all { BETWEEN } else { &[] }) {
+        releases.push(server(release, root, stages)?);
     }
-    let default_store = image::server(Name::Valkey8, "valkey-server", stages)?;
-    servers.each.extend(default_store);
-    if let Some(server) = image::server(Name::Kvrocks, "kvrocks", stages)? {
-        servers.named.push(("DYNOMITE_KVROCKS", server));
-    }
-    if let Some(server) = image::server(Name::Memcached, "memcached", stages)? {
-        let tester = server.with_file_name("memccapable");
-        servers.named.push(("DYNOMITE_MEMCCAPABLE", tester));
-        servers.named.push(("DYNOMITE_MEMCACHED", server));
-    }
-    Ok(servers)
+    let kvrocks = image::server(Name::Kvrocks, "kvrocks", stages)?;
+    let memcached = image::server(Name::Memcached, "memcached", stages)?;
+    let tester = memcached.with_file_name("memccapable");
+    let named = vec![
+        ("DYNOMITE_KVROCKS", kvrocks),
+        ("DYNOMITE_MEMCCAPABLE", tester),
+        ("DYNOMITE_MEMCACHED", memcached),
+    ];
+    Ok(StoreServers { releases, named })
 }
 
 /// The server of a release. It runs with the libraries of the image in `root`, so nothing is installed.

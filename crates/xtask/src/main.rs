@@ -64,7 +64,8 @@ enum Command {
         /// Also counts this commit, for comparison.
         commit: Option<String>,
     },
-    /// Runs lints, unit tests, simulations and the first guides; `test e2e` runs the other cluster tests.
+    /// Runs lints, unit tests, simulations and the first guides; `test e2e` runs the main path on a cluster, and
+    /// `test --long` the release check.
     Test(suite::Arguments),
     /// Runs Redis' own tests against a bare server and against rings, and compares.
     RedisSuite(redis_suite::RedisSuiteArguments),

@@ -1,7 +1,6 @@
 //! Third-party object storage on loopback, for tests and measurements. Each service is
 //! fetched once into the cache.
 
-use std::fmt;
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -47,26 +46,13 @@ impl Drop for Service {
 
 type Start = fn(&Stage) -> Result<Service>;
 
-/// A tool that this machine lacks. The service is then skipped, not failed.
-#[derive(Debug)]
-struct Lacking(&'static str);
-
-impl fmt::Display for Lacking {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the service needs {}, which is not installed", self.0)
-    }
-}
-
-impl std::error::Error for Lacking {}
-
 /// Fails when one of these tools is not on the search path.
 fn needs(tools: &[&'static str]) -> Result<()> {
     let lacking = tools.iter().find(|tool| process::find(tool).is_none());
-    lacking.map_or(Ok(()), |tool| Err(Lacking(tool).into()))
+    lacking.map_or(Ok(()), |tool| bail!("the service needs {tool}: install it"))
 }
 
-/// Starts all services and returns the running and the failed ones. A service is skipped
-/// if a tool is missing.
+/// Starts all services and returns the running and the failed ones.
 pub(crate) fn all(stages: &mut Stages) -> (Vec<Service>, Vec<(String, Error)>) {
     let starts: [(&str, Start); 4] = [
         ("SeaweedFS", seaweedfs),
@@ -77,12 +63,8 @@ pub(crate) fn all(stages: &mut Stages) -> (Vec<Service>, Vec<(String, Error)>) {
     let (mut running, mut failed) = (Vec::new(), Vec::new());
     for (name, start) in starts {
         let named = format!("start {name}");
-        match stages.run(&named, |stage| match start(stage) {
-            Err(error) if error.is::<Lacking>() => Ok(Err(error)),
-            other => other.map(Ok),
-        }) {
-            Ok(Ok(service)) => running.push(service),
-            Ok(Err(why)) => stages.skip(name, &format!("{why:#}")),
+        match stages.run(&named, start) {
+            Ok(service) => running.push(service),
             Err(error) => failed.push((named, error)),
         }
     }

@@ -18,7 +18,8 @@ const LOOK: Duration = Duration::from_millis(20);
 const SHARES: [(&str, u32); 2] = [("cpu.shares", 1024), ("cpu.weight", 100)];
 
 /// The cluster's weight beside other programs: cluster tests have time limits, and builds do not.
-pub(super) const CLUSTER_WEIGHT: u32 = 20;
+/// A higher weight would starve the tests' own clients, which run outside the cluster's group.
+pub(super) const CLUSTER_WEIGHT: u32 = 3;
 /// The control plane weighs as much as all nodes together, because a real control plane has its own
 /// machines. A kubelet reports its pods one by one, so a slow API server delays each pod's address.
 pub(super) const CONTROL_PLANE_WEIGHT: u32 = 3;

@@ -194,28 +194,15 @@ pub fn built() -> Vec<PathBuf> {
     records().keys().map(|name| archive(name)).collect()
 }
 
-/// Unpacks the available store images as programs that run on this machine.
-pub fn stores(stages: &mut Stages) -> Result<Vec<PathBuf>> {
-    let arguments = Arguments {
-        names: vec![Name::Redis, Name::Valkey],
-        ..Arguments::default()
-    };
-    build(&arguments, stages)?;
-    let all = [("redis", "redis-server"), ("valkey", "valkey-server")];
-    all.into_iter()
-        .filter_map(|(name, server)| unpack(name, server))
-        .collect()
-}
-
-/// Unpacks the program `server` of an image, if this machine can build the image.
-pub fn server(name: Name, server: &str, stages: &mut Stages) -> Result<Option<PathBuf>> {
+/// Unpacks the program `server` of an image.
+pub fn server(name: Name, server: &str, stages: &mut Stages) -> Result<PathBuf> {
     let arguments = Arguments {
         names: vec![name],
         ..Arguments::default()
     };
     build(&arguments, stages)?;
     let name = name.to_possible_value().context("an image has a name")?;
-    unpack(name.get_name(), server).transpose()
+    unpack(name.get_name(), server).context("this machine cannot build the image")?
 }
 
 /// The server of the image `name` as a program of this machine, once the image was built.

@@ -136,9 +136,7 @@ pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
 }
 
 fn prepare(output: PathBuf, stages: &mut Stages) -> Result<Setup> {
-    let store = image::stores(stages)?
-        .into_iter()
-        .find(|program| program.ends_with("redis-server"))
+    let store = image::server(image::Name::Redis, "redis-server", stages)
         .context("the suite needs the Redis of Debian's packages: run it on Debian")?;
     let source = stages.run("source package", |stage| {
         tools::ensure(&[tools::need("tclsh", "tcl", "runs the suite")], stage)?;

@@ -1,10 +1,14 @@
 //! The command line of `cargo xtask test`, and what it selects.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::SystemTime;
 
-use super::shards::{self, Portion, Shard};
+use anyhow::{Context as _, Result, ensure};
+
+use super::jobs::{self, Job, TABLE};
 use crate::cluster::{ClusterOptions, KubernetesRelease};
+use crate::{process, workspace};
 
 /// Parts of the test run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -17,7 +21,7 @@ pub(crate) enum Part {
     Chart,
     /// The commands of README and of the first guides, as they stand in the pages, and the local demo.
     Guides,
-    /// Rings on a real cluster; includes `api` and `demo`.
+    /// Rings on a real cluster; includes `api` and `demo`. Without `--long` or a filter, only the jobs of CI.
     E2e,
     /// The definitions at a real API server.
     Api,
@@ -37,6 +41,10 @@ pub(crate) enum Part {
 
 /// The arguments of `cargo xtask test`.
 #[derive(Clone, Default, clap::Args)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are the flags of a command line"
+)]
 pub(crate) struct Arguments {
     /// Runs only these parts; the default is lint, unit, chart and guides, as far as this machine
     /// can run them.
@@ -45,36 +53,43 @@ pub(crate) struct Arguments {
     /// Runs only the tests with this text in their name; `faults::` selects a module.
     #[arg(long, value_name = "NAME")]
     pub(super) filter: Option<String>,
-    /// Gives tests more rounds and new seeds, and adds the slow tests. Without parts or a filter,
-    /// runs all shards one after the other.
+    /// Runs the release check, with more rounds, further stores and new seeds. Without parts or a filter,
+    /// runs all its shards one after the other.
     #[arg(long)]
     pub(super) long: bool,
-    /// Runs only this shard of the long run.
+    /// Runs only this shard of the release check.
     #[arg(long, value_name = "NUMBER", requires = "long", conflicts_with_all = ["parts", "filter", "from"])]
-    pub(super) shard: Option<Shard>,
+    pub(super) shard: Option<u8>,
+    /// Runs the jobs of the release check that cover the changes of these commits, such as `main..HEAD`.
+    #[arg(long, value_name = "RANGE", conflicts_with_all = ["parts", "filter", "from"])]
+    pub(super) changed: Option<String>,
+    /// Lists the jobs with their minutes, and runs none.
+    #[arg(long)]
+    pub(super) list: bool,
     /// Repeats the seeds that a long run has printed.
     #[arg(long)]
     pub(super) seed: Option<u64>,
     /// Runs each chosen cluster test so many times, to hunt for a rare failure.
     #[arg(long, value_name = "TIMES", requires = "filter")]
     pub(super) repeat: Option<usize>,
-    /// Tests the optimised image of a release, which compiles everything again; `--long` implies it.
+    /// Tests the optimised image of a release, which compiles everything again.
     #[arg(long)]
     pub(super) optimised: bool,
-    /// How many clusters share the tests of `e2e`.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=8))]
-    pub(super) clusters: u8,
     /// Runs the end-to-end tests with this `dynomite` binary as the engine.
     #[arg(long, value_name = "PATH")]
     pub(super) engine: Option<PathBuf>,
     /// Builds the operator of this earlier commit too, and upgrades a ring that it has made.
     #[arg(long, value_name = "COMMIT")]
     pub(super) from: Option<String>,
+    /// Whether a missing cluster or linter is no failure. A part that is named must run, so CI misses nothing.
+    #[arg(skip)]
+    pub(super) may_leave_out: bool,
     /// Leaves out all that needs a cluster, because this machine cannot run one.
     #[arg(skip)]
     pub(super) lacks_cluster: bool,
+    /// The jobs of this run. Without a job of `unit`, that part has all its tests.
     #[arg(skip)]
-    pub(super) portion: Option<Portion>,
+    pub(super) jobs: Vec<Job>,
     #[arg(skip)]
     pub(super) chaos_minutes: Option<u64>,
     #[command(flatten)]
@@ -87,8 +102,9 @@ impl Arguments {
         match part {
             Part::Api | Part::E2e if self.lacks_cluster => false,
             _ if is_named(part) => true,
-            Part::Api if is_named(Part::E2e) => true,
-            Part::Demo if is_named(Part::E2e) => self.is_whole(),
+            _ if self.is_shard() => false,
+            Part::Api if is_named(Part::E2e) => self.from.is_none(),
+            Part::Demo if is_named(Part::E2e) => self.filter.is_none() && self.from.is_none(),
             _ if !self.parts.is_empty() => false,
             _ if self.filter.is_some() => matches!(part, Part::Unit | Part::Api | Part::E2e),
             Part::Lint | Part::Unit | Part::Chart | Part::Guides => true,
@@ -101,63 +117,167 @@ impl Arguments {
         self.wants(Part::Guides) && !self.lacks_cluster
     }
 
+    pub(super) fn wants_cluster_tests(&self) -> bool {
+        self.wants(Part::Api) || self.wants(Part::E2e)
+    }
+
     pub(super) fn needs_cluster(&self) -> bool {
-        self.wants_cluster_guides() || self.wants(Part::Demo) || self.wants(Part::Api)
+        self.wants_cluster_guides() || self.wants(Part::Demo) || self.wants_cluster_tests()
     }
 
-    /// Whether a missing cluster is no failure. A part that is named must run, so CI misses nothing.
-    pub(super) fn may_lack_cluster(&self) -> bool {
-        self.parts.is_empty() && !self.long && !self.cluster.is_chosen()
+    /// Whether the jobs of the table say what runs, and not parts or a filter.
+    pub(super) fn is_shard(&self) -> bool {
+        self.shard.is_some()
     }
 
-    /// Whether all tests of the chosen parts run.
-    pub(super) fn is_whole(&self) -> bool {
-        self.filter.is_none() && self.portion.is_none()
+    /// Whether a test has the text of the filter in its name.
+    pub(super) fn passes_filter(&self, test: &str) -> bool {
+        self.filter.as_ref().is_none_or(|it| test.contains(it))
     }
 
-    /// Whether the run has the tests that cannot be dealt out among shards.
-    pub(super) fn has_first_portion(&self) -> bool {
-        self.filter.is_none() && self.portion.is_none_or(|it| !it.of(vec![()]).is_empty())
-    }
-
-    /// The runs that the command line stands for, with all that `--long` implies.
-    pub(super) fn runs(&self) -> Vec<Self> {
-        let mut run = self.clone();
+    /// The runs that the command line stands for: one for each shard, or else one.
+    pub(super) fn runs(&self) -> Result<Vec<Self>> {
+        let (mut run, mut jobs) = (self.clone(), jobs::all()?);
         run.cluster = self.cluster.for_tests();
-        if self.long {
-            run.optimised = true;
+        run.long |= self.changed.is_some();
+        run.may_leave_out = self.parts.is_empty() && !run.long && !self.cluster.is_chosen();
+        if run.long {
             run.seed.get_or_insert_with(new_seed);
-            let release = &mut run.cluster.kubernetes;
+        }
+        // The shards have every cluster test, and the first upgrade has all tests of an upgrade.
+        let is_ci = !run.long && self.filter.is_none() && self.from.is_none();
+        jobs.retain(|job| job.shard.number.is_none() == is_ci);
+        if !run.long || !self.parts.is_empty() || self.filter.is_some() {
+            let upgrade = self
+                .from
+                .as_ref()
+                .and_then(|_| jobs.iter().find_map(|it| it.shard.from));
+            let is_cluster = |part| matches!(part, Part::Api | Part::E2e) && self.wants(part);
+            jobs.retain(|job| is_cluster(job.part) && job.shard.from == upgrade);
+            return Ok(vec![Self { jobs, ..run }]);
+        }
+        if let Some(number) = self.shard {
+            jobs.retain(|job| job.shard.number == Some(number));
+            ensure!(!jobs.is_empty(), "{TABLE} has no shard {number}");
+        }
+        if let Some(range) = &self.changed {
+            let paths = changed_paths(range)?;
+            jobs.retain(|job| paths.lines().any(|path| job.covers(path)));
+        }
+        let shards = jobs.chunk_by(|a, b| a.shard == b.shard);
+        Ok(shards.map(|jobs| run.clone().of_shard(jobs)).collect())
+    }
+
+    fn of_shard(mut self, jobs: &[Job]) -> Self {
+        let shard = jobs[0].shard;
+        if shard.is_release {
+            self.optimised = true;
+            let release = &mut self.cluster.kubernetes;
             release.get_or_insert(KubernetesRelease::Newest);
         }
-        let shards = match &self.shard {
-            Some(shard) => vec![shard.clone()],
-            None if self.long && self.parts.is_empty() && self.is_whole() => shards::all(),
-            None => return vec![run],
-        };
-        let narrow = |shard: Shard| Self {
-            parts: shard.parts.to_vec(),
-            portion: shard.portion,
-            from: shard.upgrade.map(|(commit, _)| commit.to_owned()),
-            filter: shard.upgrade.map(|(_, tests)| tests.to_owned()),
-            ..run.clone()
-        };
-        shards.into_iter().map(narrow).collect()
+        Self {
+            shard: shard.number,
+            parts: jobs.iter().map(|job| job.part).collect(),
+            from: shard.from.map(str::to_owned),
+            jobs: jobs.to_vec(),
+            ..self
+        }
     }
 
-    /// The environment variables that tell all tests how long they run, and with which seeds.
-    pub(super) fn length_and_seeds(&self) -> Vec<(&'static str, String)> {
-        let mut variables = Vec::from_iter(self.long.then(|| ("DYNOMITE_TEST_LONG", "1".into())));
-        for name in ["DYNOMITE_TEST_SEED", "PROPTEST_RNG_SEED"] {
+    /// The environment variables that tell all tests how long they run and with which seeds, and
+    /// that none may skip.
+    pub(super) fn tier(&self) -> Vec<(&'static str, String)> {
+        let mut variables = vec![(test_tier::STRICT, "1".to_owned())];
+        variables.extend(self.long.then(|| (test_tier::LONG, "1".to_owned())));
+        for name in [test_tier::SEED, "PROPTEST_RNG_SEED"] {
             variables.extend(self.seed.map(|seed| (name, seed.to_string())));
         }
-        variables.extend(self.portion.map(Portion::variable));
         variables
     }
+}
+
+fn changed_paths(range: &str) -> Result<String> {
+    let mut git = Command::new("git");
+    git.current_dir(workspace::root());
+    git.args([
+        "diff",
+        "--name-only",
+        "--no-renames",
+        "--end-of-options",
+        range,
+        "--",
+    ]);
+    process::read(&mut git)
+        .with_context(|| format!("`{range}` must name commits, as in `main..HEAD`"))
 }
 
 /// The time in seconds. Tests count up from it, so runs that are hours apart share no seed.
 fn new_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed();
     now.unwrap_or_default().as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    fn runs(options: &str) -> Result<Vec<Arguments>> {
+        let words = ["xtask", "test"]
+            .into_iter()
+            .chain(options.split_whitespace());
+        let crate::Command::Test(arguments) = crate::Arguments::parse_from(words).command else {
+            panic!("another command was parsed");
+        };
+        arguments.runs()
+    }
+
+    #[test]
+    fn only_a_run_that_names_no_part_may_lack_a_cluster() {
+        for (options, may_lack) in [
+            ("", true),
+            ("--filter a", true),
+            ("lint unit chart guides e2e", false),
+            ("--long --filter a", false),
+            ("--provider embedded", false),
+        ] {
+            let mut arguments = runs(options).unwrap().remove(0);
+            assert!(arguments.needs_cluster() && arguments.may_leave_out == may_lack);
+            arguments.lacks_cluster = may_lack;
+            assert_eq!(arguments.needs_cluster(), !may_lack, "{options}");
+        }
+    }
+
+    #[test]
+    fn parts_filters_and_shards_select_jobs() {
+        let tests = [
+            "api::a",
+            "chaos::ring_survives_chaos",
+            "rescale::three",
+            "earlier::a_ring_of",
+        ];
+        for (options, expected) in [
+            ("lint unit", [0, 0, 0, 0]),
+            ("api", [1, 0, 0, 0]),
+            ("e2e", [1, 1, 0, 0]),
+            ("e2e --filter x", [1, 1, 1, 0]),
+            ("e2e --from abc", [0, 0, 0, 1]),
+            ("--long", [1, 1, 1, 4]),
+            ("--changed HEAD..HEAD", [0, 0, 0, 0]),
+        ] {
+            let jobs = runs(options).unwrap().into_iter().flat_map(|it| it.jobs);
+            let jobs: Vec<_> = jobs.collect();
+            let count = |test| jobs.iter().filter(|it| it.has(test)).count();
+            assert_eq!(tests.map(count), expected, "{options}");
+        }
+        assert!(runs("--long --shard 99").is_err() && runs("--changed no..such").is_err());
+    }
+
+    #[test]
+    fn only_one_shard_builds_a_release_and_the_newest_kubernetes() {
+        let runs = runs("--long").unwrap();
+        let is_costly = |it: &&Arguments| it.optimised || it.cluster.kubernetes.is_some();
+        assert_eq!(runs.iter().filter(is_costly).count(), 1);
+    }
 }

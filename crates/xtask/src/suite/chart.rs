@@ -38,6 +38,7 @@ pub(crate) fn all() -> Vec<PathBuf> {
 
 /// Lints each chart and renders it with its defaults and every file in its `ci` directory.
 pub(crate) fn check(helm: &Path, charts: &[PathBuf], stage: &Stage) -> Result<()> {
+    ensure!(!charts.is_empty(), "there is no chart");
     for chart in charts {
         process::run(
             Command::new(helm).args(["lint", "--strict"]).arg(chart),

@@ -1,44 +1,24 @@
-//! Runs a schedule on one or several clusters.
+//! Runs the pages, the demo and the jobs on one cluster, one after the other.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
-use std::thread::{self, ScopedJoinHandle};
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::admission::{self, Size};
 use super::environment::{Variables, down, environment, forget_operator};
-use super::schedule::{Job, Need, Schedule, Work};
-use super::test_programs::Level;
-use super::urgency::Urgency;
-use super::{Lane, Part, Run, guides, rights};
-use crate::cluster::{self, ClusterOptions, RunningCluster};
+use super::jobs::Job;
+use super::test_programs::{Level, Program};
+use super::{Part, Run, guides, rights};
+use crate::cluster::{self, RunningCluster};
 use crate::demo::{self, installation};
 use crate::image::{self, Name};
 use crate::stage::{Stage, say};
 use crate::{filesystem, process, workspace};
 
-/// A cluster normally outweighs all other programs. Beside other clusters or unit tests, that would
-/// starve the tests' own clients. So it does that only for a job with the need [`Need::Speed`].
-const SHARED_WEIGHT: u32 = 1;
-const SPEED_WEIGHT: u32 = 10;
-
-/// Clusters start one after the other, because the first fetches the tools of all.
-static STARTING: Mutex<()> = Mutex::new(());
-
-/// A cluster with what its tests must know of it.
-struct Site<'a> {
-    options: &'a ClusterOptions,
-    cluster: &'a RunningCluster,
-    variables: Variables,
-}
-
 impl Run<'_> {
-    /// Builds the images of a schedule.
-    pub(super) fn build_images(&mut self, schedule: &Schedule) -> Option<()> {
-        let names = if schedule.has_ring_tests() {
+    pub(super) fn build_images(&mut self) -> Option<()> {
+        let names = if self.wants(Part::E2e) {
             Vec::new()
         } else if self.arguments.wants_cluster_guides() || self.wants(Part::Demo) {
             vec![Name::Ours, Name::Redis, Name::Valkey8]
@@ -61,68 +41,55 @@ impl Run<'_> {
         }
     }
 
-    /// Spreads the jobs over several clusters, because a test mostly waits for Kubernetes.
-    pub(super) fn follow(&mut self, schedule: Schedule) {
-        let arguments = self.arguments;
-        let is_embedded = arguments.cluster.provider == Some(cluster::ClusterProvider::Embedded);
-        let several = is_embedded && schedule.has_ring_tests();
-        let clusters = if several { arguments.clusters } else { 1 };
-        let clusters = schedule.len().min(clusters.into());
-        let schedule = &Mutex::new(schedule);
-        let lane = |number: usize| -> Lane<'_, '_> {
-            let mut options = arguments.cluster.clone();
-            // The first cluster runs many jobs at once, while the others run one after the other.
-            let needs: &[Need] = if number == 1 {
-                &[Need::New, Need::Namespace, Need::Cluster, Need::Speed]
-            } else {
-                options.name = Some(format!("{}-{number}", options.name()));
-                &[Need::Speed, Need::Cluster, Need::Namespace]
-            };
-            let next = move || {
-                let mut schedule = schedule.lock().unwrap_or_else(PoisonError::into_inner);
-                schedule.take(needs)
-            };
-            Box::new(move |run| run.with_cluster(&options, |run, site| run.work_off(next, site)))
-        };
-        self.side_by_side((1..=clusters).map(lane).collect());
-        // Only a whole run that passes has used every right.
-        let is_whole = arguments.wants(Part::E2e) && arguments.is_whole();
-        if is_whole && is_embedded && self.failures.is_empty() {
-            let used = std::mem::take(&mut self.rights);
-            self.stage("rights granted are used", |_| rights::check(&used));
+    /// Runs all that needs a cluster. The cluster is ended only if this run started it.
+    pub(super) fn on_cluster(&mut self) {
+        let (arguments, programs) = (self.arguments, self.programs_of(Level::Cluster));
+        let mut jobs = Vec::new();
+        for program in &programs {
+            for job in arguments
+                .jobs
+                .iter()
+                .filter(|job| arguments.wants(job.part))
+            {
+                let mut tests: Vec<_> = program.tests.iter().collect();
+                tests.retain(|test| job.has(test) && arguments.passes_filter(test));
+                jobs.extend((!tests.is_empty()).then_some((job, program, tests)));
+            }
         }
-    }
-
-    /// Gives `work` a cluster with the images. The cluster is ended only if this run started it.
-    fn with_cluster(&mut self, options: &ClusterOptions, work: impl FnOnce(&mut Self, &Site<'_>)) {
-        let name = format!("cluster {}", options.name());
+        if jobs.is_empty() && !arguments.wants_cluster_guides() && !self.wants(Part::Demo) {
+            return;
+        }
+        let options = &arguments.cluster;
         let was_up = cluster::find(options).is_ok();
-        let starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
         let up = cluster::ensure_up(options, &mut self.stages).and_then(|cluster| {
-            cluster.set_weight(SHARED_WEIGHT);
             cluster::load(&cluster, &self.archives(), &mut self.stages)?;
-            let variables = if self.wants(Part::Api) {
-                environment(self.arguments, options, &cluster, &mut self.stages)?
-            } else {
+            let variables = if jobs.is_empty() {
                 Vec::new()
+            } else {
+                environment(arguments, options, &cluster, &mut self.stages)?
             };
             Ok((cluster, variables))
         });
-        drop(starting);
-        if let Some((cluster, variables)) = self.note(&name, up) {
-            let site = Site {
-                options,
-                cluster: &cluster,
-                variables,
-            };
-            work(self, &site);
-            if let Some(log) = cluster.audit_log() {
-                let used = self.note("audit log", rights::used(&log));
-                self.rights.extend(used.unwrap_or_default());
+        if let Some((cluster, variables)) = self.note("cluster", up) {
+            self.first_installations(&cluster);
+            for _ in 0..arguments.repeat.unwrap_or(1) {
+                for (job, program, tests) in &jobs {
+                    self.job(job, program, tests, &cluster, &variables);
+                }
+            }
+            // Only whole jobs that pass have used their rights.
+            let is_whole = self.wants(Part::E2e) && arguments.filter.is_none();
+            if let Some(log) = cluster
+                .audit_log()
+                .filter(|_| is_whole && self.failures.is_empty())
+            {
+                self.stage("rights granted are used", |_| {
+                    rights::check(&rights::used(&log)?, &arguments.jobs)
+                });
             }
         }
         if !was_up {
-            self.stage(&format!("{name} down"), |stage| down(options, stage));
+            self.stage("cluster down", |stage| down(options, stage));
         }
     }
 
@@ -136,63 +103,19 @@ impl Run<'_> {
         }
     }
 
-    fn work_off(&mut self, next: impl Fn() -> Option<Job>, site: &Site<'_>) {
-        let admission = self.admission;
-        thread::scope(|scope| {
-            let mut beside: Vec<ScopedJoinHandle<'_, Self>> = Vec::new();
-            while let Some(job) = next() {
-                if job.need != Need::Namespace {
-                    self.join(std::mem::take(&mut beside));
-                    self.alone(&job, site);
-                    continue;
-                }
-                let admitted = loop {
-                    if beside.iter().all(ScopedJoinHandle::is_finished) {
-                        break admission.wait(Size::Ordinary);
-                    }
-                    match admission.spare() {
-                        Some(admitted) => break admitted,
-                        None => thread::sleep(admission::PAUSE),
-                    }
-                };
-                let mut run = self.fork();
-                beside.push(scope.spawn(move || {
-                    run.job(&job, site);
-                    drop(admitted);
-                    run
-                }));
+    fn first_installations(&mut self, cluster: &RunningCluster) {
+        if self.arguments.wants_cluster_guides() {
+            for page in guides::kubernetes_pages(self.arguments.long) {
+                self.first_installation(page, cluster, |run, helm| {
+                    let follow = |stage: &Stage| guides::on_kubernetes(page, cluster, helm, stage);
+                    run.stages.run(page, follow)
+                });
             }
-            self.join(beside);
-        });
-    }
-
-    fn alone(&mut self, job: &Job, site: &Site<'_>) {
-        let (demand, weight) = match job.need {
-            Need::Speed => (Size::Large, SPEED_WEIGHT),
-            _ => (Size::Ordinary, SHARED_WEIGHT),
-        };
-        let _admitted = self.admission.wait(demand);
-        site.cluster.set_weight(weight);
-        self.job(job, site);
-        site.cluster.set_weight(SHARED_WEIGHT);
-    }
-
-    fn job(&mut self, job: &Job, site: &Site<'_>) {
-        let cluster = site.cluster;
-        match &job.work {
-            Work::Guides => {
-                for page in guides::KUBERNETES_PAGES {
-                    self.first_installation(page, cluster, |run, helm| {
-                        let follow =
-                            |stage: &Stage| guides::on_kubernetes(page, cluster, helm, stage);
-                        run.stages.run(page, follow)
-                    });
-                }
-            }
-            Work::Demo => self.first_installation("demo", cluster, |run, _| {
+        }
+        if self.wants(Part::Demo) {
+            self.first_installation("demo", cluster, |run, _| {
                 demo::rehearse(cluster, &mut run.stages)
-            }),
-            Work::Tests { name, tests } => self.tests(name, tests, job.need, site),
+            });
         }
     }
 
@@ -216,43 +139,45 @@ impl Run<'_> {
         self.count(name, begun, result);
     }
 
-    fn tests(&mut self, name: &str, tests: &[String], need: Need, site: &Site<'_>) {
-        let (title, label) = (format!("cluster tests: {name}"), name.replace("::", "."));
+    /// Runs the tests of a job in one process.
+    fn job(
+        &mut self,
+        job: &Job,
+        program: &Program,
+        tests: &[&String],
+        cluster: &RunningCluster,
+        variables: &Variables,
+    ) {
+        let label = job.name().replace("::", ".");
         // Without an operator there are no rings, so the API server has room for several tests.
-        let threads = if need == Need::New { "4" } else { "1" };
+        let threads = if job.part == Part::Api { "4" } else { "1" };
         let failures = self.failures.len();
         let own = format!("--selector=dynomite.io/test={label}");
-        for program in self.programs_of(Level::Cluster) {
-            let prepare = |command: &mut Command| {
-                command
-                    .args(["--test-threads", threads, "--exact"])
-                    .args(tests)
-                    .envs(site.variables.iter().cloned())
-                    .env("DYNOMITE_E2E_JOB", &label)
-                    .envs((need == Need::Namespace).then_some(("DYNOMITE_E2E_SHARED", "1")));
-            };
-            let keep = |test: &str| {
-                if let Err(error) = keep_own_evidence(site.cluster, &own, test) {
-                    say(&format!("The logs of {test} could not be saved: {error:#}"));
-                }
-            };
-            self.counted(&title, |tally, stage| {
-                program.run(Urgency::Normal, prepare, keep, tally, stage)
-            });
-        }
+        let prepare = |command: &mut Command| {
+            command
+                .args(["--test-threads", threads])
+                .envs(variables.iter().cloned())
+                .env("DYNOMITE_E2E_JOB", &label);
+        };
+        let keep = |test: &str| {
+            if let Err(error) = keep_own_evidence(cluster, &own, test) {
+                say(&format!("The logs of {test} could not be saved: {error:#}"));
+            }
+        };
+        self.counted(&format!("cluster tests: {}", job.name()), |tally, stage| {
+            program.run(tests, prepare, keep, tally, stage)
+        });
         if self.failures.len() > failures {
-            // The cause may be a neighbour.
+            // The cause may be the operator or Kubernetes itself.
             self.note(
                 "evidence",
-                keep_evidence(site.cluster, "--all-namespaces", &label),
+                keep_evidence(cluster, "--all-namespaces", &label),
             );
-            if need != Need::Namespace {
-                self.note("operator", forget_operator(site.options));
-            }
+            self.note("operator", forget_operator(&self.arguments.cluster));
         }
         // Its rings would take processor time from all later tests.
         let delete = ["delete", "namespace", "--wait=false", &own];
-        let deleted = process::read(site.cluster.kubectl().args(delete));
+        let deleted = process::read(cluster.kubectl().args(delete));
         self.note("remove the rings of a job", deleted);
     }
 }

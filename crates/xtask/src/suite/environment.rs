@@ -27,27 +27,11 @@ pub(super) fn environment(
         None => image::OURS,
     };
     let store = image::reference("redis").unwrap_or_else(|| "localhost/redis:dev".to_owned());
-    let helm_3 = workshop::prebuilt::HELM_3.ensure(stages)?.join("helm");
-    // Prometheus' own tool has a linter of metrics.
-    let promtool = stages.run("promtool", |stage| {
-        image::debian_program("prometheus", "promtool", stage)
-    })?;
-    let browser = [
-        need("chromedriver", "chromium-driver", "shows the plugin's page"),
-        need("curl", "curl", "asks the browser and Prometheus"),
-    ];
-    stages.run("browser", |stage| tools::ensure(&browser, stage))?;
     let mut environment = vec![
         ("DYNOMITE_E2E_KUBECONFIG", cluster.kubeconfig.clone().into()),
         ("DYNOMITE_E2E_KUBECTL", cluster.kubectl.clone().into()),
         ("DYNOMITE_E2E_HELM", cluster::helm(stages)?.into()),
-        ("DYNOMITE_E2E_HELM_3", helm_3.into()),
         ("DYNOMITE_E2E_PLUGIN", plugin::program().into()),
-        (
-            "DYNOMITE_E2E_PROMETHEUS",
-            promtool.with_file_name("prometheus").into(),
-        ),
-        ("DYNOMITE_E2E_PROMTOOL", promtool.into()),
         (CHECKER_VARIABLE, checker::ensure(stages)?.into()),
         ("DYNOMITE_E2E_OPERATOR_IMAGE", image::OURS.into()),
         (
@@ -66,13 +50,16 @@ pub(super) fn environment(
         ),
     ];
     environment.extend(same_cluster(options));
+    if arguments.jobs.iter().any(|job| job.shard.number.is_some()) {
+        environment.extend(further_tools(stages)?);
+    }
     // kubectl runs thousands of times.
     environment.extend(process::go_settings().map(|(name, value)| (name, value.into())));
     environment.push((
         "DYNOMITE_E2E_OPERATOR_MARK",
         forget_operator(options)?.into(),
     ));
-    let seeds = arguments.length_and_seeds().into_iter();
+    let seeds = arguments.tier().into_iter();
     environment.extend(seeds.map(|(name, value)| (name, value.into())));
     if arguments.optimised {
         environment.push(("DYNOMITE_E2E_OPTIMISED", "1".into()));
@@ -86,6 +73,30 @@ pub(super) fn environment(
         environment.push(("DYNOMITE_CHAOS_MINUTES", minutes.to_string().into()));
     }
     Ok(environment)
+}
+
+/// Prometheus' own tool, which lints metrics and tests alerts.
+pub(super) fn promtool(stages: &mut Stages) -> Result<PathBuf> {
+    stages.run("promtool", |stage| {
+        image::debian_program("prometheus", "promtool", stage)
+    })
+}
+
+/// The tools that no job of CI needs.
+fn further_tools(stages: &mut Stages) -> Result<Variables> {
+    let helm_3 = workshop::prebuilt::HELM_3.ensure(stages)?.join("helm");
+    let promtool = promtool(stages)?;
+    let browser = [
+        need("chromedriver", "chromium-driver", "shows the plugin's page"),
+        need("curl", "curl", "asks the browser and Prometheus"),
+    ];
+    stages.run("browser", |stage| tools::ensure(&browser, stage))?;
+    let prometheus = promtool.with_file_name("prometheus");
+    Ok(vec![
+        ("DYNOMITE_E2E_HELM_3", helm_3.into()),
+        ("DYNOMITE_E2E_PROMETHEUS", prometheus.into()),
+        ("DYNOMITE_E2E_PROMTOOL", promtool.into()),
+    ])
 }
 
 /// Empties the file in which tests mark that the operator is installed with the usual values, so that

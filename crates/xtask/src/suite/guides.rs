@@ -15,7 +15,7 @@ use crate::demo::local_ring;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
 
-pub(super) const KUBERNETES_PAGES: [&str; 2] = ["README.md", "docs/guides/first-ring.md"];
+const KUBERNETES_PAGES: [&str; 2] = ["README.md", "docs/guides/first-ring.md"];
 pub(super) const PLAIN_PAGES: [&str; 2] =
     ["docs/guides/local-ring.md", "docs/guides/plain-machines.md"];
 
@@ -24,6 +24,11 @@ const PAGE_LIMIT: &str = "6m";
 
 /// The kernel ends a page's background jobs together with their process namespace.
 const OWN_PROCESSES: [&str; 5] = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
+
+/// README, and in a long run the first guide too.
+pub(super) fn kubernetes_pages(is_long: bool) -> &'static [&'static str] {
+    &KUBERNETES_PAGES[..=usize::from(is_long)]
+}
 
 /// Follows a page on a cluster that has our image and no operator.
 pub(super) fn on_kubernetes(

@@ -1,82 +1,68 @@
 //! The parts of a test run that need no cluster: lints, unit tests, charts, installation, a release.
 
+use std::env;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use workshop::checker::{self, CHECKER_VARIABLE};
-use workshop::prebuilt;
+use workshop::prebuilt::KUBECTL;
 
-use super::admission::Size;
+use super::environment::promtool;
 use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
-use super::{Arguments, Part, Run, chart, checkov, deny, guides, luacheck, workflows};
+use super::{Part, Run, chart, checkov, deny, guides, luacheck, workflows};
 use crate::stage::Stage;
 use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
 
-/// The program of the sidecar's tests, and which of them run again with each further store.
+/// The program of the sidecar's tests, and which of them a long run repeats with the three ends of the range.
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
-const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--skip=::matrix::"];
-/// One simulated test can take longer than a shard may, so each shard runs all of them with some of the seeds.
-const SIMULATIONS: [&str; 2] = ["dynomite-sim scenarios", "dynomite-sim ring"];
+const WITH_EACH_STORE: &str = "snapshot::tests::";
+/// These choose their stores themselves.
+const WITH_OWN_STORES: [&str; 5] = [
+    "::large::",
+    "::matrix::",
+    "::kvrocks::",
+    "::every_store_",
+    "::a_ring_without_keys_",
+];
+const STORES: &str = "DYNOMITE_STORES";
+/// Names Netflix's engine, of which there is no package to fetch.
+const NETFLIX: &str = "DYNOMITE_C";
 
 impl Run<'_> {
-    /// Fetches the stores, the checker and kubectl for the unit tests.
-    pub(super) fn fetch_unit_tools(&mut self) {
-        if !self.wants(Part::Unit) {
-            return;
-        }
-        let stores = workshop::stores::servers(self.arguments.long, &mut self.stages);
-        self.inputs.stores = self.note("stores", stores).unwrap_or_default();
-        let checker = checker::ensure(&mut self.stages);
-        self.inputs.checker = self.note("checker", checker);
-        if prebuilt::run_here() {
-            let programs = prebuilt::KUBECTL.ensure(&mut self.stages);
-            let programs = self.note("kubectl", programs);
-            let kubectl = programs.map(|it| ("KUBECTL_PATH", it.join("kubectl")));
-            self.inputs.stores.named.extend(kubectl);
-        }
-        if self.arguments.long {
-            self.fetch_pymemcache();
-        }
-    }
-
-    fn fetch_pymemcache(&mut self) {
-        const NAME: &str = "pymemcache";
-        let has_pip = process::succeeds(Command::new("python3").args(["-c", "import pip"]));
-        if !has_pip.unwrap_or(false) {
-            return self.stages.skip(NAME, "Python with pip is missing");
-        }
-        let packages = self.stages.run(NAME, |stage| {
-            downloads::python_packages(NAME, include_str!("pymemcache.txt"), stage)
-        });
-        if let Some(path) = self.note(NAME, packages) {
-            self.inputs.stores.named.push(("DYNOMITE_PYMEMCACHE", path));
-        }
-    }
-
-    /// Builds the unit tests, and then runs all checks that need no cluster side by side.
-    pub(super) fn local_checks(&mut self) {
-        if self
-            .phase("build the unit tests", Self::build_tests)
-            .is_none()
-        {
-            self.tally.failed += 1;
-            return;
-        }
-        self.side_by_side(vec![
-            Box::new(Self::with_time_limits),
-            Box::new(|run| run.phase("simulations and pure tests", |run| run.unit(Level::Pure))),
-            Box::new(|run| run.phase("lints, charts and examples", Self::static_checks)),
+    /// Fetches the stores and the tools of the unit tests.
+    pub(super) fn fetch_unit_tools(&mut self) -> Result<()> {
+        let (stages, is_long) = (&mut self.stages, self.arguments.long);
+        let servers = workshop::stores::servers(is_long, stages)?;
+        let mut tools = servers.named;
+        tools.extend([
+            (STORES, env::join_paths(&servers.releases)?.into()),
+            (CHECKER_VARIABLE, checker::ensure(stages)?),
+            ("DYNOMITE_PROMTOOL", promtool(stages)?),
+            ("KUBECTL_PATH", KUBECTL.ensure(stages)?.join("kubectl")),
         ]);
+        if is_long {
+            let packages = stages.run("pymemcache", |stage| {
+                downloads::python_packages("pymemcache", include_str!("pymemcache.txt"), stage)
+            })?;
+            tools.push(("DYNOMITE_PYMEMCACHE", packages));
+        }
+        // The caller's own programs come first, as for a new release of a store.
+        let tools = tools.into_iter().filter(|it| env::var_os(it.0).is_none());
+        self.inputs.tools = tools.map(|(name, path)| (name, path.into())).collect();
+        self.inputs.stores = servers.releases;
+        Ok(())
     }
 
-    fn build_tests(&mut self) -> Option<()> {
-        if self.wants(Part::Unit) {
-            self.build_test_programs(&[])?;
+    pub(super) fn build_tests(&mut self) -> Option<()> {
+        if !self.wants(Part::Unit) {
+            return Some(());
         }
-        Some(())
+        self.build_test_programs(&[])?;
+        let is_unit = |it: &&Program| !matches!(it.level, Level::Services | Level::Cluster);
+        self.check_jobs(&[Part::Unit], is_unit)
     }
 
     fn build_test_programs(&mut self, selection: &[&str]) -> Option<()> {
@@ -88,74 +74,86 @@ impl Run<'_> {
         Some(())
     }
 
-    fn with_time_limits(&mut self) {
-        let has_tests = self.wants(Part::Unit);
-        let _admitted = has_tests.then(|| self.admission.wait(Size::Large));
-        self.side_by_side(vec![
-            Box::new(|run| run.phase("rings on loopback", |run| run.unit(Level::Rings))),
-            Box::new(|run| {
-                run.phase("other tests with IO", |run| {
-                    run.unit(Level::Io);
-                    if run.wants(Part::Guides) {
-                        run.without_kubernetes();
-                    }
-                });
-            }),
-        ]);
+    pub(super) fn other_io(&mut self) {
+        self.unit(Level::Io);
+        if self.wants(Part::Guides) {
+            self.without_kubernetes();
+        }
     }
 
     /// Runs the unit tests of one level, one program after the other.
-    fn unit(&mut self, level: Level) {
+    pub(super) fn unit(&mut self, level: Level) {
         if !self.wants(Part::Unit) {
             return;
         }
-        let (arguments, inputs) = (self.arguments, self.inputs.clone());
-        let stores = std::env::join_paths(&inputs.stores.each).unwrap_or_default();
-        let urgency = if level == Level::Pure {
-            Urgency::Idle
-        } else {
-            Urgency::Normal
-        };
         for program in self.programs_of(level) {
-            let selection = selection(arguments, &program);
-            let Some(selection) = self.note(&program.name, selection).flatten() else {
-                continue;
-            };
-            self.test_program(&program.name, &program, urgency, |command| {
-                command
-                    .args(selection)
-                    .envs(arguments.length_and_seeds())
-                    .envs(inputs.checker.iter().map(|it| (CHECKER_VARIABLE, it)))
-                    .envs(inputs.stores.named.iter().cloned())
-                    .envs((!stores.is_empty()).then_some(("DYNOMITE_STORES", &stores)));
-            });
-            if program.name == SIDECAR && arguments.filter.is_none() {
-                self.snapshots_with_further_stores(&program);
+            let mut tests = self.choose(&program);
+            self.unit_tests(&program.name, &program, &tests, None);
+            if program.name == SIDECAR && self.arguments.long && env::var_os(STORES).is_none() {
+                let has_own = |test: &str| WITH_OWN_STORES.iter().any(|it| test.contains(it));
+                tests.retain(|it| it.starts_with(WITH_EACH_STORE) && !has_own(it));
+                for (number, store) in (1..).zip(self.inputs.stores.clone()).skip(1).take(3) {
+                    let name = format!("snapshots with store {number}");
+                    self.unit_tests(&name, &program, &tests, Some(&store));
+                }
             }
         }
     }
 
-    /// Most tests of snapshots take the first store only.
-    fn snapshots_with_further_stores(&mut self, sidecar: &Program) {
-        let mut stores: Vec<_> = (1..).zip(self.inputs.stores.each.clone()).skip(1).collect();
-        if let Some(portion) = self.arguments.portion {
-            stores = portion.of(stores);
+    /// The tests of a program that this run has. Those of other runs are neither run nor counted.
+    fn choose<'p>(&mut self, program: &'p Program) -> Vec<&'p String> {
+        let arguments = self.arguments;
+        let mut tests: Vec<_> = program.tests.iter().collect();
+        tests.retain(|test| {
+            let name = program.full_name(test);
+            let is_dealt = !arguments.is_shard() || arguments.jobs.iter().any(|it| it.has(&name));
+            is_dealt && arguments.passes_filter(&name)
+        });
+        let netflix = env::var_os(NETFLIX).is_some();
+        for (ending, can_run, need) in [
+            ("_in_long_runs", arguments.long, "`--long`"),
+            ("_with_netflix", netflix, NETFLIX),
+            ("_in_benchmarks", false, "`cargo xtask bench`"),
+        ] {
+            let count = tests
+                .extract_if(.., |it| !can_run && it.ends_with(ending))
+                .count();
+            if count > 0 {
+                let name = format!("{count} of the tests of {}", program.name);
+                self.stages.skip(&name, &format!("they need {need}"));
+            }
         }
-        for (number, store) in stores {
-            let server = store.file_name().unwrap_or_default().display();
-            let name = format!("snapshots with store {number}, {server}");
-            self.test_program(&name, sidecar, Urgency::Normal, |command| {
-                command.env("DYNOMITE_STORES", &store).args(WITH_EACH_STORE);
-            });
+        tests
+    }
+
+    fn unit_tests(
+        &mut self,
+        name: &str,
+        program: &Program,
+        tests: &[&String],
+        store: Option<&Path>,
+    ) {
+        if tests.is_empty() {
+            return;
         }
+        let (tier, tools) = (self.arguments.tier(), self.inputs.tools.clone());
+        let prepare = |command: &mut Command| {
+            command
+                .envs(tier)
+                .envs(tools)
+                .envs(store.map(|it| (STORES, it)));
+        };
+        self.counted(name, |tally, stage| {
+            program.run(tests, prepare, |_| (), tally, stage)
+        });
     }
 
     /// The checks of sources and charts. Those that call cargo would wait for each other anyway.
-    fn static_checks(&mut self) {
+    pub(super) fn static_checks(&mut self) {
         if self.wants(Part::Lint) {
             self.lint();
         }
-        if self.wants(Part::Unit) && self.arguments.has_first_portion() {
+        if self.wants(Part::Unit) && self.arguments.filter.is_none() && !self.arguments.is_shard() {
             self.counted(
                 "examples in documentation",
                 test_programs::run_documentation,
@@ -172,7 +170,7 @@ impl Run<'_> {
         self.note("tidy", tidy);
         if let Some(tool) = workshop::image::missing_debian_tool() {
             let why = format!("it comes in a Debian package, and {tool} is missing");
-            self.stages.skip("luacheck", &why);
+            self.leave_out("luacheck", &why);
         } else {
             self.stage("luacheck", luacheck::check);
         }
@@ -180,7 +178,7 @@ impl Run<'_> {
         if deny::available() {
             self.stage("cargo-deny", deny::check);
         } else {
-            self.stages.skip(
+            self.leave_out(
                 "cargo-deny",
                 "it is not installed and there is no Python to fetch it",
             );
@@ -244,26 +242,23 @@ impl Run<'_> {
         for (name, error) in failed {
             self.note::<()>(&name, Err(error));
         }
-        let filter = &self.arguments.filter;
+        self.inputs.tools = running
+            .iter()
+            .flat_map(|it| &it.environment)
+            .map(|(name, value)| (*name, value.into()))
+            .collect();
+        let before = self.tally.passed + self.tally.failed;
         for program in self.programs_of(Level::Services) {
-            self.test_program(&program.name, &program, Urgency::Normal, |command| {
-                let environment = running.iter().flat_map(|it| it.environment.iter().cloned());
-                command.args(filter).envs(environment);
-            });
+            let tests = program
+                .tests
+                .iter()
+                .filter(|it| self.arguments.passes_filter(it));
+            self.unit_tests(&program.name, &program, &tests.collect::<Vec<_>>(), None);
+        }
+        if self.tally.passed + self.tally.failed == before && self.arguments.filter.is_none() {
+            self.note::<()>("services", Err(anyhow!("this part has run no test")));
         }
     }
-}
-
-/// The arguments that select a program's tests, unless a shard has none of them.
-fn selection(arguments: &Arguments, program: &Program) -> Result<Option<Vec<String>>> {
-    let Some(portion) = arguments
-        .portion
-        .filter(|_| !SIMULATIONS.contains(&&*program.name))
-    else {
-        return Ok(Some(Vec::from_iter(arguments.filter.clone())));
-    };
-    let tests = portion.of(program.tests()?);
-    Ok((!tests.is_empty()).then(|| [vec!["--exact".to_owned()], tests].concat()))
 }
 
 fn clippy(stage: &Stage) -> Result<()> {

@@ -1,14 +1,13 @@
 //! `cargo xtask test`: builds what a cluster needs, and then runs the chosen parts side by side.
 //!
-//! - `arguments`, `shards`: what runs
+//! - `arguments`, `jobs`: what runs
 //! - `test_programs`: builds and runs the test programs
-//! - `admission`, `urgency`: their share of the processors
+//! - `urgency`: their share of the processors
 //! - `local_checks`: lints and unit tests, with `deny`, `luacheck`, `chart`, `checkov` and `workflows`
 //! - `guides`: the first pages of the manual, each as a `page_script`
-//! - `schedule`, `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
+//! - `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
 //! - `tally`, `times`, `failure_report`: the results
 
-mod admission;
 mod arguments;
 mod chart;
 mod checkov;
@@ -17,12 +16,11 @@ mod deny;
 mod environment;
 mod failure_report;
 mod guides;
+mod jobs;
 mod local_checks;
 mod luacheck;
 mod page_script;
 mod rights;
-mod schedule;
-mod shards;
 mod tally;
 mod test_programs;
 mod times;
@@ -31,25 +29,21 @@ mod workflows;
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread::{self, ScopedJoinHandle};
+use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use workshop::processor_time::MachineTime;
-use workshop::stores::StoreServers;
 
 use crate::stage::{Stage, Stages, say};
-use crate::{cluster, filesystem, image, process, workspace};
-use admission::Admission;
+use crate::{cluster, image, process};
 pub(crate) use arguments::{Arguments, Part};
 pub(crate) use deny::check_advisories;
 pub(crate) use environment::down;
-use environment::environment;
-use schedule::Schedule;
+use environment::{Variables, environment};
 use tally::Tally;
 pub(crate) use test_programs::build_program;
 use test_programs::{Level, Program};
-use urgency::Urgency;
 
 /// The arguments of `cargo xtask chaos`.
 #[derive(Clone, Debug, clap::Args)]
@@ -89,7 +83,6 @@ pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
         cluster: chaos.cluster.clone(),
         chaos_minutes: Some(chaos.minutes),
         seed: Some(chaos.seed),
-        clusters: 1,
         optimised: true,
         ..Arguments::default()
     })
@@ -127,15 +120,25 @@ pub(crate) fn program(
 
 /// Runs the parts, prints times and counts, fails if anything did.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut runs = arguments.runs();
+    let mut runs = arguments.runs()?;
+    if runs.is_empty() {
+        say("No job of the release check covers these changes, so `.ci/run` is enough.");
+        return Ok(());
+    }
+    if arguments.list || runs[0].is_shard() {
+        say(&jobs::list(runs.iter().flat_map(|run| &run.jobs)));
+    }
+    if arguments.list {
+        return Ok(());
+    }
     let mut all_stages = Stages::new();
     if runs.iter().any(Arguments::needs_cluster)
         && let Err(obstacle) = check_for_cluster(&runs[0])
     {
-        if !arguments.may_lack_cluster() {
+        if !runs[0].may_leave_out {
             return Err(obstacle.context("these parts need a cluster, unlike `cargo xtask test`"));
         }
-        let what = "all tests on a cluster (README, the first guide, and `cargo xtask test e2e`)";
+        let what = "all tests on a cluster (README, and `cargo xtask test e2e`)";
         all_stages.skip(what, &format!("{obstacle:#}"));
         runs[0].lacks_cluster = true;
     }
@@ -145,11 +148,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if let Some(seeds) = &seeds {
         say(seeds);
     }
-    let (begun, machine, admission) = (Instant::now(), MachineTime::now(), Admission::new());
-    let mut all = Run::new(arguments, &admission, Inputs::default());
+    let (begun, machine) = (Instant::now(), MachineTime::now());
+    let mut all = Run::new(arguments, Inputs::default());
     all.stages = all_stages;
     for arguments in &runs {
-        let mut run = Run::new(arguments, &admission, Inputs::default());
+        let mut run = Run::new(arguments, Inputs::default());
         run.all();
         all.absorb(run);
     }
@@ -173,7 +176,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if let Some(filter) = &arguments.filter {
         ensure!(
             all.tally.passed > 0,
-            "no test of these parts has `{filter}` in its name"
+            "no test of these parts has `{filter}` in its name; a test for long runs needs `--long`"
         );
     }
     Ok(())
@@ -190,37 +193,30 @@ fn check_for_cluster(arguments: &Arguments) -> Result<()> {
 /// A run under way. A part that fails does not stop the next, so that one run tells everything.
 struct Run<'a> {
     arguments: &'a Arguments,
-    admission: &'a Admission,
     stages: Stages,
     tally: Tally,
     failures: Vec<String>,
     inputs: Inputs,
-    /// The rights that the operator has used on this run's clusters.
-    rights: rights::Rights,
 }
 
 /// What a run builds and fetches before its first test.
 #[derive(Clone, Default)]
 struct Inputs {
     programs: Vec<Program>,
-    /// Programs of real stores, for tests that start some.
-    stores: StoreServers,
-    checker: Option<PathBuf>,
+    /// The releases of Redis and Valkey.
+    stores: Vec<PathBuf>,
+    /// The environment variables that name stores and tools for the unit tests.
+    tools: Variables,
 }
 
-/// Work that runs on a thread of its own, with results of its own.
-type Lane<'work, 'a> = Box<dyn FnOnce(&mut Run<'a>) + Send + 'work>;
-
 impl<'a> Run<'a> {
-    fn new(arguments: &'a Arguments, admission: &'a Admission, inputs: Inputs) -> Self {
+    fn new(arguments: &'a Arguments, inputs: Inputs) -> Self {
         Self {
             arguments,
-            admission,
             stages: Stages::new(),
             tally: Tally::default(),
             failures: Vec::new(),
             inputs,
-            rights: rights::Rights::new(),
         }
     }
 
@@ -245,18 +241,6 @@ impl<'a> Run<'a> {
         self.note(name, result);
     }
 
-    fn test_program(
-        &mut self,
-        name: &str,
-        program: &Program,
-        urgency: Urgency,
-        prepare: impl FnOnce(&mut Command),
-    ) {
-        self.counted(name, |tally, stage| {
-            program.run(urgency, prepare, |_| (), tally, stage)
-        });
-    }
-
     /// Records the result of a test that is not part of a test program.
     fn count(&mut self, name: &str, begun: Instant, result: Result<()>) {
         self.tally.times.add_test(name.to_owned(), begun.elapsed());
@@ -278,6 +262,15 @@ impl<'a> Run<'a> {
             .ok()
     }
 
+    /// Leaves out a stage whose tool is missing, unless the run must be whole.
+    fn leave_out(&mut self, name: &str, why: &str) {
+        if self.arguments.may_leave_out {
+            self.stages.skip(name, why);
+        } else {
+            self.note::<()>(name, Err(anyhow!("it cannot run: {why}")));
+        }
+    }
+
     /// Runs work that the report of times shows as one row.
     fn phase<T>(&mut self, name: &'static str, work: impl FnOnce(&mut Self) -> T) -> T {
         let (begun, before) = (Instant::now(), self.stages.processor_time());
@@ -289,71 +282,98 @@ impl<'a> Run<'a> {
         result
     }
 
-    /// Cluster tests take longest and mostly wait. So they start as early as they can, and all work
-    /// without a time limit takes the processor time that they leave.
+    /// The cluster tests start first, because they mostly wait. Work without a time limit takes the
+    /// processor time that they leave, and the other tests with time limits follow them.
     fn all(&mut self) {
-        let Some(schedule) = self.phase("build for the cluster", Self::prepare) else {
-            // After a compile error, all later messages would be noise.
+        if self.phase("build for the cluster", Self::prepare).is_none() {
+            // After a compile error or without the stores, all later messages would be noise.
             self.tally.failed += 1;
             return;
-        };
+        }
         // Without a cluster, the group would only make this run yield to other people's programs.
-        let idle_group = schedule.has_ring_tests().then(cluster::IdleGroup::create);
-        self.side_by_side(vec![
-            Box::new(|run| run.phase("tests on clusters", |run| run.follow(schedule))),
-            Box::new(Self::local_checks),
-        ]);
+        let idle_group = self.wants(Part::E2e).then(cluster::IdleGroup::create);
+        thread::scope(|scope| {
+            let cluster = self.beside(scope, "tests on the cluster", Self::on_cluster);
+            if self
+                .phase("build the unit tests", Self::build_tests)
+                .is_none()
+            {
+                self.tally.failed += 1;
+                return self.join([cluster]);
+            }
+            let pure = self.beside(scope, "simulations and pure tests", |run| {
+                run.unit(Level::Pure);
+            });
+            let lints = self.beside(scope, "lints, charts and examples", Self::static_checks);
+            self.join([cluster]);
+            let rings = self.beside(scope, "rings on loopback", |run| run.unit(Level::Rings));
+            self.phase("other tests with IO", Self::other_io);
+            self.join([pure, lints, rings]);
+        });
         drop(idle_group);
         self.phase("slow checks", Self::slow_checks);
     }
 
-    /// Builds the images and the cluster tests, and chooses among those.
-    fn prepare(&mut self) -> Option<Schedule> {
+    /// Builds the cluster tests and the images.
+    fn prepare(&mut self) -> Option<()> {
         if self.wants(Part::Lint) {
             self.stage("format", format);
         }
         let arguments = self.arguments;
         let mut fetching = self.fork();
-        let built = thread::scope(|scope| {
-            scope.spawn(|| fetching.fetch_unit_tools());
-            self.stage("build programs", |stage| {
+        let (built, fetched) = thread::scope(|scope| {
+            let wanted = arguments.wants(Part::Unit);
+            let fetched = wanted.then(|| scope.spawn(|| fetching.fetch_unit_tools()));
+            let built = self.stage("build programs", |stage| {
                 build_for_cluster(arguments, stage)
-            })
+            });
+            (
+                built,
+                fetched.map(|it| it.join().expect("fetching does not panic")),
+            )
         });
         self.inputs = fetching.inputs.clone();
         self.absorb(fetching);
+        self.note("stores and tools", fetched.unwrap_or(Ok(())))?;
         self.inputs.programs = built?;
-        let listed = self.inputs.programs.iter().map(Program::tests);
-        let schedule = listed.collect::<Result<Vec<_>>>().and_then(|tests| {
-            let table = filesystem::read_text(&workspace::root().join(schedule::JOBS))?;
-            Schedule::new(arguments, &table, &tests.concat())
-        });
-        let schedule = self.note("list the cluster tests", schedule)?;
-        self.build_images(&schedule)?;
-        Some(schedule)
+        if arguments.wants_cluster_tests() {
+            self.check_jobs(&[Part::Api, Part::E2e], |it| it.level == Level::Cluster)?;
+        }
+        self.build_images()
+    }
+
+    /// Checks the table of jobs against the tests of these parts.
+    fn check_jobs(&mut self, parts: &[Part], is_of_them: fn(&&Program) -> bool) -> Option<()> {
+        let programs = self.inputs.programs.iter().filter(is_of_them);
+        let tests = programs.flat_map(|it| it.tests.iter().map(|test| it.full_name(test)));
+        let checked =
+            jobs::all().and_then(|all| jobs::check(&all, parts, &tests.collect::<Vec<_>>()));
+        self.note("jobs", checked)
     }
 
     /// A run for another thread, which [`Self::absorb`] takes back.
     fn fork(&self) -> Self {
-        Self::new(self.arguments, self.admission, self.inputs.clone())
+        Self::new(self.arguments, self.inputs.clone())
     }
 
-    /// Runs the lanes at the same time, and merges their results.
-    fn side_by_side(&mut self, lanes: Vec<Lane<'_, 'a>>) {
-        thread::scope(|scope| {
-            let mut threads = Vec::new();
-            for lane in lanes {
-                let mut run = self.fork();
-                threads.push(scope.spawn(move || {
-                    lane(&mut run);
-                    run
-                }));
-            }
-            self.join(threads);
-        });
+    /// Runs a phase on a thread of its own, which [`Self::join`] waits for.
+    fn beside<'scope>(
+        &self,
+        scope: &'scope Scope<'scope, '_>,
+        name: &'static str,
+        work: fn(&mut Self),
+    ) -> ScopedJoinHandle<'scope, Self>
+    where
+        'a: 'scope,
+    {
+        let mut run = self.fork();
+        scope.spawn(move || {
+            run.phase(name, work);
+            run
+        })
     }
 
-    fn join(&mut self, threads: Vec<ScopedJoinHandle<'_, Self>>) {
+    fn join<const N: usize>(&mut self, threads: [ScopedJoinHandle<'_, Self>; N]) {
         for thread in threads {
             match thread.join() {
                 Ok(run) => self.absorb(run),
@@ -366,14 +386,13 @@ impl<'a> Run<'a> {
         self.stages.absorb(other.stages);
         self.tally.absorb(other.tally);
         self.failures.extend(other.failures);
-        self.rights.extend(other.rights);
     }
 }
 
 /// Builds all that runs on a cluster or beside it. Later, cargo is busy with the unit tests.
 fn build_for_cluster(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program>> {
-    let has_tests = arguments.wants(Part::Api);
-    if !(has_tests || arguments.wants(Part::Guides) || arguments.wants(Part::Demo)) {
+    let has_tests = arguments.wants_cluster_tests();
+    if !(arguments.needs_cluster() || arguments.wants(Part::Guides)) {
         return Ok(Vec::new());
     }
     let [operator, sidecar, engine] = image::BINARIES.map(|(_, name)| name);

@@ -1,4 +1,4 @@
-//! Checks that the operator has used every right that it is granted, by the API servers' audit logs.
+//! Checks that the operator has used every right that it is granted, by the API server's audit log.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
+use super::jobs::{self, Job, TABLE};
 use crate::workspace;
 
 /// Rights, each as `verb resource`.
@@ -73,8 +74,13 @@ fn excused(page: &str) -> Rights {
     rights.map(str::to_owned).collect()
 }
 
-/// Fails for a right that is neither used nor explained.
-pub(super) fn check(used: &Rights) -> Result<()> {
+/// Fails for a right that the jobs `ran` should have used. CI must use all rights that are neither
+/// explained nor named by a job of a shard.
+pub(super) fn check(used: &Rights, ran: &[Job]) -> Result<()> {
+    let of = |jobs: &[Job]| -> Rights {
+        let rights = jobs.iter().flat_map(|job| &job.rights);
+        rights.map(|it| (*it).to_owned()).collect()
+    };
     let read = |path: &str| fs::read_to_string(workspace::root().join(path));
     let (granted, excused) = (
         granted(&read("deploy/operator.yaml")?),
@@ -84,13 +90,15 @@ pub(super) fn check(used: &Rights) -> Result<()> {
         !granted.is_empty(),
         "deploy/operator.yaml has no rule that can be read"
     );
-    let unused: Vec<_> = granted
-        .difference(used)
-        .filter(|right| !excused.contains(*right))
-        .collect();
+    let expected = if ran.iter().all(|job| job.shard.number.is_none()) {
+        &(&granted - &excused) - &of(&jobs::all()?)
+    } else {
+        of(ran)
+    };
+    let unused = &expected - used;
     ensure!(
         unused.is_empty(),
-        "the operator never used {unused:?}: remove these rights, test their use, or explain them in {PAGE}"
+        "the operator never used {unused:?}: remove these rights, name their job in {TABLE}, or explain them in {PAGE}"
     );
     let stale: Vec<_> = excused.difference(&granted).collect();
     ensure!(
@@ -110,14 +118,17 @@ mod tests {
     fn a_right_that_is_not_used_is_named() {
         let manifest = fs::read_to_string(workspace::root().join("deploy/operator.yaml")).unwrap();
         let mut used = granted(&manifest);
-        assert!(used.contains("patch pods/resize") && check(&used).is_ok());
+        assert!(used.contains("patch pods/resize") && check(&used, &[]).is_ok());
         assert!(
             !used.contains("delete dynomiteclusters") && !used.contains("get dynomiteclusters"),
             "a right of others is counted"
         );
         used.remove("patch statefulsets");
-        let error = check(&used).unwrap_err().to_string();
-        assert!(error.contains(r#"["patch statefulsets"]"#), "{error}");
+        let error = check(&used, &[]).unwrap_err().to_string();
+        assert!(error.contains(r#"{"patch statefulsets"}"#), "{error}");
+        used.remove("patch pods/resize");
+        let error = check(&used, &jobs::all().unwrap()).unwrap_err().to_string();
+        assert!(error.contains(r#"{"patch pods/resize"}"#), "{error}");
     }
 
     #[test]

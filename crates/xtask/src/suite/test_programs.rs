@@ -50,6 +50,8 @@ pub(crate) struct Program {
     /// Package and target, for people.
     pub(crate) name: String,
     pub(crate) level: Level,
+    /// The names of its tests, as the program takes them.
+    pub(super) tests: Vec<String>,
     executable: PathBuf,
     /// Where `cargo test` would run it.
     directory: PathBuf,
@@ -99,7 +101,10 @@ pub(crate) fn build_program(name: &str, stage: &Stage) -> Result<PathBuf> {
 pub(super) fn build(cargo: &mut Command, stage: &Stage) -> Result<Vec<Program>> {
     let json = ["--message-format", "json-render-diagnostics"];
     let said = process::run(cargo.args(json), stage)?;
-    Ok(said.lines().filter_map(program).collect())
+    said.lines()
+        .filter_map(program)
+        .map(Program::with_tests)
+        .collect()
 }
 
 /// The test program that one line of cargo's messages is about.
@@ -122,31 +127,42 @@ fn program(line: &str) -> Option<Program> {
     Some(Program {
         name: format!("{package} {}", target.name),
         level,
+        tests: Vec::new(),
         executable: message.executable?,
         directory,
     })
 }
 
 impl Program {
-    /// The full names of the program's tests.
-    pub(super) fn tests(&self) -> Result<Vec<String>> {
+    fn with_tests(mut self) -> Result<Self> {
         let listed = process::read(Command::new(&self.executable).arg("--list"))?;
         let names = listed
             .lines()
             .filter_map(|line| line.strip_suffix(": test"));
-        Ok(names.map(str::to_owned).collect())
+        self.tests = names.map(str::to_owned).collect();
+        Ok(self)
     }
 
-    /// Runs the program and counts its tests. The error reports the tests that failed.
+    /// The name by which the table of jobs knows a test. Only a cluster test needs no package.
+    pub(super) fn full_name(&self, test: &str) -> String {
+        match self.name.split_once(' ') {
+            Some((package, _)) if self.level != Level::Cluster => format!("{package}::{test}"),
+            _ => test.to_owned(),
+        }
+    }
+
+    /// Runs these tests and counts them. The error reports the tests that failed.
     /// `on_failure` gets the name of each of them as soon as it has ended.
     pub(super) fn run(
         &self,
-        urgency: Urgency,
+        tests: &[&String],
         prepare: impl FnOnce(&mut Command),
         mut on_failure: impl FnMut(&str),
         tally: &mut Tally,
         stage: &Stage,
     ) -> Result<()> {
+        // Without a name, the program would run all its tests.
+        ensure!(!tests.is_empty(), "no test was chosen");
         let mut command = Command::new(&self.executable);
         command
             .current_dir(&self.directory)
@@ -155,8 +171,14 @@ impl Program {
             .env("CARGO_MANIFEST_DIR", &self.directory)
             // The test harness tells the time of each test only as an unstable feature.
             .env("RUSTC_BOOTSTRAP", "1")
-            .args(["-Zunstable-options", "--report-time"]);
+            .args(["-Zunstable-options", "--report-time", "--exact"])
+            .args(tests);
         prepare(&mut command);
+        let urgency = if self.level == Level::Pure {
+            Urgency::Idle
+        } else {
+            Urgency::Normal
+        };
         let output = process::follow(&mut urgency.command(command), stage, |line| {
             let Some((test, took)) = timed(line) else {
                 return;
@@ -170,8 +192,11 @@ impl Program {
                 stage.note(line);
             }
         })?;
+        let before = tally.passed;
         tally.add(&output.text, output.success);
         if output.success {
+            let (passed, chosen) = (tally.passed - before, tests.len() as u64);
+            ensure!(passed >= chosen, "only {passed} of {chosen} tests have run");
             return Ok(());
         }
         let words: Vec<_> = stage
