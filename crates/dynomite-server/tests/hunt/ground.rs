@@ -108,15 +108,11 @@ impl Ground {
         // Each release has its own fields in this answer.
         symptoms.retain(|it| self.followers.is_none() || it.kind != "xinfo stream @");
         if let Err(why) = outcome {
+            println!("the round has ended early: {why}");
             let ring = self.ring();
-            let facts = || ring.racks().into_iter().map(|it| ring.facts(it));
-            assert!(
-                !symptoms.is_empty(),
-                "the ring has not settled: {why}\n{:#?}",
-                Vec::from_iter(facts())
-            );
-            // The symptom explains the end, and tracing it takes further rounds.
-            println!("starting a new ring: {why}");
+            let facts = || [0, 1, 2].map(|rack| ring.facts(rack));
+            assert!(!symptoms.is_empty(), "{why}: {:#?}", facts());
+            // The symptom explains the end, and tracing it takes a new ring.
             self.ring = None;
         }
         symptoms

@@ -87,7 +87,7 @@ pub(crate) struct Arguments {
     /// Leaves out all that needs a cluster, because this machine cannot run one.
     #[arg(skip)]
     pub(super) lacks_cluster: bool,
-    /// The jobs of this run. Without a job of `unit`, that part has all its tests.
+    /// The jobs of this run. Outside a shard, these are only cluster jobs.
     #[arg(skip)]
     pub(super) jobs: Vec<Job>,
     #[arg(skip)]

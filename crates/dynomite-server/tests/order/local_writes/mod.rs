@@ -19,7 +19,7 @@ use crate::order::start_datacenters;
 
 const JOURNAL_BYTES: u64 = 64 << 20;
 
-/// The first store that can write locally, or all such stores in a long run.
+/// Redis 6 cannot write locally.
 fn stores() -> impl Iterator<Item = PathBuf> {
     let each = stores::each().into_iter();
     each.filter(|it| !stores::is_redis_6(it))
