@@ -205,7 +205,7 @@ const KUBE_TYPES: [&str; 3] = ["derive", "jsonpatch", "admission"];
 
 /// Whether `package` is a crate without IO.
 pub(crate) fn is_pure(package: &str) -> bool {
-    !["workshop", "xtask"].contains(&package)
+    !["test-tier", "workshop", "xtask"].contains(&package)
         && TABLE
             .iter()
             .any(|allowed| allowed.package == package && allowed.others.is_some())
