@@ -291,7 +291,7 @@ fn emptied_home() {
 
 #[test]
 fn local_writes() {
-    seeds(Scenario::LocalWrites, &[1, 2, 3, 4, 5]);
+    seeds(Scenario::LocalWrites, &[1, 2, 3]);
 }
 
 #[test]

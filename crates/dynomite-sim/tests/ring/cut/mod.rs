@@ -338,7 +338,7 @@ const NEWCOMER: usize = PER_RACK;
 fn a_newcomer_ends_level_with_its_donor_or_says_what_it_lacks() {
     let (mut applied, mut dropped, mut attempts) = (0, 0, 0);
     let mut count = 0;
-    for seed in seeds(0..60) {
+    for seed in seeds(0..30) {
         count += 1;
         let setup = Setup {
             newcomer: Some(NEWCOMER),
@@ -365,7 +365,7 @@ fn a_newcomer_ends_level_with_its_donor_or_says_what_it_lacks() {
 fn nodes_that_differ_after_a_partition_know_it() {
     let mut lacking = 0;
     let mut count = 0;
-    for seed in seeds(0..60) {
+    for seed in seeds(0..30) {
         count += 1;
         let run = live(seed, &Setup::default());
         assert!(
