@@ -38,7 +38,7 @@ pub const OUT_OF_STEP: &[u8] =
 pub const NO_ROOM: &[u8] =
     b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";
 
-/// A store on disk needs the rest of its volume for compactions.
+/// A store needs the rest of its volume for deletions, rewrites and compactions.
 pub const VOLUME_FULL: &[u8] =
     b"-OOM Dynomite: Not executed: the store's volume is nearly full: delete keys, or grow the volume (spec.storage.size)\r\n";
 

@@ -103,7 +103,7 @@ mod users;
 
 pub use command::STORE_GREETING;
 pub use dynomite_order::{
-    Backlog, BacklogJob, Bottleneck, Files, ProcessorUse, VolumeEvent, VolumeJob,
+    Backlog, BacklogJob, Bottleneck, Files, ProcessorUse, VolumeCondition, VolumeEvent, VolumeJob,
 };
 pub use engine::{Engine, Report};
 pub use interface::{

@@ -17,6 +17,9 @@ macro_rules! include_lua {
 }
 pub(crate) use include_lua;
 
+/// Pops from the first key that is not empty. Stores before Redis 7 have no command for that.
+pub(crate) const POP_SCRIPT: &str = include_lua!("feature/blocking/pop.lua");
+
 /// A script with a guard before its code. A line that begins with `#!` must stay the first.
 pub(crate) fn with_guard(script: &[u8], guard: &str) -> Vec<u8> {
     let line_end = memchr::memchr(b'\n', script).filter(|_| script.starts_with(b"#!"));

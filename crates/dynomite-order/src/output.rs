@@ -83,10 +83,20 @@ pub enum VolumeJob {
     Backlog(BacklogJob),
 }
 
-/// The outcome of a [`VolumeJob`].
+/// The outcome of a [`VolumeJob`], or news of the volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VolumeEvent {
     /// No later start can find an earlier hard state, even after a power cut. It may find none.
     HardStateSaved,
     Read(BacklogPiece),
+    Changed(VolumeCondition),
+}
+
+/// What the host observes of the volume. It decides who leads and which writes are refused, never what commits.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VolumeCondition {
+    /// Less than the [reserve](dynomite_protocol::store::volume::reserve) is free.
+    pub is_nearly_full: bool,
+    /// The error of a write that has failed although there was room, until the volume takes writes again.
+    pub failure: Option<String>,
 }

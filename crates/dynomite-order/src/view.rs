@@ -13,6 +13,7 @@ use crate::leader::Leader;
 use crate::limits::{ALONE, LAGGING, MOST_PATIENCE, SILENT, SLOW_VOTE, TICK};
 use crate::log::Log;
 use crate::message::PeerState;
+use crate::output::VolumeCondition;
 use crate::pace::Pace;
 use crate::remote::{Channel, Reader, Remotes};
 use crate::state::{Admission, Life, Resume, Role, Source};
@@ -66,7 +67,9 @@ impl View<'_> {
 
     /// Whether it takes the operations of coordinators.
     pub(crate) fn is_available(&self) -> bool {
-        self.config.serves && !self.life.is_lost() && !self.lag.is_too_far()
+        let is_left_behind =
+            || self.is_held_by_volume() && self.group.states().any(|it| it.leads().is_some());
+        self.config.serves && !self.life.is_lost() && !self.lag.is_too_far() && !is_left_behind()
     }
 
     /// Whether it can follow or lead.
@@ -134,6 +137,46 @@ impl View<'_> {
         self.volume.is_some_and(|it| it.hard_state().is_saving())
     }
 
+    /// Whether it has been unable to vote or confirm for a second, because its hard state is not saved.
+    pub(crate) fn is_held_by_volume(&self) -> bool {
+        let Some(volume) = self.volume.filter(|it| it.saving_ticks() >= ALONE) else {
+            return false;
+        };
+        match self.role {
+            Role::Leader(_) | Role::Reader(_) => false,
+            Role::Follower(follower) if follower.has_joined() => {
+                self.is_durable() && volume.hard_state().saved() != self.hard_state()
+            }
+            Role::Follower(_) | Role::Waiting => true,
+        }
+    }
+
+    /// The volume's condition, if the store keeps its files there.
+    fn condition(&self) -> Option<&VolumeCondition> {
+        Some(self.volume.filter(|_| self.saves_position())?.condition())
+    }
+
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.health.is_nearly_full || self.condition().is_some_and(|it| it.is_nearly_full)
+    }
+
+    /// Whether writes that add data would fill a volume that the group needs. One full volume of three only
+    /// costs its replica, and one of two still leaves `DC_ONE`.
+    pub(crate) fn refuses_growth(&self) -> bool {
+        let voters = self.group.voters().filter_map(Peer::heard);
+        let active = voters.filter(|it| it.state.is_active());
+        let others = active.map(|it| it.state.volume.is_nearly_full);
+        let (mut full, mut with_room) = (0, 0);
+        for is_full in others.chain([self.is_nearly_full()]) {
+            *(if is_full { &mut full } else { &mut with_room }) += 1;
+        }
+        let needed = match self.group.size() {
+            ..=2 => 1,
+            _ => self.group.majority(),
+        };
+        full > 0 && with_room < needed
+    }
+
     /// Earlier sidecars do not ask for this, and would put the applied position into backups.
     pub(crate) fn saves_position(&self) -> bool {
         self.volume.is_some()
@@ -172,7 +215,11 @@ impl View<'_> {
     }
 
     pub(crate) fn is_fit(&self) -> bool {
+        // While all volumes are nearly full, each replica leads as well as any other.
+        let lacks_room = self.is_nearly_full() && !self.refuses_growth();
         !self.health.cannot_save
+            && !lacks_room
+            && self.condition().is_none_or(|it| it.failure.is_none())
             && !self.health.is_stuck
             && !self.deviates
             && !self.is_damaged

@@ -236,6 +236,12 @@ pub struct OrderFacts {
     /// Whether the replica is admitted, and has each entry on its disk before it confirms that entry.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub is_durable: bool,
+    /// Whether so many volumes of the token are nearly full that its leader refuses writes which add data.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub refuses_growth: bool,
+    /// Why the engine cannot write to its volume, unless it merely lacks room.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub volume_failure: Option<String>,
     /// Present from the order to resume until the node serves or has a copy.
     pub resumption: Option<Resumption>,
     /// Earlier engines ignore the home in a wish, and would elect a leader in each datacenter.

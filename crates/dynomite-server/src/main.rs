@@ -10,7 +10,7 @@
 //! | `access_file/`, `driver/admission`, `tls_handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
-//! | `volume` | the saved votes and the backlog |
+//! | `volume`, `ballot_file`, `volume_watch` | the backlog, the saved votes, and whether the volume takes writes |
 //! | `journal_files` | writing and syncing the files with local writes |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
@@ -18,6 +18,7 @@
 mod access_file;
 mod admin;
 mod background;
+mod ballot_file;
 mod clock;
 mod driver;
 mod driver_event;
@@ -34,6 +35,7 @@ mod socket;
 mod thread_count;
 mod tls_handshake;
 mod volume;
+mod volume_watch;
 
 use std::process::ExitCode;
 

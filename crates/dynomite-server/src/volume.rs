@@ -1,12 +1,12 @@
 //! The engine's directory on the data volume: the file `ballot`, and the folder `backlog`.
 //!
 //! Each has a thread, so that no request waits for the volume, and no vote waits for the backlog.
-//! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal.
+//! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal,
+//! and a fourth watches the volume.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -17,15 +17,14 @@ use bytes::Bytes;
 use dynomite_engine::{Backlog, BacklogJob, Files, VolumeEvent, VolumeJob};
 use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX};
 
+use crate::ballot_file::BallotFile;
 use crate::journal_files::JournalFiles;
+use crate::volume_watch::{self, WriteFailure};
 
-const BALLOT: &str = "ballot";
-/// The ballot is overwritten in place: one sector needs no new room, and no commit of the file system.
-const SECTOR: usize = 512;
 /// Bytes of entries that may wait for a slow volume, beside twice the largest job. Further entries leave a
 /// gap in the backlog.
 const QUEUED_BYTES: usize = 16 << 20;
-/// The pause between two looks at the free room, two syncs of the journal, and two tries to save a ballot.
+/// The pause between two trims of the backlog, and between two syncs of the journal.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long the end of the process waits for the last entries.
 const LAST_WRITES: Duration = Duration::from_millis(300);
@@ -47,6 +46,8 @@ pub(crate) struct Volume {
     queue: Arc<Queue>,
     /// It ends after the backlog's thread.
     syncing: JoinHandle<()>,
+    /// Ends the thread that watches.
+    _is_watched: Sender<()>,
     /// Since the queue was last empty: the largest job, and whether a job was dropped.
     largest: usize,
     has_gap: bool,
@@ -58,12 +59,8 @@ impl Volume {
         dir: PathBuf,
         report: impl Fn(VolumeEvent) + Clone + Send + 'static,
     ) -> io::Result<(Self, Bytes)> {
-        let mut saved = Vec::new();
-        let read = File::open(dir.join(BALLOT))
-            .and_then(|it| it.take(SECTOR as u64).read_to_end(&mut saved));
-        if let Some(error) = read.err().filter(|it| it.kind() != ErrorKind::NotFound) {
-            tracing::warn!(dir = %dir.display(), %error, "cannot read the saved votes");
-        }
+        let failure = WriteFailure::default();
+        let (mut file, saved) = BallotFile::open(&dir, failure.clone());
         let ((ballots, new_ballots), (jobs, new_jobs)) = (channel::<Bytes>(), channel());
         let journal = Arc::new(JournalFiles::new(dir.join(BACKLOG_FOLDER)));
         let (is_open, closing) = channel();
@@ -71,6 +68,7 @@ impl Volume {
             journal: Arc::clone(&journal),
             path: dir.join(BACKLOG_FOLDER),
             has_failed: false,
+            failure: failure.clone(),
         };
         let queue = Arc::<Queue>::default();
         let (shared, report_piece) = (Arc::clone(&queue), report.clone());
@@ -79,10 +77,17 @@ impl Volume {
             keep_backlog(folder, &new_jobs, &shared, report_piece);
             drop(is_open);
         })?;
-        let syncing = named("journal").spawn(move || keep_synced(&journal, &closing))?;
+        let of_journal = failure.clone();
+        let syncing =
+            named("journal").spawn(move || keep_synced(&journal, &of_journal, &closing))?;
+        let ((is_watched, unwatched), report_change) = (channel(), report.clone());
+        named("volume").spawn(move || {
+            let report = |it| report_change(VolumeEvent::Changed(it));
+            volume_watch::watch(&dir, &failure, &unwatched, report);
+        })?;
         named("ballot").spawn(move || {
             for ballot in new_ballots {
-                replace_ballot(&dir, &ballot);
+                file.replace(&ballot);
                 report(VolumeEvent::HardStateSaved);
             }
         })?;
@@ -92,10 +97,11 @@ impl Volume {
                 jobs,
                 queue,
                 syncing,
+                _is_watched: is_watched,
                 largest: 0,
                 has_gap: false,
             },
-            saved.into(),
+            saved,
         ))
     }
 
@@ -144,54 +150,17 @@ impl Drop for Volume {
 }
 
 /// Syncs a last time when the sender of `closing` is dropped.
-fn keep_synced(journal: &JournalFiles, closing: &Receiver<()>) {
+fn keep_synced(journal: &JournalFiles, failure: &WriteFailure, closing: &Receiver<()>) {
     let (mut is_open, mut began) = (true, Instant::now());
     while is_open {
         let pause = PAUSE.saturating_sub(began.elapsed());
         is_open = closing.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
         began = Instant::now();
         if let Err(error) = journal.sync() {
+            failure.note(&error);
             tracing::warn!(%error, "cannot sync the local writes, so a power cut may lose them: check the data volume");
         }
     }
-}
-
-/// Returns once no earlier ballot is left. A missing ballot only costs the next start an admission, so a
-/// full volume stops no election.
-fn replace_ballot(dir: &Path, ballot: &[u8]) {
-    while let Err(error) = write_ballot(dir, ballot) {
-        tracing::warn!(dir = %dir.display(), %error, "cannot save the votes: check the data volume");
-        let removed = fs::remove_file(dir.join(BALLOT)).and_then(|()| File::open(dir)?.sync_all());
-        let is_absent = |it: io::Error| {
-            matches!(
-                it.kind(),
-                ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::IsADirectory
-            )
-        };
-        if removed.err().is_none_or(is_absent) {
-            return;
-        }
-        thread::sleep(PAUSE);
-    }
-}
-
-fn write_ballot(dir: &Path, ballot: &[u8]) -> io::Result<()> {
-    fs::create_dir_all(dir)?;
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(dir.join(BALLOT))?;
-    if file.metadata()?.len() == 0 {
-        // A new file and its new folder are on disk only once their parents are.
-        for folder in std::path::absolute(dir)?.ancestors().take(2) {
-            File::open(folder)?.sync_all()?;
-        }
-    }
-    let mut sector = ballot.to_vec();
-    sector.resize(SECTOR, 0);
-    file.write_all_at(&sector, 0)?;
-    file.sync_data()
 }
 
 fn keep_backlog(
@@ -222,6 +191,7 @@ struct Folder {
     journal: Arc<JournalFiles>,
     /// Only the first of many failed writes is logged.
     has_failed: bool,
+    failure: WriteFailure,
 }
 
 impl Folder {
@@ -252,11 +222,7 @@ impl Files for Folder {
     }
 
     fn free(&self) -> u64 {
-        let facts = self
-            .path
-            .ancestors()
-            .find_map(|it| rustix::fs::statvfs(it).ok());
-        facts.map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize))
+        volume_watch::measure(&self.path).map_or(0, |[free, _]| free)
     }
 
     fn read(&self, name: &str) -> Bytes {
@@ -271,6 +237,9 @@ impl Files for Folder {
 
     fn append(&mut self, name: &str, pieces: &[Bytes]) -> bool {
         let error = self.write(name, pieces).err();
+        if let Some(error) = &error {
+            self.failure.note(error);
+        }
         if !std::mem::replace(&mut self.has_failed, error.is_some())
             && let Some(error) = error
         {

@@ -8,19 +8,18 @@ use super::stamp::Stamp;
 use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
 
-/// The keys are [qualified](dynomite_protocol::database::Database::qualify).
-pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
-    if let Some(write) = write_in(payload) {
-        return keys_of_unwrapped(write);
-    }
-    match Stamp::take_off(payload) {
-        Some((_, write)) => keys_of_unwrapped(&write),
-        None => keys_of_unwrapped(payload),
+/// The request without a stamp or a wish for its effects.
+pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
+    match write_in(payload) {
+        Some(write) => payload.slice_ref(write),
+        None => Stamp::take_off(payload).map_or_else(|| payload.clone(), |(_, write)| write),
     }
 }
 
-fn keys_of_unwrapped(payload: &[u8]) -> Vec<Bytes> {
-    let (database, payload) = command::split_database(payload);
+/// The keys are [qualified](dynomite_protocol::database::Database::qualify).
+pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
+    let payload = unwrapped(payload);
+    let (database, payload) = command::split_database(&payload);
     let mut words = first_words(payload);
     let class = words.next().and_then(command::lookup).map(|it| it.class);
     if matches!(class, Some(Class::Keyed(Keys::First))) {

@@ -3,6 +3,8 @@
 //! Committed entries are the same everywhere, so any peer may give any piece. The replica joins its leader
 //! as soon as the leader's log reaches back to it.
 
+use dynomite_protocol::order::OrderPosition;
+
 use crate::group::{Group, Peer};
 use crate::interface::PeerId;
 use crate::limits::FETCH;
@@ -22,13 +24,14 @@ impl Backfill {
     /// The peer to ask for the next entry. A follower has more time than a leader.
     fn source(&self, group: &Group, log: &Log) -> Option<PeerId> {
         let rank = |peer: &Peer| {
-            let (state, at) = peer
-                .with_log()
+            let status = peer
+                .heard()
                 .filter(|_| !self.lacking.contains(&peer.id()))?;
-            let may_have = state.volume.has_backlog
-                && at.history == log.history()
-                && at.committed > log.last();
-            may_have.then_some((state.leads().is_some(), peer.id()))
+            // After a restart, a peer's backlog may go beyond the commits that it knows of, or beyond any log.
+            let is_ahead = |at: OrderPosition| at.history == log.history() && at.last > log.last();
+            let may_have = status.state.volume.has_backlog && status.position.is_none_or(is_ahead);
+            let is_busy = status.state.leads().is_some();
+            may_have.then_some(((status.position.is_none(), is_busy), peer.id()))
         };
         group.peers().filter_map(rank).min().map(|(_, id)| id)
     }

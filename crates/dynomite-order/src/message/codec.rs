@@ -108,7 +108,7 @@ impl Field for Status {
             .field(&self.delays)
             .field(&(state.databases.known, state.databases.known_by_peers))
             .field(&state.databases.first_group.map(|it| u64::from(it.0)))
-            .field(&self.knows_receipts);
+            .field(&(self.knows_receipts, volume.is_nearly_full));
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -150,7 +150,7 @@ impl Field for Status {
         (state.databases.known, state.databases.known_by_peers) = later(from);
         let first_group: Option<u64> = later(from);
         state.databases.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
-        status.knows_receipts = later(from);
+        (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
         Some(status)
     }
 }

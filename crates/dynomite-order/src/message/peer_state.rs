@@ -147,6 +147,7 @@ pub(crate) struct VolumeState {
     pub has_backlog: bool,
     /// The replica has no log yet, but may resume with entries of this history.
     pub files_of: Option<u64>,
+    pub is_nearly_full: bool,
 }
 
 /// The operators of linked rings learn from this when to switch on databases 1 to 15, and on which group.

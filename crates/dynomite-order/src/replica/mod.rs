@@ -407,6 +407,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.watch_slow_requests();
         self.watch_pace();
         self.backfill.tick();
+        self.volume.iter_mut().for_each(Volume::tick);
         self.driver.tick();
         self.tick_channels();
         self.notify(Event::Tick);

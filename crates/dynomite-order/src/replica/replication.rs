@@ -70,8 +70,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 && !handover::awaits_older_store(&view, leader)
                 && self.source.detects_duplicates()
         });
+        let refuses_growth = may_execute && view.refuses_growth();
         let driver = &mut self.driver;
         driver.store_mut().set_substitute(has_substitute);
+        driver.store_mut().refuse_growth(refuses_growth);
 
         let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
             return;

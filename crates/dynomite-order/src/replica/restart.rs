@@ -41,6 +41,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.volume.iter_mut().for_each(Volume::note_saved);
                 self.must_review |= self.volume.is_some();
             }
+            VolumeEvent::Changed(condition) => {
+                if let Some(volume) = &mut self.volume {
+                    volume.set_condition(condition);
+                    self.must_review = true;
+                }
+            }
         }
     }
 

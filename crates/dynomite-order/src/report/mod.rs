@@ -8,7 +8,7 @@ pub(crate) use self::datacenters::Observations;
 use crate::driver::Driver;
 use crate::group::{Group, Peer};
 use crate::interface::PeerId;
-use crate::limits::SECOND;
+use crate::limits::{SECOND, SLOW_VOTE};
 use crate::rules::{durability, following, resume};
 use crate::state::Role;
 use crate::store::Store;
@@ -39,7 +39,7 @@ pub(crate) fn facts(
         role,
         leader: leader.to_owned(),
         majority: view.has_quorum(),
-        admitted: view.admission.is_granted(),
+        admitted: view.admission.is_granted() && !view.is_held_by_volume(),
         refuses_quorum: is_ordered && view.is_available() && view.refuses_quorum(),
         voters: voting_racks(view, rack),
         unheard_seconds: unheard_seconds(view.group).filter(|_| is_ordered),
@@ -63,17 +63,33 @@ pub(crate) fn facts(
         resumable: view.lineage() == Some(view.saved_lineage()),
         lineage: Some(view.saved_lineage()),
         is_durable: durability::is_whole(view),
+        refuses_growth: view.role.reader().is_none() && view.refuses_growth(),
+        volume_failure: volume_failure(view),
         resumption: resume::report(view),
         home: seen.facts(view),
     }
 }
 
 fn voting_racks(view: &View, own: &str) -> Option<Vec<String>> {
-    let term = view.role.leader()?.term();
-    let votes = |peer: &&Peer| peer.counts(view.history()) && peer.follows(term);
+    let leader = view.role.leader()?;
+    // A follower joins only once its vote is saved.
+    let awaits_volume = |peer: &Peer| {
+        peer.heard().is_some_and(|it| it.state.volume.saving)
+            && leader.progress(peer.id()).is_none()
+    };
+    let votes = |peer: &&Peer| {
+        peer.counts(view.history()) && peer.follows(leader.term()) && !awaits_volume(peer)
+    };
     let others = view.group.peers().filter(votes).map(Peer::rack);
     let own = (view.group.votes() && view.admission.is_granted()).then_some(own);
     Some(others.chain(own).map(str::to_owned).collect())
+}
+
+fn volume_failure(view: &View) -> Option<String> {
+    let volume = view.volume?;
+    let hangs = volume.saving_ticks() >= SLOW_VOTE;
+    let hang = || hangs.then(|| "the votes cannot be saved".to_owned());
+    volume.condition().failure.clone().or_else(hang)
 }
 
 fn unheard_seconds(group: &Group) -> Option<u64> {

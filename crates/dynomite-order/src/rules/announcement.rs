@@ -45,6 +45,7 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             saving: view.is_saving(),
             has_backlog: view.volume.is_some_and(|it| it.archived().is_some()),
             files_of: resume::history_of_files(view),
+            is_nearly_full: view.is_nearly_full(),
         },
         databases: DatabaseState {
             known: true,

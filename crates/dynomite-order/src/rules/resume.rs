@@ -5,10 +5,11 @@
 //!                        └──────────────────────────────┴─▶ Refused: the node must copy
 //! ```
 
-use dynomite_protocol::order::Resumption;
+use dynomite_protocol::order::{Resumption, Term};
 
-use super::{epoch, following};
-use crate::limits::{RESUME, TICK};
+use super::{admission, epoch, following};
+use crate::limits::{ALONE, RESUME, TICK};
+use crate::message::PeerState;
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -63,6 +64,13 @@ fn has_caught_up(view: &View) -> bool {
     }
 }
 
+/// Whole files that need a copy first give their vote. Without it, the former leader would have to win, and all
+/// other replicas would copy that one.
+fn may_help_to_elect(view: &View) -> bool {
+    let mut terms = view.group.states().filter_map(PeerState::leads);
+    view.is_durable() && admission::has_paid_debt(view) && !terms.any(Term::is_elected)
+}
+
 /// The state after one more tick.
 pub(crate) fn tick(view: &View) -> Resume {
     let Resume::CatchingUp {
@@ -73,7 +81,8 @@ pub(crate) fn tick(view: &View) -> Resume {
     else {
         return view.resume;
     };
-    let is_stuck = following::needs_copy(view) || view.lag.is_apart();
+    let is_stuck = (following::needs_copy(view) || view.lag.is_apart())
+        && !(stalled < 2 * ALONE && may_help_to_elect(view));
     let moves = view.applied != applied || view.is_busy() || has_caught_up(view);
     if is_stuck
         && view

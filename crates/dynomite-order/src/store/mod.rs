@@ -101,6 +101,9 @@ pub trait Store {
     /// Says whether another replica could take the writes that this store refuses.
     fn set_substitute(&mut self, exists: bool);
 
+    /// Says whether writes that add data get an error, because the volumes are nearly full.
+    fn refuse_growth(&mut self, refuses: bool);
+
     /// While it is idle at `position`: finds the point for a copy, for [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
 }
@@ -155,6 +158,8 @@ pub struct StoreHealth {
     pub is_endless: bool,
     /// It refuses writes because it cannot save.
     pub cannot_save: bool,
+    /// It says itself that its volume is nearly full.
+    pub is_nearly_full: bool,
     /// It leaves operations unanswered, so that they go to the next leader.
     pub declines: bool,
     /// Another store or a backup copies it.

@@ -13,15 +13,18 @@ use dynomite_protocol::order::LogIndex;
 
 pub(crate) use self::hard_state::{Debt, HardState, HardStateFile, PeerSerial};
 use crate::backlog::Job;
-use crate::interface::Recipient;
+use crate::interface::{Recipient, streak};
 use crate::limits::MESSAGE_BYTES;
 use crate::log::{Cursor, Log, Run};
-use crate::output::{Outbox, Output, VolumeJob};
+use crate::output::{Outbox, Output, VolumeCondition, VolumeJob};
 
 /// A replica's view of its volume.
 #[derive(Debug, Clone)]
 pub(crate) struct Volume {
     hard_state: HardStateFile,
+    /// For how many ticks the present save of the hard state has lasted.
+    saving_ticks: u32,
+    condition: VolumeCondition,
     lineage: u64,
     /// The size that the backlog was last told, and the last entry that it was given.
     limit: Option<u64>,
@@ -39,6 +42,8 @@ impl Volume {
         Self {
             lineage: hard_state.saved().lineage,
             hard_state,
+            saving_ticks: 0,
+            condition: VolumeCondition::default(),
             limit: None,
             archived: LogIndex::ZERO,
             held: Default::default(),
@@ -53,6 +58,23 @@ impl Volume {
 
     pub(crate) fn note_saved(&mut self) {
         self.hard_state.note_saved();
+        self.saving_ticks = 0;
+    }
+
+    pub(crate) fn tick(&mut self) {
+        self.saving_ticks = streak(self.saving_ticks, self.hard_state.is_saving());
+    }
+
+    pub(crate) fn saving_ticks(&self) -> u32 {
+        self.saving_ticks
+    }
+
+    pub(crate) fn condition(&self) -> &VolumeCondition {
+        &self.condition
+    }
+
+    pub(crate) fn set_condition(&mut self, condition: VolumeCondition) {
+        self.condition = condition;
     }
 
     /// See [`HardStateFile::settle`].

@@ -45,6 +45,11 @@ impl<'a> Info<'a> {
         })
     }
 
+    /// How many errors with this first word the store has answered.
+    pub fn errors(&self, word: &str) -> u64 {
+        count_in(self.text(&format!("errorstat_{word}")), "count")
+    }
+
     /// A count of database 0: `keys`, `expires` or `avg_ttl`.
     pub fn count(&self, name: &str) -> u64 {
         count_in(self.text("db0"), name)

@@ -1,4 +1,4 @@
-//! Lines of a store's log that say what the store is, and why it does not start.
+//! Lines of a store's log that say what the store is, why it does not start, and that a write has failed.
 //!
 //! Releases put different prefixes before the same words, so no match is anchored.
 
@@ -21,6 +21,10 @@ const DAMAGED: &[&str] = &[
     "column families: IO error: No such file",
 ];
 
+/// Only a store that goes on after a failed write says this. One that syncs each write exits instead, and
+/// leaves a file that merely ends early.
+const FAILED_WRITE: [&str; 2] = ["AOF write error looks solved", "Fail to fsync the AOF file"];
+
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
 /// Precedes a rejected line of the configuration.
@@ -31,6 +35,10 @@ const BAD_SETTINGS: &[(&str, &str)] = &[("Failed to configure LOCALE", "locale-c
 
 pub fn cannot_load(line: &str) -> bool {
     is_newer_format(line) || DAMAGED.iter().any(|words| line.contains(words))
+}
+
+pub fn tells_of_failed_write(line: &str) -> bool {
+    FAILED_WRITE.iter().any(|words| line.contains(words))
 }
 
 pub fn is_newer_format(line: &str) -> bool {

@@ -1,6 +1,9 @@
-//! The reserve on the volume of a store on disk. `RocksDB` needs room even to delete, and stops without it.
+//! The reserve on a data volume. A store needs room even to delete, and stops without it.
 
 use super::Info;
+
+/// The folder of the store's files on that volume.
+pub const STORE_FOLDER: &str = "store";
 
 /// With fewer free bytes, the engine refuses writes: a tenth, but no more than a large compaction needs.
 pub fn reserve(capacity: u64) -> u64 {

@@ -12,10 +12,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 use crate::answer::is_wrong_type;
 use crate::command;
 use crate::command::{Command, stream_option};
-use crate::lua::include_lua;
-
-/// Pops from the first key that is not empty. Stores before Redis 7 have no command for that.
-const POP: &str = include_lua!("pop.lua");
+use crate::lua::{POP_SCRIPT, include_lua};
 
 /// The id of the last entry of each stream: later attempts must not read from a later `$`.
 const LAST_IDS: &str = include_lua!("last_ids.lua");
@@ -112,7 +109,7 @@ impl BlockingCommand {
         let mut last_ids = None;
         let (attempt, timeout) = match command.name {
             "blpop" | "brpop" | "bzpopmin" | "bzpopmax" => {
-                (script(POP, &keys, plain), seconds(args[last])?)
+                (script(POP_SCRIPT, &keys, plain), seconds(args[last])?)
             }
             "blmove" | "brpoplpush" => {
                 keys.truncate(1);

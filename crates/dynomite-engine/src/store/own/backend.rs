@@ -63,8 +63,14 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>);
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition);
 
-    /// The error for a write that the stores have no room for.
-    fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]>;
+    /// The error for a write that the stores have no memory for.
+    fn refusal_of(&self, _write: &Bytes) -> Option<&'static [u8]> {
+        None
+    }
+    /// Whether the store says that its volume is nearly full.
+    fn is_nearly_full(&self) -> bool {
+        false
+    }
     /// Whether a batch of reads may have effects, as when a read deletes an expired key.
     fn reads_have_effects(&self) -> bool;
     /// The store gets this effect of another replica next.

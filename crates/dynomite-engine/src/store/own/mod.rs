@@ -9,6 +9,7 @@ mod batches;
 mod changed_keys;
 mod deletion;
 mod dialect;
+mod growth;
 pub(super) mod limits;
 mod links;
 mod local_writes;
@@ -36,6 +37,7 @@ use self::moves::Moves;
 use self::pace::StorePace;
 use self::replies::Expected;
 use self::request_window::RequestWindow;
+use crate::error_text;
 use crate::interface::{Attempt, LinkId, Now, Output, SessionId, StoreTraffic};
 use crate::store::StoreProfile;
 use crate::store::fence::Fence;
@@ -67,6 +69,7 @@ pub(crate) struct OwnStore {
     cannot_save: bool,
     /// Whether another replica could take the writes that this store refuses.
     has_substitute: bool,
+    refuses_growth: bool,
     /// Whether answers are left out of entries, so that their requests go to the next leader.
     declines: bool,
     moves: Moves,
@@ -89,6 +92,7 @@ impl OwnStore {
             arrivals: 0,
             cannot_save: false,
             has_substitute: false,
+            refuses_growth: false,
             declines: false,
             moves: Moves::default(),
             databases: Databases::default(),
@@ -175,6 +179,14 @@ impl OwnStore {
         let overrun = !self.batches.is_empty();
         self.reset();
         self.links.report(StoreEvent::Lost { why, overrun });
+    }
+
+    /// The error for a write that the stores have no room for.
+    fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]> {
+        if self.refuses_growth && growth::may_add_data(write) {
+            return Some(error_text::VOLUME_FULL);
+        }
+        self.backend.refusal_of(write)
     }
 
     /// Executes a write in a batch of its own, whose effects go into the write's answer.

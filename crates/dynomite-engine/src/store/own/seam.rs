@@ -32,6 +32,7 @@ impl Store for OwnStore {
             has_heavy_work: self.has_heavy_work(),
             is_endless: self.pace.is_endless(),
             cannot_save: self.cannot_save,
+            is_nearly_full: self.backend.is_nearly_full(),
             declines: self.declines,
             is_copied: self.backend.is_copied(),
             syncing: self.backend.syncing(),
@@ -183,7 +184,7 @@ impl Store for OwnStore {
         self.batches.add(payload, level, may_have_effects);
         self.window.note_request();
         if operation.write
-            && let Some(error) = self.backend.refusal_of(payload)
+            && let Some(error) = self.refusal_of(payload)
         {
             return self.links.ping(Expected::Refused(requester, error));
         }
@@ -261,6 +262,10 @@ impl Store for OwnStore {
 
     fn set_substitute(&mut self, exists: bool) {
         self.has_substitute = exists;
+    }
+
+    fn refuse_growth(&mut self, refuses: bool) {
+        self.refuses_growth = refuses;
     }
 }
 

@@ -9,6 +9,7 @@ use super::state::{
     Admission, Bookmark, Bounds, Content, Entry, List, Replica, Role, Rule, State, Store, common,
     writes,
 };
+use super::step::{Step, take_log};
 
 /// What the bookmark says after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -48,6 +49,32 @@ impl<const N: usize> State<N> {
                     .for_each(|length| offer(Found::AtLeast(length)));
             }
         }
+    }
+
+    /// Entries of the promised term and of later terms also arrive by [`Step::Take`].
+    pub(super) fn backfills(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Step)) {
+        if !bounds.is_durable() || own.role == Role::Leader {
+            return;
+        }
+        for term in 1..own.promised {
+            let its = &self.terms[usize::from(term)];
+            let is_offered =
+                |length: &u8| its.log.starts_with(&own.log) && self.is_committed(term, *length);
+            (own.log.length() + 1..=its.log.length())
+                .filter(is_offered)
+                .for_each(|length| offer(Step::Backfill { term, length }));
+        }
+    }
+
+    pub(super) fn backfill(&mut self, bounds: &Bounds, index: usize, term: u8, length: u8) {
+        let (own, its) = (&mut self.replicas[index], &self.terms[usize::from(term)]);
+        take_log(
+            bounds,
+            own,
+            its.log.prefix(length),
+            its.store_at(bounds, length),
+        );
+        own.role = Role::Follower;
     }
 
     pub(super) fn resumed(&self, bounds: &Bounds, own: &Replica, found: Found) -> Replica {

@@ -285,6 +285,26 @@ fn each_rule_for_durable_rings_is_needed() {
     }
 }
 
+/// Replica 2 lacks the last write. The former leader must not copy before the election, and may afterwards.
+#[test]
+fn the_followers_elect_without_their_leader_after_a_power_cut() {
+    use Step::{Backfill, Copy, Execute, Mark, PowerCut, Stand, Take, Vote, Win};
+    #[rustfmt::skip]
+    let cut = [
+        (0, Execute(0)), (1, Take { term: 1, length: 2 }),
+        (0, PowerCut(Found::Term)), (1, PowerCut(Found::Exact(2))), (2, PowerCut(Found::Exact(1))),
+    ];
+    #[rustfmt::skip]
+    let election = [
+        (1, Stand(2)), (2, Vote(2)), (1, Win), (1, Mark),
+        (2, Backfill { term: 1, length: 2 }), (2, Take { term: 2, length: 3 }), (0, Copy(1)),
+    ];
+    let walk = |end: &[_]| walk::<3>(&durable(&[Write(0)], 2, 0), &[&cut, end].concat());
+    assert_eq!(walk(&election), Ok(None));
+    assert_eq!(walk(&[(0, Copy(1))]), Err(Copy(1)));
+    assert_eq!(walk(&[(2, Stand(2)), (1, Vote(2))]), Err(Vote(2)));
+}
+
 /// The harm takes four terms, which are too many for a search. Term 3 commits a write of term 1. A replica
 /// whose files forget term 3 then elects the leader of term 2, which lacks that write.
 #[test]

@@ -22,6 +22,11 @@ pub(super) enum Step {
         term: u8,
         length: u8,
     },
+    /// Takes committed entries of a term from any backlog, whatever it has promised. It confirms nothing.
+    Backfill {
+        term: u8,
+        length: u8,
+    },
     /// Confirms the next entry of its leader on receipt.
     Receive,
     /// Its store executes the next of those entries.
@@ -153,6 +158,7 @@ impl<const N: usize> State<N> {
                 );
             }
         }
+        self.backfills(bounds, own, |step| when(true, step));
         when(own.before_copy.is_some(), Step::WriteCopy);
         if own.awaits_files(bounds) {
             return;
@@ -212,6 +218,7 @@ impl<const N: usize> State<N> {
         match step {
             Step::Execute(id) => next.execute(bounds, index, id),
             Step::Take { term, length } => next.take(bounds, index, term, length),
+            Step::Backfill { term, length } => next.backfill(bounds, index, term, length),
             Step::Receive => next.receive(bounds, index),
             Step::Apply => own.apply_next(bounds),
             Step::FollowUnelected(other) | Step::Copy(other) => {
@@ -341,7 +348,7 @@ impl<const N: usize> State<N> {
         }
     }
 
-    fn is_committed(&self, term: u8, number: u8) -> bool {
+    pub(super) fn is_committed(&self, term: u8, number: u8) -> bool {
         self.count(|it| it.confirmed[usize::from(term)] >= number) >= Self::MAJORITY
     }
 
@@ -373,7 +380,7 @@ fn mergeable(bounds: &Bounds, leader: &Replica, other: &Replica) -> Vec<u8> {
 }
 
 /// A replica executes what it lacks. The keys of its uncommitted suffix get the leader's `values`.
-fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, values: Store) {
+pub(super) fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, values: Store) {
     let common = common(&own.log, &log);
     own.store = bounds.apply(own.store, &log[common..]);
     for key in writes(&own.log[common..]).map(|id| bounds.key(id)) {

@@ -312,6 +312,8 @@ impl Store for ListStore {
 
     fn set_substitute(&mut self, _: bool) {}
 
+    fn refuse_growth(&mut self, _: bool) {}
+
     /// The test copies the lists of a settled store, and needs no cut.
     fn cut(&mut self, id: CutId, _: OrderPosition) {
         self.events.push_back(StoreEvent::Cut(id, None));

@@ -5,7 +5,6 @@
 //! role.
 
 mod compaction;
-mod deletions;
 mod dump;
 mod effects;
 mod feed;
@@ -23,12 +22,10 @@ use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase, Synci
 use dynomite_protocol::order::{BOOKMARK_KEY, OrderPosition};
 
 use self::compaction::{HOLD, LAST_COMPACTION, Lag, LastCompaction, renewals};
-use self::deletions::may_add_data;
 use self::dump::Dump;
 use self::effects::WriteBatches;
 use self::replies::{Expected, Occasion};
 use self::stream::BatchStream;
-use crate::error_text;
 use crate::interface::Now;
 use crate::store::commands;
 use crate::store::own::limits::SECOND;
@@ -215,8 +212,8 @@ impl Backend for Kvrocks {
         self.ask_for_info(links, Occasion::Cut(id, Box::new(position)));
     }
 
-    fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]> {
-        (self.is_nearly_full && may_add_data(write)).then_some(error_text::VOLUME_FULL)
+    fn is_nearly_full(&self) -> bool {
+        self.is_nearly_full
     }
 
     fn reads_have_effects(&self) -> bool {

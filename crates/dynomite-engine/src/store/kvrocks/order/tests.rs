@@ -8,7 +8,6 @@ use dynomite_protocol::store::volume::is_nearly_full;
 use proptest::prelude::*;
 
 use super::compaction::{LastCompaction, renewals};
-use super::deletions::may_add_data;
 use super::effects::WriteBatches;
 use super::stream::BatchStream;
 use super::write_batch::{APPLY, Record, WriteBatch, records};
@@ -60,7 +59,7 @@ fn the_last_compaction_outlasts_a_restart_and_a_damaged_record_counts_as_a_new_o
 }
 
 #[test]
-fn a_nearly_full_volume_takes_only_deletions() {
+fn a_volume_is_nearly_full_without_its_reserve() {
     for (gibibytes, used, is_full) in [
         (20_u64, 18_u64, false),
         (20, 19, true),
@@ -75,8 +74,6 @@ fn a_nearly_full_volume_takes_only_deletions() {
         );
         assert_eq!(is_nearly_full(&Info::parse(&text)), is_full, "{text}");
     }
-    assert!(may_add_data(Request::from_args(&["SET", "k", "v"]).raw()));
-    assert!(!may_add_data(Request::from_args(&["del", "k"]).raw()));
 }
 
 proptest! {

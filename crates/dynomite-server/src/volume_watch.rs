@@ -1,0 +1,90 @@
+//! Watches whether the data volume has room and takes writes, on a thread of its own.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use dynomite_engine::VolumeCondition;
+use dynomite_protocol::store::volume::reserve;
+
+/// No store writes faster, so the next look comes before the reserve is reached.
+const BYTES_PER_MILLISECOND: u64 = 256 << 10;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// The error of the last write that has failed, until the volume takes a write again.
+#[derive(Clone, Default)]
+pub(crate) struct WriteFailure(Arc<Mutex<Option<String>>>);
+
+impl WriteFailure {
+    /// A lack of room is no failure of the volume.
+    pub(crate) fn note(&self, error: &io::Error) {
+        let lacks_room = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind());
+        *self.text() = (!lacks_room).then(|| error.to_string());
+    }
+
+    fn text(&self) -> MutexGuard<'_, Option<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An idle ring writes nothing, so only a trial shows that the volume works again.
+    fn confirm(&self, dir: &Path) -> Option<String> {
+        self.text().as_ref()?;
+        match try_write(dir) {
+            Ok(()) => *self.text() = None,
+            Err(error) => self.note(&error),
+        }
+        self.text().clone()
+    }
+}
+
+fn try_write(dir: &Path) -> io::Result<()> {
+    let path = dir.join("trial");
+    fs::create_dir_all(dir)?;
+    let mut file = File::create(&path)?;
+    file.write_all(b"trial")?;
+    file.sync_data()?;
+    fs::remove_file(path)
+}
+
+/// The free bytes and the capacity of the volume that has `path`, or will have it.
+pub(crate) fn measure(path: &Path) -> Option<[u64; 2]> {
+    let facts = path
+        .ancestors()
+        .find_map(|it| rustix::fs::statvfs(it).ok())?;
+    Some([facts.f_bavail, facts.f_blocks].map(|it| it.saturating_mul(facts.f_frsize)))
+}
+
+/// Reports each change, until the sender of `closing` is dropped.
+pub(crate) fn watch(
+    dir: &Path,
+    failure: &WriteFailure,
+    closing: &Receiver<()>,
+    report: impl Fn(VolumeCondition),
+) {
+    let mut last = VolumeCondition::default();
+    loop {
+        let [free, capacity] = measure(dir).unwrap_or([u64::MAX, 0]);
+        let spare = free.checked_sub(reserve(capacity));
+        let condition = VolumeCondition {
+            is_nearly_full: spare.is_none(),
+            failure: failure.confirm(dir),
+        };
+        if condition != last {
+            last = condition;
+            report(last.clone());
+        }
+        let pause = spare
+            .filter(|_| last.failure.is_none())
+            .map_or(LONGEST_PAUSE, |it| {
+                Duration::from_millis(it / BYTES_PER_MILLISECOND)
+                    .clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+            });
+        if closing.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+    }
+}
