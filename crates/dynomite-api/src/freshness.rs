@@ -1,13 +1,15 @@
 //! The freshest data: which replica of a token has the most writes, when no replica has a proof.
 //!
 //! ```text
-//! bookmarks of a durable ring, in one history   -> the one with the highest rank
+//! bookmarks of a durable ring, in one history   -> the one with the highest rank, or its best follower
 //! a replica was proven after another had ended  -> it has what the other had, or replaced it
 //! all have positions in one order               -> the one with the highest position
 //! positions that cannot be compared             -> the one that took the last write
 //! all have accounts of their writes             -> the one that lacks no write, else the fewest
 //! one has none, as with Netflix's engine        -> the one that took the last write
 //! ```
+//!
+//! Files with a flaw, such as a mended hole, give way to other files that seem to have as much.
 //!
 //! A follower's position is the bookmark in its files. Without a bookmark, clocks help: a replica that
 //! was killed has more than its account says: the account is written once a second.
@@ -56,6 +58,8 @@ pub struct Volume<'a> {
     pub bookmark: Option<&'a AppliedPosition>,
     /// Keys of its store.
     pub keys: u64,
+    /// Whether the files may lack writes before their position.
+    pub is_flawed: bool,
 }
 
 impl<'a> Volume<'a> {
@@ -67,6 +71,7 @@ impl<'a> Volume<'a> {
         let lag = clock_lag(report, now);
         let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
         let bookmark = bookmark(report);
+        let is_flawed = report.unproven.as_ref().is_some_and(|it| it.is_flawed);
         let Some(account) = account(report) else {
             // The first release recorded whole minutes only.
             // A copy may have reached the files before its first account.
@@ -82,6 +87,7 @@ impl<'a> Volume<'a> {
                 received: None,
                 bookmark,
                 keys: store.keys,
+                is_flawed,
             });
         };
         Some(Self {
@@ -94,6 +100,7 @@ impl<'a> Volume<'a> {
             received: account.received.as_ref(),
             bookmark,
             keys: store.keys,
+            is_flawed,
         })
     }
 
@@ -137,7 +144,7 @@ impl<'a> Volume<'a> {
 
     /// Whether the files have every write that their replica has confirmed.
     pub fn is_whole(&self) -> bool {
-        self.bookmark.is_some_and(AppliedPosition::is_whole)
+        !self.is_flawed && self.bookmark.is_some_and(AppliedPosition::is_whole)
     }
 
     /// Whether both volumes belong to one history of a durable ring, so that their ranks can be compared.
@@ -205,6 +212,41 @@ pub enum Basis {
 
 /// The replica with the freshest data; `None` for an empty list.
 pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
+    let named = |it: &Freshest<'_>| volumes.iter().find(|volume| volume.node == it.node);
+    let best = furthest(volumes)?;
+    let Some(flawed) = named(&best).filter(|it| it.is_flawed) else {
+        return Some(best);
+    };
+    let sound: Vec<_> = volumes.iter().filter(|it| !it.is_flawed).cloned().collect();
+    // A majority has every quorum write, unless it was down while the flawed replica went on.
+    let is_majority = 2 * sound.len() > volumes.len();
+    let has_as_much = |own: &Volume<'_>| {
+        is_majority && flawed.until.duration_since(own.until) <= FOLLOWER_HANDICAP
+            || is_level_with(own, flawed)
+    };
+    let other = furthest(&sound).filter(|it| named(it).is_some_and(has_as_much));
+    other.or(Some(best))
+}
+
+/// Whether `own` has every write of `other`, as far as their positions are exact.
+fn is_level_with(own: &Volume<'_>, other: &Volume<'_>) -> bool {
+    let is_exact = other.complete || other.exact_bookmark().is_some();
+    match in_one_history(&[own, other]).as_deref() {
+        Some([(_, at), (_, theirs)]) => {
+            // The first entry of a term has no write.
+            let lacks_election = theirs.term > at.term && theirs.last == at.last + 1;
+            is_exact && (at.lags(theirs) == 0 || lacks_election)
+        }
+        _ => {
+            is_exact
+                && own.position().is_none()
+                && own.received.is_some()
+                && lacks(own, &[other]) == 0
+        }
+    }
+}
+
+fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let current = current(volumes);
     let by_name = |volume: &&&Volume<'a>| Reverse(volume.node);
     if let Some(best) = best_ranked(&current) {
@@ -251,13 +293,22 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
 /// The best volume of a durable ring. A volume without a bookmark holds half of a copy. `None` unless some
 /// volume is whole, because the stores may not have synced yet.
 fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
-    let whole = volumes.iter().find(|it| it.is_whole())?;
+    let has_synced = |it: &&&Volume<'_>| it.bookmark.is_some_and(AppliedPosition::is_whole);
+    let whole = volumes.iter().find(has_synced)?;
     let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
-    let ranked = volumes.iter().filter_map(|volume| {
+    // Every acknowledged write is on a follower's disk. If the followers elect one of their own, only the former
+    // leader needs a copy.
+    let can_resume = |it: &Volume<'_>| it.is_whole() && it.exact_bookmark().is_some();
+    let has_led = |it: &Volume<'_>| it.bookmark.is_some_and(|at| at.bound() == Bound::Term);
+    let followers = || volumes.iter().filter(|it| !has_led(it));
+    let can_elect =
+        followers().all(|it| can_resume(it)) && followers().count() >= (volumes.len() - 1).max(2);
+    let candidates = volumes.iter().filter(|it| !can_elect || !has_led(it));
+    let ranked = candidates.filter_map(|volume| {
         let at = volume.bookmark.filter(|_| volume.history().is_some())?;
         // The others can resume from an exact position.
         Some((
-            (at.rank(), at.is_whole(), at.bound() == Bound::Exact),
+            (at.rank(), volume.is_whole(), at.bound() == Bound::Exact),
             *volume,
         ))
     });
@@ -425,6 +476,7 @@ mod tests {
             exact: true,
             complete: true,
             received,
+            is_flawed: false,
             bookmark: None,
             keys: 50,
         }
@@ -639,6 +691,48 @@ mod tests {
     }
 
     #[test]
+    fn whole_followers_elect_without_their_leader() {
+        use Bound::{AtLeast, Exact, Term};
+        let at = |number, bound, is_whole| bookmark_at(2, number, Some(Claim { bound, is_whole }));
+        let (leader, follower) = (at(1, Term, true), at(50, Exact, true));
+        for (third, expected) in [
+            (at(49, Exact, true), "b"),
+            (at(51, Exact, true), "c"),
+            (at(49, AtLeast, true), "a"),
+            (at(49, Exact, false), "a"),
+        ] {
+            let volumes =
+                [("a", &leader), ("b", &follower), ("c", &third)].map(|(node, at)| Volume {
+                    bookmark: Some(at),
+                    ..volume(node, 100, None)
+                });
+            assert_eq!(found(&volumes).0, expected, "{third:?}");
+        }
+    }
+
+    #[test]
+    fn flawed_files_serve_only_if_the_others_may_lack_writes() {
+        let (own, elected) = (placed(1, 2, 50, 0), placed(1, 3, 51, 0));
+        // The flawed files, how many others are sound, their last entry, and when they ended.
+        for (flawed, sound, last, until, expected) in [
+            (&own, 1, 50, 90, "b"),
+            (&elected, 1, 50, 90, "b"),
+            (&own, 1, 49, 100, "a"),
+            (&own, 2, 49, 99, "b"),
+            (&own, 2, 49, 90, "a"),
+            (&own, 0, 49, 100, "a"),
+        ] {
+            let theirs = placed(1, 2, last, 0);
+            let mut volumes = vec![volume("a", 100, Some(flawed))];
+            volumes.extend(["b", "c"].map(|node| volume(node, until, Some(&theirs))));
+            for (index, volume) in volumes.iter_mut().enumerate() {
+                volume.is_flawed = index == 0 || index > sound;
+            }
+            assert_eq!(found(&volumes).0, expected, "{sound} {last} {until}");
+        }
+    }
+
+    #[test]
     fn a_leader_outranks_the_followers_that_have_crashed_with_it() {
         let account = placed(1, 2, 40, 0);
         let leader = Volume {
@@ -704,6 +798,7 @@ mod tests {
                 exact: true,
                 complete: life.ends[i].1,
                 received: Some(&noted[i].1),
+                is_flawed: false,
                 bookmark: None,
                 keys: 50,
             }).collect();

@@ -143,7 +143,7 @@ impl Drain {
                 // An unfinished snapshot leaves the previous snapshot, whose account is on disk.
                 let is_in_files = has_saved || cx.record.persistence() != Persistence::Rdb;
                 if let Some(mut account) = self.account.take().filter(|_| is_in_files) {
-                    account.complete &= has_saved;
+                    account.complete &= has_saved && !cx.volume.has_flaw();
                     cx.record.close_account(cx.now, account);
                     cx.command(cx.record.sync());
                 }

@@ -71,6 +71,8 @@ pub enum Command {
     KillScript,
     /// Have the store begin a snapshot. Fails if a snapshot is running.
     SaveStore,
+    /// Have the store begin to rewrite its append-only file.
+    RewriteFiles,
     /// Make the store a replica of its own engine, which feeds it the entries of the token's leader.
     FollowFeed,
     /// Start saving the store's data to a separate file. [`Data`](crate::Event::Data) reports the
@@ -147,6 +149,7 @@ impl Command {
             | Self::Detach
             | Self::KillScript
             | Self::SaveStore
+            | Self::RewriteFiles
             | Self::FollowFeed
             | Self::StoreSetting { .. } => Addressee::Store,
             Self::EngineState(_)

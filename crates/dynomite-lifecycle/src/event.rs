@@ -148,12 +148,54 @@ pub struct StoreInfo {
     pub saved_at: Option<u64>,
     /// Whether the last rewrite of its log failed.
     pub log_failed: bool,
+    /// Present while the store keeps an append-only file.
+    pub append_file: Option<AppendFile>,
+    /// How many writes it has refused for lack of memory since its start.
+    pub refused_writes: u64,
     pub replication_id: String,
     /// The link to its donor, while it is a replica.
     pub link: Option<ReplicaLink>,
     /// The previous replication id, and the offset reached in it, bytes; `None` when the store does
     /// not say.
     pub left: Option<(String, u64)>,
+}
+
+/// The sizes of a store's append-only file, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AppendFile {
+    pub bytes: u64,
+    /// The size after the last rewrite, or at the store's start.
+    pub base_bytes: u64,
+    /// The memory of the data, which a rewritten file rarely exceeds.
+    pub data_bytes: u64,
+    pub is_rewriting: bool,
+}
+
+/// Why the store's files do not count as whole. A flaw ends when the files are written anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileFlaw {
+    /// A write of the running store has failed. Its data is right, but its files may not load.
+    FailedWrite,
+    /// The store has started from such files, or from mended files. So its data may lack writes too.
+    Loaded,
+}
+
+/// Why the store's files could not be mended. The numbers are bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unmended {
+    /// The files have a hole, and the volume has no room for a copy without it.
+    NoRoom { needed: u64, free: u64 },
+    /// The files have other damage. Cutting them off there drops a part of the `total`.
+    Damaged { dropped: u64, total: u64 },
+}
+
+/// How full the data volume is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct VolumeUse {
+    /// The used share of its space or inodes, whichever is higher.
+    pub percent: u64,
+    pub free_bytes: u64,
+    pub capacity_bytes: u64,
 }
 
 /// A replica's view of its donor.
@@ -359,10 +401,13 @@ pub enum Event {
     Provided(CommandId, Provided),
     /// The store is about to start, and its files were last written to at this time.
     FilesFound(Timestamp),
-    /// The used share of the data volume's space or inodes, whichever is higher.
-    VolumeUsed {
-        percent: u64,
-    },
+    /// The store's files were checked before its start. If they could not be mended, this says why.
+    FilesChecked(Option<Unmended>),
+    /// Sent before the store starts, and repeated every second.
+    Flaw(Option<FileFlaw>),
+    VolumeUsed(VolumeUse),
+    /// The outcome of the sidecar's last writes to the volume. A lack of room is no error here.
+    VolumeWritten(Result<(), String>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
     /// The sidecar itself was told to end.

@@ -79,13 +79,14 @@
 //! | `restore` | `Restore`, `Load` | loading a backup, and rolling back |
 //! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or resuming from the node's files |
 //! | `drain` | `Drain` | the clean shutdown |
-//! | `store_files` | `StoreFiles` | when the store's files are moved aside |
+//! | `store_files` | `StoreFiles` | when the store's files are moved aside, or written anew |
 //! | `donor_search` | `DonorSearch` | whether a replica could replace the data |
 //! | `proof` | `Prover`, `Opening` | when data counts as complete, and when it stops counting |
 //! | `rescale` | `Rescale` | saving the ring map, and moved keys |
 //! | `settings` | `Settings` | configuration files, and changes at run time |
-//! | `context` | | the four layers below, as one argument |
+//! | `context` | | the five layers below, as one argument |
 //! | `recorder` | `Recorder` | every change of the node record |
+//! | `volume` | `DataVolume` | the room on the data volume, and the flaw of the store's files |
 //! | `process` | `Process`, `Observed` | restarts, and the last observations |
 //! | `desired` | `Desired` | the desired state, and which documents the node accepts |
 //! | `outbox` | `Outbox` | effects, and the command in flight |
@@ -126,6 +127,7 @@ mod settings;
 mod state;
 mod store_files;
 mod time;
+mod volume;
 mod warm_up;
 
 pub use access::{gets_peer_certificate, keep_access};
@@ -138,10 +140,11 @@ pub use copy_memory::{NoRoomForCopy, buffer_limit, room_for_copy};
 pub use desired::{DesiredRefusal, accept};
 pub use effect::{Addressee, Command, NodeEffect, Note};
 pub use event::{
-    CommandId, Container, CutObservation, DataObservation, DonorObservation, EngineInfo,
-    EngineObservation, Event, FillProgress, KILLED_BY, MEMORY_EXHAUSTED, MEMORY_SUSPECTED,
-    NotRendered, PingAnswer, ProcessCall, ProcessEvent, ProcessName, Provided, ReplicaLink,
-    SettingFault, Shortage, StoreInfo, StoreObservation, WhichData,
+    AppendFile, CommandId, Container, CutObservation, DataObservation, DonorObservation,
+    EngineInfo, EngineObservation, Event, FileFlaw, FillProgress, KILLED_BY, MEMORY_EXHAUSTED,
+    MEMORY_SUSPECTED, NotRendered, PingAnswer, ProcessCall, ProcessEvent, ProcessName, Provided,
+    ReplicaLink, SettingFault, Shortage, StoreInfo, StoreObservation, Unmended, VolumeUse,
+    WhichData,
 };
 pub use health::{CopyRefusal, Outline};
 pub use lifecycle::{Beginning, Lifecycle};

@@ -31,7 +31,7 @@ pub const DONOR_CHANGED: &str = "DonorChanged";
 /// The copy makes no progress.
 pub const COPY_STALLED: &str = "CopyStalled";
 /// The store does not finish loading a copy, for example because it has no room.
-pub const COPY_NOT_TAKEN: &str = "CopyNotTaken";
+pub const COPY_NOT_TAKEN: &str = dynomite_api::contract::REASON_COPY_NOT_TAKEN;
 /// The copy was never close enough to the donor.
 pub const COPY_OUTRUN: &str = "CopyOutrun";
 /// The donor has keys, but the copy has none.
@@ -82,6 +82,14 @@ pub const STORE_FULL: &str = dynomite_api::contract::FINDING_STORE_FULL;
 pub const STORE_CANNOT_SAVE: &str = dynomite_api::contract::FINDING_STORE_CANNOT_SAVE;
 /// The data volume fills up. A person makes it larger.
 pub const VOLUME_NEARLY_FULL: &str = "VolumeNearlyFull";
+/// The volumes of the token are nearly full, so writes that add data are refused. A person makes them larger.
+pub const VOLUME_FULL: &str = dynomite_api::contract::FINDING_VOLUME_FULL;
+/// Writes to the data volume fail or hang. A person repairs the volume, or replaces the node.
+pub const VOLUME_FAILS: &str = dynomite_api::contract::FINDING_VOLUME_FAILS;
+/// The store's files may lack writes or fail to load. They are written anew as soon as there is room.
+pub const FILES_NOT_WHOLE: &str = dynomite_api::contract::FINDING_FILES_NOT_WHOLE;
+/// The store has refused writes for lack of memory in the last minute. A person adds memory or removes keys.
+pub const MEMORY_NEARLY_FULL: &str = "MemoryNearlyFull";
 /// The store has been loading its files for a long time. The node keeps waiting.
 pub const STORE_LOADING_LONG: &str = "StoreLoadingLong";
 /// The engine has no connection to some peers. A person checks the peers and the network.

@@ -216,6 +216,11 @@ impl Recorder {
         }
     }
 
+    /// Like [`Self::require_copy`], but the position in the files still counts when replicas are ranked.
+    pub(crate) fn prefer_copy(&mut self, why: &str) {
+        self.why_copy.get_or_insert_with(|| why.to_owned());
+    }
+
     pub(crate) fn forget_why_copy(&mut self) {
         self.why_copy = None;
     }

@@ -62,6 +62,11 @@ const BACKLOG: &str = "repl-backlog-size";
 /// The store's setting for when it writes snapshots. It applies only to RDB persistence.
 const SAVE: &str = "save";
 
+/// How much the append-only file grows before the store rewrites it; never if it is 0.
+const AUTO_REWRITE: &str = "auto-aof-rewrite-percentage";
+
+const SYNC: &str = "appendfsync";
+
 /// The settings that may be set in a running store, under the store's names.
 fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
     let mut all: BTreeMap<&str, String> = settings
@@ -211,14 +216,16 @@ impl Settings {
         let (wanted, _) = self
             .wanted()
             .filter(|_| cx.desired.store_has(Ability::LiveSettings))?;
-        with_sync_defaults(cx, wanted)
+        running_settings(cx, wanted)
             .into_iter()
             .filter(|(name, value)| {
                 let is_due = match self.unanswered.get(*name) {
                     Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY,
                     None => in_force(cx, name).as_ref() != Some(value),
                 };
-                is_due && self.refused.get(*name).map(|r| &r.value) != Some(value)
+                // The engine takes a store that syncs each write for one with whole files.
+                let awaits_files = name.eq_ignore_ascii_case(SYNC) && cx.volume.has_flaw();
+                is_due && !awaits_files && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
             .min_by_key(|(name, value)| {
                 let bytes = |text: &str| text.parse::<u64>().ok();
@@ -373,7 +380,7 @@ impl Settings {
             if started.settings.persistence != store.persistence {
                 names.push("store.persistence".to_owned());
             }
-            let wanted = with_sync_defaults(cx, store);
+            let wanted = running_settings(cx, store);
             if !cx.desired.store_has(Ability::LiveSettings) {
                 let changed = wanted
                     .iter()
@@ -409,16 +416,22 @@ fn is_own_engine(cx: &Context) -> Option<bool> {
     Some(!info.facts.incarnation.is_empty())
 }
 
-/// The wanted settings, and the usual values for the syncs that a durable ring no longer asks for.
-fn with_sync_defaults<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
+/// The wanted settings as far as the volume allows them, and the usual values of those that the node has changed
+/// before, as for a durable ring.
+fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
     let mut all = settable(wanted);
     for (name, usual) in [
-        ("appendfsync", "everysec"),
+        (AUTO_REWRITE, "100"),
+        (SYNC, "everysec"),
         ("no-appendfsync-on-rewrite", "no"),
     ] {
         if in_force(cx, name).is_some() && !all.keys().any(|it| it.eq_ignore_ascii_case(name)) {
             all.insert(name, usual.to_owned());
         }
+    }
+    // Such a rewrite would fill the volume, and at all replicas at once.
+    if cx.lack_for_rewrite().is_some() {
+        all.insert(AUTO_REWRITE, "0".to_owned());
     }
     all
 }

@@ -201,6 +201,7 @@ mod tests {
             permission: None,
             account,
             bookmark: Bookmark::Absent,
+            is_flawed: false,
         });
         report
     }

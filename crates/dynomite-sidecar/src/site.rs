@@ -6,9 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use dynomite_api::contract;
 use dynomite_lifecycle::ProcessName;
-
-/// The folder of the store's files in the data directory.
-pub(crate) const STORE_FOLDER: &str = "store";
+use dynomite_protocol::store::volume::STORE_FOLDER;
 
 /// The node's directories, addresses and ports.
 ///

@@ -57,12 +57,13 @@ pub use object_storage::{
 pub use paths::*;
 pub use report::{
     Account, Awaiting, DesiredMark, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
-    FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
-    FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
-    Finding, ForwardingFacts, NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind,
-    REASON_COPIED, REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING, REASON_OUT_OF_MEMORY,
-    REASON_RESUMED, REASON_SLOW_REQUEST, Remedy, StoreFacts, StoreMake, StoreRole, Unproven,
-    WarmUpProgress, WarmUpStage,
+    FINDING_FILES_NOT_WHOLE, FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED,
+    FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS,
+    FINDING_VOLUME_FAILS, FINDING_VOLUME_FULL, FINDING_WRITES_MISSED, Finding, ForwardingFacts,
+    NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind, REASON_COPIED,
+    REASON_COPY_NOT_TAKEN, REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING,
+    REASON_OUT_OF_MEMORY, REASON_RESUMED, REASON_SLOW_REQUEST, Remedy, StoreFacts, StoreMake,
+    StoreRole, Unproven, WarmUpProgress, WarmUpStage,
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{

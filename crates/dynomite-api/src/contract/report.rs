@@ -207,6 +207,14 @@ pub const REASON_OUT_OF_MEMORY: &str = "OutOfMemory";
 pub const FINDING_STORE_FULL: &str = "StoreFull";
 /// Finding: the store cannot save, and it refuses writes.
 pub const FINDING_STORE_CANNOT_SAVE: &str = "StoreCannotSave";
+/// Finding: the volumes of the token are nearly full, so writes that add data are refused.
+pub const FINDING_VOLUME_FULL: &str = "VolumeFull";
+/// Finding: writes to the volume fail, although it has room.
+pub const FINDING_VOLUME_FAILS: &str = "VolumeFails";
+/// Finding: the store's files may lack writes or fail to load, until they are written anew.
+pub const FINDING_FILES_NOT_WHOLE: &str = "FilesNotWhole";
+/// The reason of a phase: a donor has agreed, but the node cannot take its copy.
+pub const REASON_COPY_NOT_TAKEN: &str = "CopyNotTaken";
 /// Finding: the node has missed writes, and gives up its proof once it has found a donor.
 pub const FINDING_WRITES_MISSED: &str = "WritesMissed";
 
@@ -368,6 +376,9 @@ pub struct Unproven {
     /// Unlike the account, it is never behind the files, and never ahead of them.
     #[serde(default, skip_serializing_if = "super::Bookmark::is_absent")]
     pub bookmark: super::Bookmark,
+    /// Whether the store has loaded files that may lack writes before their end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_flawed: bool,
 }
 
 /// Whether a permission to serve unproven data can still be used.

@@ -11,10 +11,11 @@ use jiff::Timestamp;
 
 use crate::desired::Desired;
 use crate::effect::{Addressee, Command};
-use crate::event::{CommandId, EngineInfo, ProcessName, StoreInfo};
+use crate::event::{AppendFile, CommandId, EngineInfo, ProcessName, StoreInfo};
 use crate::outbox::Outbox;
 use crate::process::{Observed, Process};
 use crate::recorder::Recorder;
+use crate::volume::DataVolume;
 
 /// The context has no state besides its parts, and does not know the node's `State`.
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ pub(crate) struct Context {
     pub now: Timestamp,
     pub desired: Desired,
     pub record: Recorder,
+    pub volume: DataVolume,
     pub store_process: Process,
     pub engine_process: Process,
     pub store: Observed<StoreInfo>,
@@ -93,6 +95,16 @@ impl Context {
     pub(crate) fn numbers_writes(&self) -> bool {
         let engine = self.engine.last();
         engine.is_some_and(|info| info.facts.received.is_some())
+    }
+
+    pub(crate) fn append_file(&self) -> Option<&AppendFile> {
+        self.store.last()?.append_file.as_ref()
+    }
+
+    /// The free bytes that a rewrite of the append-only file needs, if the volume has fewer.
+    pub(crate) fn lack_for_rewrite(&self) -> Option<u64> {
+        let file = self.append_file().filter(|it| !it.is_rewriting)?;
+        self.volume.lack_for_rewrite(file)
     }
 
     pub(crate) fn order_facts(&self) -> Option<&OrderFacts> {

@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynomite_api::contract::{Finding, Peer, Persistence};
+use dynomite_api::contract::{Finding, Peer};
 use jiff::Timestamp;
 
 use super::View;
 use super::hung_process::{RESTARTS, Restart, restart_is_due};
-use super::store_errors::complaint;
+use super::store_errors::{complaint, refusal};
 use crate::context::Context;
 use crate::donor_search::DonorSearch;
+use crate::event::StoreInfo;
 use crate::process::Process;
 use crate::reason;
 use crate::time::elapsed;
@@ -22,9 +23,8 @@ const PEERS_AWAY: Duration = Duration::from_secs(30);
 /// How long a resolved finding keeps its count of remedies, in case it comes back.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
-const WARN_PERCENT: u64 = 80;
-/// The warning ends at a lower level, so that a volume near the limit causes no series of Events.
-const CLEAR_PERCENT: u64 = 75;
+/// For how long a refused write is a finding.
+const REFUSAL_TOLD: Duration = Duration::from_mins(1);
 
 /// A problem that is observed right now.
 pub(crate) struct Symptom {
@@ -65,7 +65,8 @@ struct TrackedFinding {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     by_reason: BTreeMap<&'static str, TrackedFinding>,
-    is_volume_high: bool,
+    /// When the store last refused a write for lack of memory.
+    refused_at: Option<Timestamp>,
     /// When the symptoms were last checked.
     looked_at: Timestamp,
 }
@@ -135,9 +136,15 @@ impl Findings {
         self.looked_at = cx.now;
     }
 
-    pub(crate) fn handle_volume_use(&mut self, percent: u64) {
-        let stays_high = self.is_volume_high && percent >= CLEAR_PERCENT;
-        self.is_volume_high = stays_high || percent >= WARN_PERCENT;
+    /// Call this before the observation replaces the last one.
+    pub(crate) fn track_refusals(&mut self, cx: &Context, store: &StoreInfo) {
+        if cx
+            .store
+            .last()
+            .is_some_and(|it| it.refused_writes < store.refused_writes)
+        {
+            self.refused_at = Some(cx.now);
+        }
     }
 }
 
@@ -163,9 +170,15 @@ impl View<'_> {
         symptoms.extend(self.slow_request_symptom());
         let facts = cx.store.last().map(|info| &info.facts);
         if let Some(facts) = facts.filter(|_| cx.store_process.is_up()) {
-            symptoms.extend(complaint(facts));
+            let has_refused = |at| elapsed(cx.now, at) < REFUSAL_TOLD;
+            let refusal = self
+                .findings
+                .refused_at
+                .is_some_and(has_refused)
+                .then(|| refusal(facts));
+            symptoms.extend(complaint(facts, cx.volume.percent()).or(refusal));
         }
-        symptoms.extend(self.volume_nearly_full());
+        symptoms.extend(self.volume_symptoms());
         if self.state.is_open() {
             symptoms.extend(self.peers_lost());
             symptoms.extend(self.renewal.why(self.search).map(plain));
@@ -188,15 +201,6 @@ impl View<'_> {
                 "the engine is connected to {connected} peers of the {peers} of its datacenter: writes for the others \
                  are refused or missed there; check those peers and the network"
             ); Symptom::new(reason::PEERS_LOST, message).after(PEERS_AWAY)
-        })
-    }
-
-    fn volume_nearly_full(&self) -> Option<Symptom> {
-        // A memory-only node measures the disk of its machine, and its store writes nothing there.
-        let saves = self.cx.desired.get()?.store.persistence != Persistence::None;
-        (saves && self.findings.is_volume_high).then(|| {
-            let message = format!("the data volume has reached {WARN_PERCENT} % of its space or inodes, and a store with a full volume refuses writes: raise spec.storage.size");
-            Symptom::new(reason::VOLUME_NEARLY_FULL, message)
         })
     }
 }

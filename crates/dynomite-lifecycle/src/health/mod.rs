@@ -10,6 +10,7 @@ mod report;
 mod shortages;
 mod slow_request;
 mod store_errors;
+mod volume;
 mod wait_log;
 
 use crate::context::Context;

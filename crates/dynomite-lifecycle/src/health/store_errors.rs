@@ -10,8 +10,20 @@ use crate::reason;
 /// How long a store may load its files before that is a finding.
 const LOADING_LONG: Duration = Duration::from_mins(10);
 
-/// The problem that the store itself reports.
-pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
+const MORE_MEMORY: &str =
+    "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
+
+/// A store refuses large writes before its memory is full.
+pub(super) fn refusal(facts: &StoreFacts) -> Symptom {
+    let used = facts.used_memory_bytes.saturating_mul(100) / facts.max_memory_bytes.max(1);
+    let message = format!(
+        "the store has refused writes in the last minute, and uses {used} % of its maxmemory: {MORE_MEMORY}"
+    );
+    Symptom::new(reason::MEMORY_NEARLY_FULL, message)
+}
+
+/// The problem that the store itself reports. `percent` is the used share of its volume.
+pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symptom> {
     if facts.loading {
         let message = "the store is still reading its files; a large volume or a slow disk needs \
                        its time: wait, and check the disk"
@@ -25,11 +37,15 @@ pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
             "raise spec.storage.size, or delete keys",
         )
     } else if text.starts_with("OOM") {
-        let remedy = "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
-        (reason::STORE_FULL, remedy)
+        (reason::STORE_FULL, MORE_MEMORY)
     } else if text.starts_with("MISCONF") {
-        let remedy = "it cannot save: check that the data volume has space (spec.storage.size) and can be written";
-        (reason::STORE_CANNOT_SAVE, remedy)
+        let used = percent
+            .map(|it| format!(", which is at {it} %,"))
+            .unwrap_or_default();
+        let message = format!(
+            "the store refuses writes, because it cannot save ({text}): check that the data volume{used} has space (spec.storage.size) and can be written"
+        );
+        return Some(Symptom::new(reason::STORE_CANNOT_SAVE, message));
     } else if text.starts_with("LOADING") {
         return None;
     } else {

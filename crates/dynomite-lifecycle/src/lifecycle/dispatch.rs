@@ -54,7 +54,10 @@ impl Lifecycle {
             }
             Event::ProcessCall { call, by } => handle_rest_call(cx, call, by),
             Event::FilesFound(at) if self.state.proof().is_none() => handle_files_found(cx, at),
-            Event::VolumeUsed { percent } => self.findings.handle_volume_use(percent),
+            Event::FilesChecked(unmended) => self.files.handle_check(unmended),
+            Event::Flaw(flaw) => cx.volume.handle_flaw(flaw, self.state.proof().is_some()),
+            Event::VolumeUsed(used) => cx.volume.handle_use(used),
+            Event::VolumeWritten(outcome) => cx.volume.handle_write(outcome),
             Event::NotReadySeen => self.readiness.handle_failed_probe(),
             Event::Terminate => self.shut_down(true),
 
@@ -159,6 +162,10 @@ impl Lifecycle {
         let cx = &mut self.cx;
         match (cx.finish_command(id)?, &self.state) {
             (Command::KillScript, _) => self.slow_request.kill_failed(&why),
+            (Command::RewriteFiles, _) => cx.inform(
+                reason::FILES_NOT_WHOLE,
+                format!("the store has not begun to rewrite its files: {why}"),
+            ),
             (Command::SaveStore, _) => self.rescale.snapshot_refused(),
             // A failed command for the engine's state does not end a load: it is repeated.
             (command, State::Loading(load)) if !matches!(command, Command::EngineState(_)) => {
@@ -212,6 +219,7 @@ impl Lifecycle {
         match observation {
             StoreObservation::Facts(store) => {
                 self.files.handle_store(&store);
+                self.findings.track_refusals(cx, &store);
                 observe_store(cx, *store);
                 if let Some(proof) = self.state.accounted_proof() {
                     self.prover.track_files(cx, proof);

@@ -30,6 +30,7 @@ use crate::restore::Restore;
 use crate::settings::Settings;
 use crate::state::State;
 use crate::store_files::StoreFiles;
+use crate::volume::DataVolume;
 use crate::warm_up::{Renewal, WarmUp, WarmUps, track_resumable};
 
 /// The most state changes in one call. More would mean a loop.
@@ -75,6 +76,7 @@ impl Lifecycle {
                 now: Timestamp::UNIX_EPOCH,
                 desired: Desired::new(beginning.pod_uid, beginning.desired.map(Box::new)),
                 record: Recorder::new(beginning.record),
+                volume: DataVolume::default(),
                 store_process: Process::new(ProcessName::Store),
                 engine_process: Process::new(ProcessName::Engine),
                 store: Observed::new(),
@@ -133,6 +135,10 @@ impl Lifecycle {
         self.slow_request.end_unkillable(cx, state, search);
         if let State::Open(proof) = state {
             self.rescale.save_copy(cx, proof);
+        }
+        // A rewrite of unproven data would hide its flaw.
+        if state.is_open() || state.is_held_in_sync() {
+            self.files.rewrite(cx);
         }
         let symptoms = self.view().symptoms();
         self.findings

@@ -62,6 +62,10 @@ impl Lifecycle {
         }
         cx.outbox.withdraw();
         cx.record.forget_stale_proof(&mut cx.outbox);
+        if cx.volume.has_loaded_flaw() {
+            cx.record
+                .prefer_copy("its files were mended, or a write to them had failed");
+        }
         // Only the bookmark shows whether these files may be replaced.
         let awaits_bookmark = cx.desired.is_durable() && cx.bookmark() == Bookmark::Unread;
         if !awaits_bookmark {

@@ -50,6 +50,13 @@ impl Prover {
             cx.record.spend_grant(cx.now, grant.clone());
         }
         let proof = new_proof(cx, kind, None)?;
+        if cx.volume.has_loaded_flaw() {
+            let message = "the node serves files that were mended, or to which a write had failed, \
+                           because no replica has better data. Writes may be lost: none if the \
+                           volume was merely full, but some if the disk has lost a page";
+            cx.outbox
+                .remedied(cx.now, reason::FILES_NOT_WHOLE, message.to_owned());
+        }
         self.prove(cx, proof, continuation.unwrap_or(OpeningCause::InSync))
     }
 }
@@ -100,7 +107,10 @@ fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
     let has_stopped = cx.record.account.as_ref().is_some_and(|it| it.complete);
     let is_durable = cx.durable_files().is_some();
     let is_home = cx.home_facts().is_some() && cx.record.resumable && has_stopped;
-    let continues = matches!(grant, Grant::AcceptLocal { .. }) && (is_durable || is_home);
+    // Other replicas must copy files with a flaw, because equal positions would not mean equal data.
+    let continues = matches!(grant, Grant::AcceptLocal { .. })
+        && (is_durable || is_home)
+        && !cx.volume.has_loaded_flaw();
     continues.then(|| OpeningCause::Continuation {
         until: if is_durable {
             Timestamp::MAX

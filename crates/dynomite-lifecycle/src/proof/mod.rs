@@ -165,6 +165,7 @@ impl Prover {
             permission,
             account: cx.record.account.clone(),
             bookmark: cx.bookmark(),
+            is_flawed: cx.volume.has_loaded_flaw(),
         }
     }
 }

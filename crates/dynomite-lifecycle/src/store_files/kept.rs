@@ -37,7 +37,8 @@ pub(super) enum KeepAside {
     /// There is no reason to keep the files.
     #[default]
     Nothing,
-    /// The node took part in a merge, or its store was stuck: the donor may lack some of its writes.
+    /// The node took part in a merge, its store was stuck, or its files have a flaw: the donor may lack some
+    /// of its writes.
     Wanted,
     /// The store is stopped, and its files are moved.
     Moves,
@@ -79,7 +80,9 @@ impl StoreFiles {
         let merges = order.is_some_and(|order| order.merge.is_some());
         self.keep_aside = match (self.keep_aside, is_proven) {
             (KeepAside::Wanted | KeepAside::NoRoom, true) => KeepAside::Nothing,
-            (KeepAside::Nothing, false) if merges || is_stuck => KeepAside::Wanted,
+            (KeepAside::Nothing, false) if merges || is_stuck || cx.volume.has_loaded_flaw() => {
+                KeepAside::Wanted
+            }
             (keeping, _) => keeping,
         };
     }

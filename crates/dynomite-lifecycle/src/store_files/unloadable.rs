@@ -13,9 +13,10 @@ use super::StoreFiles;
 use crate::context::Context;
 use crate::donor_search::DonorSearch;
 use crate::effect::{Command, Why};
-use crate::event::{ProcessName, StoreInfo};
+use crate::event::{ProcessName, StoreInfo, Unmended};
 use crate::reason;
 use crate::time::after;
+use crate::volume::mebibytes;
 
 /// The pause before a failed move is retried.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
@@ -53,6 +54,10 @@ impl StoreFiles {
             refusal: None,
             retry_at: cx.now,
         });
+    }
+
+    pub(crate) fn handle_check(&mut self, unmended: Option<Unmended>) {
+        self.unmended = unmended;
     }
 
     /// A store that has finished loading shows that its files are sound.
@@ -118,6 +123,21 @@ impl StoreFiles {
         let name = ProcessName::Store.name();
         let refusal = files.refusal.as_ref().map(|why| format!(", {why}"));
         let refusal = refusal.unwrap_or_default();
+        let dropped = match self.unmended {
+            Some(Unmended::NoRoom { needed, free }) if files.stuck.is_none() => {
+                let message = format!(
+                    "the store's files have a hole, and mending it needs {} of free space, but the \
+                     volume has {}: raise spec.storage.size. The node then starts by itself",
+                    mebibytes(needed),
+                    mebibytes(free),
+                );
+                return Some((reason::FILES_SPOILT, message));
+            }
+            Some(Unmended::Damaged { dropped, total }) => {
+                format!("; a repair would drop the last {dropped} of {total} bytes")
+            }
+            _ => String::new(),
+        };
         let message = match &files.stuck {
             Some(why) => format!(
                 "the store cannot load its files ({said}) and they cannot be moved aside: {why}"
@@ -127,14 +147,14 @@ impl StoreFiles {
                  spec.store.image to the store that wrote them, or a later one"
             ),
             None if cx.desired.has_replicas() => format!(
-                "the store cannot load its files ({said}) and no replica can be copied{refusal}: bring \
+                "the store cannot load its files ({said}{dropped}) and no replica can be copied{refusal}: bring \
                  a replica back; if none can return, see docs/runbooks/node-fails.md"
             ),
             None if !cx.desired.store_has(Ability::RedisReplication) => format!(
                 "the store cannot load its files ({said}) and has no replica: {LAST_RESORTS}"
             ),
             None => format!(
-                "the store cannot load its files ({said}) and has no replica: copy them, and repair \
+                "the store cannot load its files ({said}{dropped}) and has no replica: copy them, and repair \
                  them in the container {name} with redis-check-rdb or redis-check-aof --fix, which \
                  loses the writes after the damage. Otherwise {LAST_RESORTS}"
             ),

@@ -11,7 +11,7 @@ use super::Outcome;
 use super::attempt::{Step, WarmUp, ask};
 use super::cut::IN_FLIGHT_WAIT;
 use super::fill::FillStep;
-use super::resumption::{Standing, shares_history, standing};
+use super::resumption::{Standing, followers_elect, shares_history, standing};
 use crate::context::Context;
 use crate::effect::Command;
 use crate::event::DonorObservation;
@@ -73,6 +73,9 @@ impl WarmUp {
                 self.donor_bytes = donor.data_bytes;
                 let standing = standing(cx, donor);
                 self.is_ahead = standing == Standing::Behind;
+                if self.is_ahead && followers_elect(cx, prover, donor) {
+                    return Outcome::FollowersElect;
+                }
                 if self.is_ahead {
                     return Outcome::Advance(Step::Resume { is_asked: false });
                 }

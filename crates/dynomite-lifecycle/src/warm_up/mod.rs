@@ -20,12 +20,14 @@ use std::time::Duration;
 
 use dynomite_api::contract::{ProofKind, REASON_COPIED, REASON_RESUMED, Remedy};
 use dynomite_protocol::backoff::doubled;
+use jiff::Timestamp;
 
 use crate::context::Context;
 use crate::donor_search::round_pause;
 use crate::process::CopyProgress;
 use crate::proof::{Next, OpeningCause, Prover, new_proof, usable_grant};
 use crate::reason;
+use crate::time::elapsed;
 use attempt::Step;
 use copy::STALL_LIMIT;
 use resumption::{resuming_why, source_of_resumption};
@@ -44,6 +46,9 @@ const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
 /// A donor reports its position about so often.
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long a former leader waits for that election. Then its own files go on, and the others must copy them.
+const ELECTION_LIMIT: Duration = Duration::from_secs(10);
+
 /// What an event means for an attempt.
 pub(crate) enum Outcome {
     Stay,
@@ -56,6 +61,8 @@ pub(crate) enum Outcome {
     Abort(&'static str, String),
     /// The donor does not yet have all that the node's files have.
     DonorLags,
+    /// The node has led before a power cut, and its followers can elect without it.
+    FollowersElect,
     /// The node's files must be kept aside before the copy.
     KeepFiles,
     /// The store has caught up from its own files, with so many entries.
@@ -73,6 +80,8 @@ pub(crate) struct WarmUps {
     failed: u32,
     /// Copies in a row that the store did not finish loading.
     not_taken: u32,
+    /// Since when this former leader has waited for the election of its followers.
+    awaits_election_since: Option<Timestamp>,
     last: Option<Remedy>,
 }
 
@@ -89,7 +98,10 @@ impl WarmUps {
         let (donor, step) = match source_of_resumption(cx) {
             Some(home) => (home, Step::Resume { is_asked: false }),
             None => (
-                cx.desired.donor_in_turn(self.failed)?.clone(),
+                // A donor is asked again if the fault was this node's, or another donor's refusal would hide it.
+                cx.desired
+                    .donor_in_turn(self.failed.saturating_sub(self.not_taken))?
+                    .clone(),
                 Step::Connect,
             ),
         };
@@ -156,6 +168,20 @@ impl WarmUps {
                     attempt.donor.name
                 );
                 Next::Backoff(LAG_PAUSE, reason::COPYING, message)
+            }
+            Outcome::FollowersElect => {
+                let since = *self.awaits_election_since.get_or_insert(cx.now);
+                if elapsed(cx.now, since) < ELECTION_LIMIT {
+                    let message =
+                        "the node has led, so it copies once its followers have elected a leader";
+                    return Some(Next::Backoff(
+                        LAG_PAUSE,
+                        reason::COPYING,
+                        message.to_owned(),
+                    ));
+                }
+                attempt.step = Step::Resume { is_asked: false };
+                Next::Step
             }
             Outcome::KeepFiles => {
                 let message = "the files of the store are kept aside, because they may hold writes \
@@ -245,7 +271,7 @@ impl WarmUps {
     /// The node has its data, so the next loss begins without a backoff.
     pub(crate) fn reset(&mut self, cx: &mut Context, prover: &mut Prover) {
         self.failed = 0;
-        self.not_taken = 0;
+        (self.not_taken, self.awaits_election_since) = (0, None);
         prover.forget_failure();
         cx.record.forget_why_copy();
     }

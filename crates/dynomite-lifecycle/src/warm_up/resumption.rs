@@ -6,7 +6,7 @@
 //! For example, files at entry 100 need only the entries from 101 on. But a store that ran as a
 //! primary may also hold a write that never committed. No later entry undoes it, so that node copies.
 
-use dynomite_api::contract::{AppliedPosition, Donor, EngineState, OrderRole};
+use dynomite_api::contract::{AppliedPosition, Bound, Donor, EngineState, OrderRole};
 use dynomite_protocol::order::Resumption;
 use dynomite_protocol::store::Ability;
 
@@ -15,9 +15,12 @@ use super::attempt::{WarmUp, ask};
 use crate::context::Context;
 use crate::effect::{Command, Why};
 use crate::event::{DonorObservation, StoreInfo};
-use crate::proof::{Next, RESUME_LIMIT};
+use crate::proof::{Next, Prover, RESUME_LIMIT};
 use crate::reason;
 use crate::time::elapsed;
+
+/// Engines that have just started need a moment to hear each other.
+const AWAY_SECONDS: u64 = 5;
 
 impl WarmUp {
     pub(super) fn advance_resumption(&mut self, cx: &mut Context, is_asked: bool) -> Outcome {
@@ -99,6 +102,19 @@ pub(super) fn standing(cx: &Context, donor: &DonorObservation) -> Standing {
         (true, true) => Standing::CatchingUp,
         (true, false) => Standing::Behind,
     }
+}
+
+/// Whether this node has led, and a recovery has chosen one of its followers, which hears all other replicas.
+pub(super) fn followers_elect(cx: &Context, prover: &Prover, donor: &DonorObservation) -> bool {
+    cx.durable_files()
+        .is_some_and(|it| it.bound() == Bound::Term)
+        && donor
+            .accepted
+            .is_some_and(|at| prover.was_unproven_before(at))
+        && donor.order.as_ref().is_some_and(|it| {
+            it.unheard_seconds
+                .is_none_or(|seconds| seconds < AWAY_SECONDS)
+        })
 }
 
 /// Ends the proof of a durable node whose engine has lost track of its store. The files still have a position,

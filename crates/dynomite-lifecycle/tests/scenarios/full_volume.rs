@@ -1,12 +1,37 @@
 //! A store that refuses writes because its volume is full.
 
 use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
-use dynomite_lifecycle::{Event, ReplicaLink, StoreInfo, StoreObservation, reason};
+use dynomite_lifecycle::{
+    AppendFile, Event, FileFlaw, ReplicaLink, StoreInfo, StoreObservation, Unmended, VolumeUse,
+    reason,
+};
 
-use crate::world::{STEP_MS, World, bootstrap, desired};
-use crate::{copies, distrust, found, kind, numbered, ordered};
+use crate::world::{STEP_MS, World, accept_local, bootstrap, desired};
+use crate::{copies, distrust, found, kind, numbered, ordered, remedied};
 
 const FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
+
+/// The volume has 100 MiB.
+fn is_used(world: &mut World, percent: u64) {
+    world.send(Event::VolumeUsed(VolumeUse {
+        percent,
+        free_bytes: (100 - percent) << 20,
+        capacity_bytes: 100 << 20,
+    }));
+}
+
+/// A node that serves, with these sizes in MiB.
+fn with_file(bytes: u64, base: u64, data: u64) -> World {
+    let mut world = numbered();
+    world.append_file = Some(AppendFile {
+        bytes: bytes << 20,
+        base_bytes: base << 20,
+        data_bytes: data << 20,
+        is_rewriting: false,
+    });
+    world.until_ready();
+    world
+}
 
 fn complains(world: &mut World, complaint: Option<&str>) {
     let store = world.store.as_mut().expect("it runs");
@@ -176,9 +201,9 @@ fn a_warning_comes_before_the_volume_is_full() {
         let mut world = World::new(desired);
         world.until_ready();
         for (percent, is_high) in [(79, false), (80, true), (76, true), (74, false)] {
-            world.send(Event::VolumeUsed { percent });
+            is_used(&mut world, percent);
             let finding = found(&world, reason::VOLUME_NEARLY_FULL);
-            let warns = finding.is_some_and(|(said, _)| said.contains("spec.storage.size"));
+            let warns = finding.is_some_and(|(said, _)| said.contains(&format!("at {percent} %")));
             assert_eq!(
                 warns,
                 is_high && persistence == Persistence::Aof,
@@ -187,4 +212,130 @@ fn a_warning_comes_before_the_volume_is_full() {
             assert!(world.life.is_ready());
         }
     }
+}
+
+#[test]
+fn a_failed_write_is_told_and_rewritten_once_there_is_room() {
+    let mut world = with_file(30, 30, 20);
+    is_used(&mut world, 90);
+    world.send(Event::Flaw(Some(FileFlaw::FailedWrite)));
+    world.desire(|it| {
+        drop(
+            it.store
+                .settings
+                .insert("appendfsync".into(), "always".into()),
+        );
+    });
+    world.steps(100);
+    let (said, _) = found(&world, reason::FILES_NOT_WHOLE).expect("it is found");
+    assert!(said.contains("needs 25 MiB of free space"), "{said}");
+    assert_eq!(
+        (ordered(&world, "RewriteFiles"), ordered(&world, "always")),
+        (0, 0)
+    );
+
+    is_used(&mut world, 30);
+    world.steps(20);
+    assert_eq!(
+        (ordered(&world, "RewriteFiles"), ordered(&world, "always")),
+        (1, 0)
+    );
+    world.send(Event::Flaw(None));
+    world.steps(100);
+    assert_eq!(
+        (ordered(&world, "RewriteFiles"), ordered(&world, "always")),
+        (1, 1)
+    );
+    assert_eq!(world.outline().findings, []);
+}
+
+#[test]
+fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
+    // The file, its size after the last rewrite, the data, and the used share.
+    for (sizes, percent, rewrites, is_held) in [
+        ((40, 20, 20), 40, false, false),
+        ((65, 20, 20), 65, true, false),
+        ((45, 44, 40), 45, false, false),
+        ((88, 88, 2), 88, true, false),
+        ((80, 20, 20), 80, false, true),
+    ] {
+        let mut world = with_file(sizes.0, sizes.1, sizes.2);
+        is_used(&mut world, percent);
+        world.steps(20);
+        let held = world.record.live.get("auto-aof-rewrite-percentage");
+        assert_eq!(held.is_some_and(|it| it == "0"), is_held, "{sizes:?}");
+        assert_eq!(ordered(&world, "RewriteFiles") > 0, rewrites, "{sizes:?}");
+        is_used(&mut world, 10);
+        world.steps(20);
+        let usual = world.record.live.get("auto-aof-rewrite-percentage");
+        assert!(usual.is_none_or(|it| it == "100") && world.life.restart_required().is_empty());
+    }
+}
+
+#[test]
+fn flawed_files_are_reported_and_serve_only_with_a_warning() {
+    let mut world = World::new(desired());
+    world.ring.reachable = false;
+    world.send(Event::Flaw(Some(FileFlaw::Loaded)));
+    world.send(Event::Flaw(None));
+    world.steps(20);
+    assert!(world.outline().unproven.is_some_and(|it| it.is_flawed));
+    assert_eq!(remedied(&world), [""; 0]);
+    world.meddled = true;
+    world.desire(|it| it.grant = Some(accept_local()));
+    world.until("a proof", |it| kind(it) == ProofKind::AcceptedLocal);
+    assert_eq!(remedied(&world), [reason::FILES_NOT_WHOLE]);
+}
+
+#[test]
+fn files_that_cannot_be_mended_name_their_cost() {
+    for (unmended, words) in [
+        (
+            Unmended::NoRoom {
+                needed: 9 << 20,
+                free: 1,
+            },
+            "needs 9 MiB of free space",
+        ),
+        (
+            Unmended::Damaged {
+                dropped: 246,
+                total: 427,
+            },
+            "drop the last 246 of 427 bytes",
+        ),
+    ] {
+        let mut world = World::new(desired());
+        (world.files_spoilt, world.ring.reachable) = (true, false);
+        world.send(Event::FilesChecked(Some(unmended)));
+        world.until(words, |it| {
+            found(it, reason::FILES_SPOILT).is_some_and(|(said, _)| said.contains(words))
+        });
+    }
+}
+
+#[test]
+fn a_copy_without_room_keeps_its_cause_beside_a_failed_replica() {
+    let mut world = World::new(desired());
+    world.ring.unproven.push("c".to_owned());
+    world.no_room = true;
+    world.until("the failure", |it| {
+        it.outline().reason == reason::COPY_NOT_TAKEN
+    });
+    for _ in 0..2000 {
+        world.steps(1);
+        let (said, _) = found(&world, reason::WARM_UP_FAILS).expect("it stays");
+        assert!(said.contains("make it larger"), "{said}");
+    }
+}
+
+#[test]
+fn a_volume_that_keeps_failing_is_named() {
+    let mut world = with_file(1, 1, 1);
+    world.send(Event::VolumeWritten(Err("Input/output error".to_owned())));
+    world.until("the finding", |it| {
+        found(it, reason::VOLUME_FAILS).is_some()
+    });
+    world.send(Event::VolumeWritten(Ok(())));
+    assert_eq!(world.outline().findings, []);
 }

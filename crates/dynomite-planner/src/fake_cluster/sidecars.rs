@@ -245,6 +245,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
         permission: permission.map(|_| Permission::Open),
         account: life.account.clone(),
         bookmark: Bookmark::from(life.bookmark),
+        is_flawed: false,
     });
     let state = if life.proof.is_some() && !held {
         EngineState::Normal

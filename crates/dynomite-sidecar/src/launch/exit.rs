@@ -2,7 +2,9 @@
 //! the cause. All output is forwarded to the launcher's output.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -48,18 +50,19 @@ pub(super) struct ProgramOutput {
 }
 
 impl ProgramOutput {
-    /// Forwards all that is written to the returned pipe to this process' output.
-    pub(super) fn listen() -> io::Result<(Self, PipeWriter)> {
+    /// Forwards all that is written to the returned pipe to this process' output. The file `failed_write` is
+    /// created when a store logs one, because its `INFO` may show that for only a moment.
+    pub(super) fn listen(failed_write: PathBuf) -> io::Result<(Self, PipeWriter)> {
         let (reader, writer) = io::pipe()?;
         let output = Self::default();
         let listener = output.clone();
         std::thread::Builder::new()
             .name("voice".to_owned())
-            .spawn(move || listener.pass_on(reader))?;
+            .spawn(move || listener.pass_on(reader, &failed_write))?;
         Ok((output, writer))
     }
 
-    fn pass_on(&self, reader: PipeReader) {
+    fn pass_on(&self, reader: PipeReader, failed_write: &Path) {
         let (tail, changed) = &*self.tail;
         let mut reader = BufReader::new(reader);
         let mut line = Vec::new();
@@ -75,6 +78,11 @@ impl ProgramOutput {
             let text = String::from_utf8_lossy(&line[..line.len().min(LINE_LENGTH)]);
             if text.trim().is_empty() {
                 continue;
+            }
+            if log::tells_of_failed_write(&text)
+                && let Err(error) = File::create(failed_write)
+            {
+                tracing::error!(%error, "cannot tell the sidecar of the store's failed write");
             }
             let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
             if tail.lines.len() == LINES {
@@ -188,7 +196,6 @@ impl Exit {
 mod tests {
     use std::fs;
     use std::io::Write as _;
-    use std::path::Path;
     use std::process::{Command, Stdio};
     use std::time::Instant;
 
@@ -202,7 +209,7 @@ mod tests {
     }
 
     fn last_words_at(exit: Exit, said: &str) -> Option<String> {
-        let (output, mut writer) = ProgramOutput::listen().expect("a pipe");
+        let (output, mut writer) = ProgramOutput::listen(PathBuf::new()).expect("a pipe");
         writer.write_all(said.as_bytes()).expect("it is read");
         drop(writer);
         output.last_words(exit)
@@ -259,7 +266,7 @@ mod tests {
 
     /// The last output of a store that cannot load the files in `directory`.
     fn last_words_over(server: &Path, directory: &Path, more: &[&str]) -> String {
-        let (output, writer) = ProgramOutput::listen().expect("a pipe");
+        let (output, writer) = ProgramOutput::listen(PathBuf::new()).expect("a pipe");
         let mut command = Command::new(server);
         command.args([
             "--port",

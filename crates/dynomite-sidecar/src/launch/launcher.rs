@@ -172,18 +172,26 @@ impl Launcher {
         self.ordered = false;
         self.has_killed = false;
         self.output = None;
-        let event = match process::spawn_captured(&self.options.program, &self.options.args) {
-            Ok((pid, output)) => {
-                self.output = Some(output);
-                Event::Spawned {
-                    pid,
-                    incarnation: format!("{}-{}", self.boot, self.machine.status().starts + 1),
+        let Options {
+            name,
+            sockets,
+            program,
+            args,
+            ..
+        } = &self.options;
+        let event =
+            match process::spawn_captured(program, args, super::failed_write_note(sockets, name)) {
+                Ok((pid, output)) => {
+                    self.output = Some(output);
+                    Event::Spawned {
+                        pid,
+                        incarnation: format!("{}-{}", self.boot, self.machine.status().starts + 1),
+                    }
                 }
-            }
-            Err(error) => Event::SpawnFailed {
-                why: format!("cannot start {}: {error}", self.options.program.display()),
-            },
-        };
+                Err(error) => Event::SpawnFailed {
+                    why: format!("cannot start {}: {error}", self.options.program.display()),
+                },
+            };
         self.handle(event, None);
         self.save();
     }

@@ -93,6 +93,11 @@ pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("launch")
 }
 
+/// The file that says that a launcher's program has failed to write to the data volume.
+pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
+    sockets.join(format!("{name}.failed-write"))
+}
+
 /// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
 pub(crate) async fn main(
     arguments: Arguments,

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, WaitOptions};
@@ -30,8 +30,9 @@ pub(super) fn spawn(
 pub(super) fn spawn_captured(
     program: &Path,
     args: &[OsString],
+    failed_write: PathBuf,
 ) -> io::Result<(i32, ProgramOutput)> {
-    let (output, writer) = ProgramOutput::listen()?;
+    let (output, writer) = ProgramOutput::listen(failed_write)?;
     // The write end is dropped with the command, so the pipe closes when the program ends.
     let mut command = std::process::Command::new(program);
     command.stdin(Stdio::null());

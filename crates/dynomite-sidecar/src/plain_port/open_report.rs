@@ -21,7 +21,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/desired/order", "kind waitSeconds"),
     ("/desired/log", "backlogBytes yields home localWrites isDurable firstGroup"),
     ("/proof", "kind since exact before remembered servedUntil accepted"),
-    ("/unproven", "since permission account bookmark"),
+    ("/unproven", "since permission account bookmark isFlawed"),
     ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),
     ("/store", "runId version make role loading keys otherKeys usedMemoryBytes maxMemoryBytes \
@@ -30,7 +30,8 @@ const FIELDS: &[(&str, &str)] = &[
         storeConnected unreached forwarding access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
-        resumable resumption knowsHomes knowsDatabases knowsArchive home rescale lineage isDurable"),
+        resumable resumption knowsHomes knowsDatabases knowsArchive home rescale lineage isDurable \
+        refusesGrowth volumeFailure"),
     ("/engine/order/resumption", "kind done left why"),
     ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
         localWrites"),

@@ -1,15 +1,18 @@
 //! The task that saves desired documents and node records.
 
-use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynomite_api::contract::{NodeDesired, NodeReport};
 use dynomite_lifecycle::{CommandId, Event, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::volume_task::{Writer, Writes};
 use super::{disk, kept_files};
 use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView, answer};
 use crate::site::Site;
+
+const RETRY: Duration = Duration::from_secs(2);
 
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
@@ -28,15 +31,22 @@ pub(super) async fn attend(
     site: Arc<Site>,
     view: watch::Receiver<SidecarView>,
     mut requests: mpsc::Receiver<WriteRequest>,
+    writes: Arc<Writes>,
     events: mpsc::Sender<Event>,
 ) {
     let mut last = Ok(());
     let mut next = None;
     let mut unsaved = None;
+    let mut failed: Option<Box<Record>> = None;
     loop {
         let request = match next.take() {
             Some(request) => Some(request),
-            None => requests.recv().await,
+            None if failed.is_none() => requests.recv().await,
+            // An idle node saves no further record, and would never learn that its volume works again.
+            None => match tokio::time::timeout(RETRY, requests.recv()).await {
+                Ok(request) => request,
+                Err(_) => failed.take().map(WriteRequest::Save),
+            },
         };
         let Some(request) = request else { return };
         let (id, record) = match request {
@@ -68,11 +78,18 @@ pub(super) async fn attend(
             unsaved = save_desired(&site, desired).await;
         }
         let report = view.borrow().report.clone();
-        let save = move |site: &Site| {
-            kept_files::release(site, &report);
-            disk::save_record(site, &record)
+        // The lifecycle does not rely on a record whose command has failed, so that record is not tried again.
+        let again = id.is_none().then(|| record.clone());
+        let at = Arc::clone(&site);
+        let save = move || {
+            kept_files::release(&at, &report);
+            disk::save_record(&at, &record)
         };
-        let outcome = saved(&site, save).await;
+        let outcome = writes
+            .carry_out(Writer::Record, save)
+            .await
+            .map_err(Arc::new);
+        failed = again.filter(|_| outcome.is_err());
         last.clone_from(&outcome);
         if let Err(why) = &outcome {
             tracing::warn!(%why, "cannot save the node's record");
@@ -88,21 +105,11 @@ pub(super) async fn attend(
 /// Returns the document if it could not be saved.
 async fn save_desired(site: &Arc<Site>, desired: Arc<NodeDesired>) -> Option<Arc<NodeDesired>> {
     let document = Arc::clone(&desired);
-    let save = move |site: &Site| disk::save_desired(site, &document);
-    let why = saved(site, save).await.err()?;
+    let site = Arc::clone(site);
+    let saved = tokio::task::spawn_blocking(move || disk::save_desired(&site, &document)).await;
+    let why = saved.unwrap_or_else(|error| Err(error.into())).err()?;
     tracing::warn!(%why, "cannot save the desired document");
     Some(desired)
-}
-
-async fn saved(
-    site: &Arc<Site>,
-    save: impl FnOnce(&Site) -> io::Result<()> + Send + 'static,
-) -> SaveResult {
-    let site = Arc::clone(site);
-    let written = tokio::task::spawn_blocking(move || save(&site)).await;
-    written
-        .unwrap_or_else(|error| Err(error.into()))
-        .map_err(Arc::new)
 }
 
 pub(super) fn reply(sender: DesiredReply, outcome: Result<NodeReport, RefusedDesired>) {
@@ -123,7 +130,13 @@ mod tests {
         let view = watch::Sender::new(fixture::view());
         let (requests, heard) = mpsc::channel(4);
         let (events, _answers) = mpsc::channel(4);
-        let task = tokio::spawn(attend(Arc::clone(&site), view.subscribe(), heard, events));
+        let task = tokio::spawn(attend(
+            Arc::clone(&site),
+            view.subscribe(),
+            heard,
+            Arc::default(),
+            events,
+        ));
         let obstacle = site.data_dir.join(".dynomite/desired.new");
         std::fs::create_dir(&obstacle).expect("can be made");
         let (sender, replied) = oneshot::channel();

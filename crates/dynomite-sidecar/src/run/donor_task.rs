@@ -126,7 +126,7 @@ fn begins_copy(view: &SidecarView) -> bool {
     copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting)
 }
 
-/// Adds when the donor's unproven data was accepted, and its position, which matter before the copy begins. Also
+/// Adds when the donor's unproven data was accepted, and its position, which matter before a warm-up begins. Also
 /// identifies a store that has no id of its own.
 async fn add_report(
     mut sight: DonorObservation,
@@ -135,9 +135,11 @@ async fn add_report(
 ) -> Result<DonorObservation, PeerError> {
     let donor = {
         let view = view.borrow();
+        // A node that resumes reports no warm-up.
+        let may_resume = view.report.unproven.is_some() && view.report.warm_up.is_none();
         view.donor
             .clone()
-            .filter(|_| begins_copy(&view) || sight.run_id.is_empty())
+            .filter(|_| may_resume || begins_copy(&view) || sight.run_id.is_empty())
     };
     let Some(donor) = donor else {
         return Ok(sight);

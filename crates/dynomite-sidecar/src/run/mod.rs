@@ -3,11 +3,12 @@
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
 //!   [`start_task`], [`volume_task`] and [`disk_task`]; [`tasks`] and [`check_timer`] have what they share.
 //! - [`fill_watch`]: the copy of a store without a replication stream.
-//! - [`disk`], [`access_file`], [`kept_files`],
+//! - [`disk`], [`access_file`], [`ballast`], [`kept_files`],
 //!   [`unloadable_files`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`desired_file`]: the desired document of a node without an operator.
 
 mod access_file;
+mod ballast;
 mod check_timer;
 mod desired_file;
 pub(crate) mod disk;

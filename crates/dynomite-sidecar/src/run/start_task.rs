@@ -1,11 +1,11 @@
 //! The task that mends the store's files before each start. That takes too long for the driver's thread.
 
 use std::fs::File;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::NodeDesired;
+use dynomite_lifecycle::{Event, FileFlaw};
 use tokio::sync::mpsc;
 
 use crate::launch::LauncherClient;
@@ -23,14 +23,16 @@ pub(super) async fn attend(
     site: Arc<Site>,
     launcher: LauncherClient,
     mut requests: mpsc::Receiver<LaunchRequest>,
+    events: mpsc::Sender<Event>,
 ) {
     while let Some(first) = requests.recv().await {
         let mut repeated = 0;
         if let LaunchRequest::Start(desired) = &first {
             let (site, desired) = (Arc::clone(&site), Arc::clone(desired));
             let mended = tokio::task::spawn_blocking(move || mend(&site, &desired)).await;
-            if let Err(error) = mended.unwrap_or_else(|error| Err(error.into())) {
-                tracing::warn!(%error, "cannot prepare the store's files: check the data volume");
+            for event in mended.unwrap_or_default() {
+                // The loop ends if the driver is gone.
+                let _ = events.send(event).await;
             }
             repeated = requests.len();
         }
@@ -45,11 +47,26 @@ pub(super) async fn attend(
     }
 }
 
-fn mend(site: &Site, desired: &NodeDesired) -> io::Result<()> {
-    store::of(desired.store.kind).mend_files(site, desired)?;
-    if desired.log.is_durable {
-        // The folders of the store and of the node's record may be new.
-        File::open(&site.data_dir)?.sync_all()?;
-    }
-    Ok(())
+/// Returns what the lifecycle must know before the store starts.
+fn mend(site: &Site, desired: &NodeDesired) -> Vec<Event> {
+    let store = store::of(desired.store.kind);
+    let mended = store.mend_files(site, desired).and_then(|unmended| {
+        if desired.log.is_durable {
+            // The folders of the store and of the node's record may be new.
+            File::open(&site.data_dir)?.sync_all()?;
+        }
+        Ok(unmended)
+    });
+    let unmended = mended.inspect_err(|error| {
+        tracing::warn!(%error, "cannot prepare the store's files: check the data volume");
+    });
+    // No store runs yet, so it will have loaded any flaw, even if the volume has taken no mark of that.
+    let flaw = store
+        .flaw(site)
+        .unwrap_or_default()
+        .and(Some(FileFlaw::Loaded));
+    vec![
+        Event::FilesChecked(unmended.unwrap_or_default()),
+        Event::Flaw(flaw),
+    ]
 }

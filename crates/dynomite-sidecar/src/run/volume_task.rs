@@ -1,39 +1,133 @@
-//! The tasks that measure how full the data volume is, and look after the store's files.
+//! The tasks that watch the data volume, and look after the store's files.
 
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dynomite_lifecycle::Event;
+use dynomite_api::contract::Persistence;
+use dynomite_lifecycle::{Event, VolumeUse};
 use rustix::fs::{StatVfs, statvfs};
 use tokio::sync::{mpsc, watch};
 
+use super::ballast;
 use crate::driver_channels::SidecarView;
 use crate::rhythm;
 use crate::site::Site;
+use crate::store::Store;
 
-const INTERVAL: Duration = Duration::from_secs(5);
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After this long, a volume that has not answered counts as failing.
+const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Measures until the driver ends, and off its thread, because a network volume may hang.
-pub(super) async fn attend(directory: PathBuf, events: mpsc::Sender<Event>) {
-    while !events.is_closed() {
-        let directory = directory.clone();
-        match tokio::task::spawn_blocking(move || statvfs(directory)).await {
-            Ok(Ok(volume)) => {
-                let percent = used_percent(&volume);
-                // The loop ends if the driver is gone.
-                let _ = events.send(Event::VolumeUsed { percent }).await;
-            }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot measure the data volume"),
-            Err(_) => return,
-        }
-        rhythm::wait(INTERVAL).await;
+/// The tasks that use the volume.
+#[derive(Clone, Copy)]
+pub(super) enum Writer {
+    Record,
+    Upkeep,
+    Watch,
+}
+
+/// The error of each task's last use of the volume.
+#[derive(Default)]
+pub(super) struct Writes(Mutex<[Option<String>; 3]>);
+
+impl Writes {
+    /// A lack of room is no failure of the volume, and neither is a folder that is being moved.
+    pub(super) fn note(&self, writer: Writer, error: Option<&io::Error>) {
+        let excused = [
+            ErrorKind::StorageFull,
+            ErrorKind::QuotaExceeded,
+            ErrorKind::NotFound,
+        ];
+        let error = error.filter(|it| !excused.contains(&it.kind()));
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)[writer as usize] =
+            error.map(ToString::to_string);
+    }
+
+    fn outcome(&self) -> Result<(), String> {
+        let errors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        errors.iter().flatten().next().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Does the work on another thread, and notes its failure. A hang is noted while it lasts.
+    pub(super) async fn carry_out<T: Send + 'static>(
+        &self,
+        writer: Writer,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let mut work = tokio::task::spawn_blocking(work);
+        let outcome = if let Ok(outcome) = tokio::time::timeout(PATIENCE, &mut work).await {
+            outcome
+        } else {
+            self.note(writer, Some(&io::Error::other("it does not answer")));
+            work.await
+        };
+        let outcome = outcome.unwrap_or_else(|error| Err(error.into()));
+        self.note(writer, outcome.as_ref().err());
+        outcome
     }
 }
 
+/// Reports on the volume until the driver ends.
+pub(super) async fn attend(
+    site: Arc<Site>,
+    view: watch::Receiver<SidecarView>,
+    writes: Arc<Writes>,
+    events: mpsc::Sender<Event>,
+) {
+    // The loops end if the driver is gone.
+    let measure = async {
+        let mut last = None;
+        while !events.is_closed() {
+            let (site, store, saves) = {
+                let view = view.borrow();
+                let saves = view
+                    .desired
+                    .as_ref()
+                    .is_some_and(|it| it.store.persistence != Persistence::None);
+                (Arc::clone(&site), view.store(), saves)
+            };
+            let seen = writes.carry_out(Writer::Watch, move || look(&site, store, saves));
+            if let Ok((used, flaw)) = seen.await {
+                if last.replace(used) != Some(used) {
+                    let _ = events.send(Event::VolumeUsed(used)).await;
+                }
+                let _ = events.send(flaw).await;
+            }
+            rhythm::wait(INTERVAL).await;
+        }
+    };
+    let tell_failures = async {
+        let mut last = Ok(());
+        while !events.is_closed() {
+            if std::mem::replace(&mut last, writes.outcome()) != last {
+                let _ = events.send(Event::VolumeWritten(last.clone())).await;
+            }
+            rhythm::wait(INTERVAL).await;
+        }
+    };
+    tokio::join!(measure, tell_failures);
+}
+
+fn look(site: &Site, store: &dyn Store, saves: bool) -> io::Result<(VolumeUse, Event)> {
+    let volume = statvfs(&site.data_dir)?;
+    let used = VolumeUse {
+        percent: used_percent(&volume),
+        free_bytes: volume.f_bavail.saturating_mul(volume.f_frsize),
+        capacity_bytes: volume.f_blocks.saturating_mul(volume.f_frsize),
+    };
+    if saves {
+        ballast::adjust(site, used);
+    }
+    Ok((used, Event::Flaw(store.flaw(site)?)))
+}
+
 /// Repeats the store's upkeep until the driver ends.
-pub(super) async fn keep_up(site: Arc<Site>, mut view: watch::Receiver<SidecarView>) {
+pub(super) async fn keep_up(
+    site: Arc<Site>,
+    mut view: watch::Receiver<SidecarView>,
+    writes: Arc<Writes>,
+) {
     let store = view
         .wait_for(|it| it.desired.is_some())
         .await
@@ -49,8 +143,9 @@ pub(super) async fn keep_up(site: Arc<Site>, mut view: watch::Receiver<SidecarVi
         if let (Err(error), false) = (&outcome, has_failed) {
             tracing::error!(%error, "cannot sync or trim the store's files: check the data volume");
         }
+        writes.note(Writer::Upkeep, outcome.as_ref().err());
         (upkeep, has_failed) = (again, outcome.is_err());
-        rhythm::wait(UPKEEP_INTERVAL).await;
+        rhythm::wait(INTERVAL).await;
     }
 }
 

@@ -20,7 +20,9 @@ use async_trait::async_trait;
 use dynomite_api::contract::Bookmark;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::{CommandId, DonorObservation, Event, FillProgress, StoreObservation};
+use dynomite_lifecycle::{
+    CommandId, DonorObservation, Event, FileFlaw, FillProgress, StoreObservation, Unmended,
+};
 use dynomite_protocol::store::{StoreKind, Unreadable};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -54,8 +56,13 @@ pub(crate) trait Store: Sync {
     fn data_files(&self) -> &'static [&'static str];
 
     /// Called before each start of the store. It may block.
-    fn mend_files(&self, _site: &Site, _desired: &NodeDesired) -> io::Result<()> {
-        Ok(())
+    fn mend_files(&self, _site: &Site, _desired: &NodeDesired) -> io::Result<Option<Unmended>> {
+        Ok(None)
+    }
+
+    /// Why the store's files do not count as whole. It may block.
+    fn flaw(&self, _site: &Site) -> io::Result<Option<FileFlaw>> {
+        Ok(None)
     }
 
     fn upkeep(&self, _site: &Site) -> Option<Upkeep> {
@@ -172,6 +179,7 @@ pub(crate) enum StoreCommand {
     Empty,
     KillScript,
     Save,
+    RewriteFiles,
     /// Become a replica of the engine's feed, and keep the data.
     FollowFeed,
     Setting {

@@ -22,7 +22,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 self.record = *record;
             }
             Command::SaveStore if !self.disk_full => self.saved_at = Some(self.step),
-            Command::Expose | Command::SaveStore | Command::SavePrevious { .. } => {}
+            Command::Expose | Command::SaveStore | Command::RewriteFiles | Command::SavePrevious { .. } => {}
             Command::KeepFiles if self.disk_full => return Event::NoRoomToKeep(id, "no room".to_owned()),
             Command::KeepFiles if self.moves_fail => return failed("input/output error"),
             Command::KeepFiles => {
@@ -199,6 +199,8 @@ order: None,
             saving: false,
             saved_at: self.saved_at,
             log_failed: store.durable_at == Some(u64::MAX),
+            append_file: self.append_file,
+            refused_writes: 0,
             replication_id: store.history.clone(),
             link: (store.role == StoreRole::Replica).then(|| ReplicaLink {
                 up,

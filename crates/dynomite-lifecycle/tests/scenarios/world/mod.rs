@@ -182,6 +182,7 @@ pub struct World {
     pub copies: u64,
     /// The store cannot rewrite its log.
     pub log_fails: bool,
+    pub append_file: Option<dynomite_lifecycle::AppendFile>,
     /// Writes that were applied twice.
     pub twice: Vec<u64>,
     pub probing: bool,
@@ -382,6 +383,7 @@ impl World {
             given: None,
             given_cut: false,
             no_room: false,
+            append_file: None,
             copies: 0,
             fill: None,
             fill_steps: 10,

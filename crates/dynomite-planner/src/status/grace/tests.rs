@@ -219,6 +219,7 @@ fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
         permission: None,
         account: None,
         bookmark: Bookmark::Absent,
+        is_flawed: false,
     });
     Operator::default().pass(&mut world)
 }

@@ -132,6 +132,7 @@ impl Driver {
             Command::CopyDonor => store(StoreCommand::CopyDonor),
             Command::KillScript => store(StoreCommand::KillScript),
             Command::SaveStore => store(StoreCommand::Save),
+            Command::RewriteFiles => store(StoreCommand::RewriteFiles),
             Command::EmptyStore => store(StoreCommand::Empty),
             Command::Detach => store(StoreCommand::Detach),
             Command::FollowFeed => store(StoreCommand::FollowFeed),

@@ -131,8 +131,13 @@ impl Driver {
         };
         let (store_launches, requests) = mpsc::channel(QUEUE);
         let of_store = launcher(ProcessName::Store);
-        tokio::spawn(start_task::attend(Arc::clone(&site), of_store, requests));
         let (to_driver, events) = mpsc::channel(QUEUE);
+        tokio::spawn(start_task::attend(
+            Arc::clone(&site),
+            of_store,
+            requests,
+            to_driver.clone(),
+        ));
         let paces = Paces::new(&life);
         let desired = desired.map(Arc::new);
         let view = watch::Sender::new(SidecarView::empty(&site));
@@ -150,19 +155,27 @@ impl Driver {
             Inbox::new(commands, paces.of_engine()),
             to_driver.clone(),
         ));
+        let writes = Arc::<volume_task::Writes>::default();
         let (disk_requests, to_write) = mpsc::channel(RECORD_QUEUE);
         let shown = view.subscribe();
         tokio::spawn(disk_task::attend(
             Arc::clone(&site),
             shown,
             to_write,
+            Arc::clone(&writes),
             to_driver.clone(),
+        ));
+        tokio::spawn(volume_task::keep_up(
+            Arc::clone(&site),
+            view.subscribe(),
+            Arc::clone(&writes),
         ));
         tokio::spawn(volume_task::attend(
-            site.data_dir.clone(),
+            Arc::clone(&site),
+            view.subscribe(),
+            writes,
             to_driver.clone(),
         ));
-        tokio::spawn(volume_task::keep_up(Arc::clone(&site), view.subscribe()));
         let sockets = launch::sockets_dir(&site.run_dir);
         tokio::spawn(launch::shortage::attend(sockets, to_driver.clone()));
         let gate = Arc::clone(&reach.gate);
@@ -214,6 +227,10 @@ impl Driver {
 
     /// Runs until the node has left the ring.
     pub(super) async fn run(mut self) {
+        // A store that has outlived the last sidecar must not be proven before this is known.
+        self.handle(Event::Flaw(
+            self.store().flaw(&self.site).unwrap_or_default(),
+        ));
         let mut next_tick = Instant::now();
         while !self.ended {
             next_tick = next_tick.min(rhythm::next(self.life.interval()));

@@ -8,12 +8,12 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 
+use dynomite_protocol::store::volume::STORE_FOLDER;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::PEER_RULES;
 use super::files::empty_checkpoint;
 use super::relay::{line, number};
-use crate::site::STORE_FOLDER;
 use crate::tunnel::Duplex;
 
 pub(super) async fn donate(

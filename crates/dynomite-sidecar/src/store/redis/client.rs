@@ -9,6 +9,7 @@ use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
 };
 
+use super::append_files::note_failed_write;
 use super::facts;
 use crate::driver_channels::answer;
 use crate::store::resp::connection::{OwnStore, detach, follow, is_busy, miss};
@@ -25,6 +26,9 @@ impl StoreClient for Client {
             Err(error) => return miss(&error),
         };
         let info = Info::parse(&info);
+        if info.text("aof_last_write_status") == "err" {
+            note_failed_write(self.0.site());
+        }
         match facts::store(&info, complaint) {
             Some(sight) => StoreObservation::Facts(Box::new(sight)),
             None => StoreObservation::Unreachable {
@@ -50,6 +54,9 @@ impl StoreClient for Client {
             StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => answer(id, self.kill_script().await),
             StoreCommand::Save => answer(id, self.0.query(redis::cmd("BGSAVE")).await),
+            StoreCommand::RewriteFiles => {
+                answer(id, self.0.query(redis::cmd("BGREWRITEAOF")).await)
+            }
             StoreCommand::Detach => answer(id, self.0.query(detach()).await),
             StoreCommand::FollowFeed => answer(id, self.follow_feed().await),
             StoreCommand::Setting { name, value } => {

@@ -1,7 +1,7 @@
 //! The facts that the lifecycle needs from a store's `INFO`.
 
 use dynomite_api::contract::{Bookmark, PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
-use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
+use dynomite_lifecycle::{AppendFile, DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
 
 /// Whether the last rewrite of the append-only file failed and no rewrite is running. During a
@@ -60,6 +60,14 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         saving: info.flag("rdb_bgsave_in_progress"),
         saved_at: info.text("rdb_last_save_time").parse().ok(),
         log_failed: log_failed(info),
+        append_file: info.flag("aof_enabled").then(|| AppendFile {
+            bytes: info.number("aof_current_size"),
+            base_bytes: info.number("aof_base_size"),
+            data_bytes: info.number("used_memory_dataset"),
+            is_rewriting: info.flag("aof_rewrite_in_progress")
+                || info.flag("aof_rewrite_scheduled"),
+        }),
+        refused_writes: info.errors("OOM"),
         replication_id: info.text("master_replid").to_owned(),
         link: (role == StoreRole::Replica).then(|| link(info)),
         left: left(info).filter(|_| !follows_feed(info)),

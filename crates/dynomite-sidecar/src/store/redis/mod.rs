@@ -1,5 +1,6 @@
 //! Redis and Valkey.
 
+mod append_files;
 pub(crate) mod backup;
 mod client;
 mod configuration;
@@ -18,7 +19,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::DonorObservation;
+use dynomite_lifecycle::{DonorObservation, FileFlaw, Unmended};
 use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
@@ -51,8 +52,12 @@ impl Store for Redis {
         &["dump.rdb", "appendonly.aof", "appendonlydir"]
     }
 
-    fn mend_files(&self, site: &Site, desired: &NodeDesired) -> io::Result<()> {
+    fn mend_files(&self, site: &Site, desired: &NodeDesired) -> io::Result<Option<Unmended>> {
         torn_file::mend(site, desired)
+    }
+
+    fn flaw(&self, site: &Site) -> io::Result<Option<FileFlaw>> {
+        append_files::AppendFiles::of(site).flaw()
     }
 
     fn backups(&self) -> Option<&dyn StoreBackups> {

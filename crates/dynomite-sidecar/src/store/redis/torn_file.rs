@@ -1,4 +1,4 @@
-//! Cuts off the end of an append-only file that a crash has torn.
+//! Mends append-only files: cuts off an end that a crash has torn, and removes holes between commands.
 //!
 //! A store itself cuts only the torn command off, and then appends to the file. The start of the torn transaction
 //! stays, so the store would execute those commands at its next start:
@@ -8,85 +8,167 @@
 //!   after catching up     MULTI  INCR n  MULTI  INCR n  EXEC         loads as n = 2
 //! ```
 //!
-//! A value may look like commands, so the file is read from its start.
+//! After a short write, a store truncates its file but keeps its offset. So its next write leaves a *hole*, a run of
+//! zeros between two commands. A page that the disk has lost may look the same, so a mended file is marked as flawed.
+//!
+//! A value may look like commands or a hole, so the file is read from its start.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, ErrorKind, Read as _};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read as _, Seek as _, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use dynomite_api::contract::NodeDesired;
+use dynomite_lifecycle::{FileFlaw, Unmended};
 use dynomite_snapshot::rdb::{RdbEvent, Reader};
 use rustix::fs::{Advice, fadvise};
 
+use super::append_files::AppendFiles;
 use crate::site::Site;
+use crate::snapshot::make_room;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// A line has a length or an annotation.
 const LINE_BYTES: u64 = 1024;
+/// What the node's record and the store's next writes need beside a mended copy.
+const SPARE_BYTES: u64 = 64 << 10;
 
-/// Leaves a file with any other damage as it is, because the store must refuse it.
-pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<()> {
+/// Leaves any other damage as it is, because the store must refuse it.
+pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unmended>> {
     // The lifecycle repeats a start that takes long. A store listens before it opens its files.
     let is_in_use = || UnixStream::connect(site.store_private_socket()).is_ok();
-    let path = last_file(&site.store_dir());
-    if !path.is_file() || is_in_use() {
-        return Ok(());
+    if is_in_use() {
+        return Ok(None);
     }
-    let file = File::options().read(true).write(true).open(path)?;
-    let mut synced = Ok(());
-    if desired.log.is_durable {
-        // The replica confirms whatever its store loads. A killed store leaves bytes that are not synced, and
-        // a failed sync leaves bytes in the cache that no later sync writes.
-        synced = file.sync_data();
-        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+    let files = AppendFiles::of(site);
+    files.remove_leftovers()?;
+    if files.flaw()?.is_some() {
+        files.mark_last(FileFlaw::Loaded)?;
     }
     let forbids_cut = |(name, value): (&String, &String)| {
         name.eq_ignore_ascii_case("aof-load-truncated") && value.eq_ignore_ascii_case("no")
     };
-    if desired.store.settings.iter().any(forbids_cut) {
-        return synced;
-    }
-    let length = file.metadata()?.len();
-    let whole = whole_length(&file, length)?;
-    if whole < length && !is_in_use() {
-        file.set_len(whole)?;
-        let bytes = length - whole;
-        tracing::info!(bytes, "cut the torn end off the store's append-only file");
-        file.sync_data()?;
-    }
-    synced
-}
-
-/// The file to which the store appends. Redis 6 has no manifest.
-fn last_file(store: &Path) -> PathBuf {
-    let folder = store.join("appendonlydir");
-    let manifest = fs::read_to_string(folder.join("appendonly.aof.manifest")).unwrap_or_default();
-    let line = manifest.lines().rfind(|it| it.contains(" type i"));
-    match line.and_then(|it| it.split(' ').nth(1)) {
-        Some(name) => folder.join(name),
-        None => store.join("appendonly.aof"),
-    }
-}
-
-/// Where the last command outside a transaction ends.
-fn whole_length(file: &File, length: u64) -> io::Result<u64> {
-    let mut bytes = BufReader::with_capacity(BUFFER_BYTES, file);
-    let mut whole = skip_snapshot(&mut bytes)?;
-    let end = length_without_zeros(file, length)?.max(whole);
-    let mut commands = Commands {
-        bytes: bytes.take(end - whole),
-        line: Vec::new(),
-        is_in_transaction: false,
-    };
-    loop {
-        match commands.skip_command() {
-            Ok(()) if commands.is_in_transaction => {}
-            Ok(()) => whole = end - commands.bytes.limit(),
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(whole),
-            Err(error) => return Err(error),
+    let (paths, mut synced) = (files.list()?, Ok(()));
+    for (index, path) in paths.iter().enumerate() {
+        let later = &paths[index + 1..];
+        let file = File::options().read(true).write(true).open(path)?;
+        if desired.log.is_durable {
+            // The replica confirms whatever its store loads. A killed store leaves bytes that are not synced, and
+            // a failed sync leaves bytes in the cache that no later sync writes.
+            synced = synced.and(file.sync_data());
+            let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
+        let length = file.metadata()?.len();
+        let scan = Scan::of(&file, length)?;
+        if is_in_use() {
+            break;
+        }
+        let (rest, mut end) = (length - scan.whole, length);
+        let is_damaged = scan.is_damaged || rest > 0 && !later.is_empty();
+        if rest > 0 && !is_damaged && !desired.store.settings.iter().any(forbids_cut) {
+            end = scan.whole;
+            file.set_len(end)?;
+            tracing::info!(
+                bytes = rest,
+                "cut the torn end off the store's append-only file"
+            );
+            file.sync_data()?;
+        }
+        if !scan.holes.is_empty() {
+            let needed = end.saturating_add(SPARE_BYTES);
+            let free = make_room(site, needed)?;
+            if free < needed {
+                return Ok(Some(Unmended::NoRoom { needed, free }));
+            }
+            remove_holes(&files, path, &file, &scan.holes)?;
+        }
+        if is_damaged {
+            // A person may cut the damage off, and a store does not notice all damage.
+            files.mark(path, path, FileFlaw::Loaded)?;
+            let sizes = later.iter().flat_map(fs::metadata).map(|it| it.len());
+            let (dropped, total) = (rest + sizes.sum::<u64>(), files.bytes());
+            return Ok(Some(Unmended::Damaged { dropped, total }));
+        }
+    }
+    synced.map(|()| None)
+}
+
+/// Writes a copy, so that a crash leaves either file whole.
+fn remove_holes(
+    files: &AppendFiles,
+    path: &Path,
+    mut file: &File,
+    holes: &[Range<u64>],
+) -> io::Result<()> {
+    let (facts, fresh) = (file.metadata()?, path.with_file_name("temp-mended.aof"));
+    let mut replace = || {
+        let (mut copy, mut at) = (File::create(&fresh)?, 0);
+        for hole in holes.iter().chain([&(facts.len()..facts.len())]) {
+            file.seek(SeekFrom::Start(at))?;
+            io::copy(&mut file.take(hole.start - at), &mut copy)?;
+            at = hole.end;
+        }
+        copy.set_permissions(facts.permissions())?;
+        // A recovery takes this time for that of the last write.
+        copy.set_modified(facts.modified()?)?;
+        copy.sync_all()?;
+        files.mark(path, &fresh, FileFlaw::Loaded)?;
+        fs::rename(&fresh, path)
+    };
+    replace().inspect_err(|_| drop(fs::remove_file(&fresh)))?;
+    let bytes: u64 = holes.iter().map(|it| it.end - it.start).sum();
+    tracing::warn!(
+        holes = holes.len(),
+        bytes,
+        "removed holes from the store's append-only file"
+    );
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Scan {
+    /// Where the last command outside a transaction ends.
+    whole: u64,
+    /// The holes before that place.
+    holes: Vec<Range<u64>>,
+    /// Whether the rest is anything but a torn end.
+    is_damaged: bool,
+}
+
+impl Scan {
+    fn of(file: &File, length: u64) -> io::Result<Self> {
+        let mut scan = Self::default();
+        match scan.read(file, length) {
+            Err(error) if error.kind() == ErrorKind::InvalidData => scan.is_damaged = true,
+            Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error),
+            _ => {}
+        }
+        scan.holes.retain(|it| it.end < scan.whole);
+        Ok(scan)
+    }
+
+    fn read(&mut self, file: &File, length: u64) -> io::Result<()> {
+        let mut bytes = BufReader::with_capacity(BUFFER_BYTES, file);
+        self.whole = skip_snapshot(&mut bytes)?;
+        let end = length_without_zeros(file, length)?.max(self.whole);
+        let mut commands = Commands {
+            bytes: bytes.take(end - self.whole),
+            line: Vec::new(),
+            is_in_transaction: false,
+        };
+        while commands.bytes.limit() > 0 {
+            let start = end - commands.bytes.limit();
+            let zeros = commands.skip_zeros()?;
+            self.holes
+                .extend((zeros > 0).then_some(start..start + zeros));
+            commands.skip_command()?;
+            if !commands.is_in_transaction {
+                self.whole = end - commands.bytes.limit();
+            }
+        }
+        Ok(())
     }
 }
 
@@ -97,7 +179,7 @@ fn skip_snapshot(bytes: &mut impl BufRead) -> io::Result<u64> {
     }
     let mut reader = Reader::new();
     loop {
-        let (taken, event) = reader.read(bytes.fill_buf()?).map_err(io::Error::other)?;
+        let (taken, event) = reader.read(bytes.fill_buf()?).map_err(|_| damage())?;
         bytes.consume(taken);
         match event {
             Some(RdbEvent::Finished(_)) => return Ok(reader.offset()),
@@ -133,6 +215,23 @@ struct Commands<R> {
 }
 
 impl<R: BufRead> Commands<R> {
+    fn skip_zeros(&mut self) -> io::Result<u64> {
+        let mut all = 0;
+        loop {
+            let zeros = self
+                .bytes
+                .fill_buf()?
+                .iter()
+                .take_while(|it| **it == 0)
+                .count();
+            if zeros == 0 {
+                return Ok(all);
+            }
+            self.bytes.consume(zeros);
+            all += zeros as u64;
+        }
+    }
+
     fn skip_command(&mut self) -> io::Result<()> {
         if self.bytes.fill_buf()?.starts_with(b"#") {
             return self.line().map(drop);
@@ -152,7 +251,7 @@ impl<R: BufRead> Commands<R> {
     }
 
     fn skip_word(&mut self) -> io::Result<()> {
-        let mut left = self.number(b'$')?.saturating_add(b"\r\n".len());
+        let mut left = self.number(b'$')?;
         while left > 0 {
             let taken = self.bytes.fill_buf()?.len().min(left);
             if taken == 0 {
@@ -161,7 +260,14 @@ impl<R: BufRead> Commands<R> {
             self.bytes.consume(taken);
             left -= taken;
         }
-        Ok(())
+        // Zeros that begin inside a value are no hole.
+        let mut end = [0; 2];
+        self.bytes.read_exact(&mut end)?;
+        if end == *b"\r\n" {
+            Ok(())
+        } else {
+            Err(damage())
+        }
     }
 
     fn number(&mut self, sign: u8) -> io::Result<usize> {
@@ -185,6 +291,7 @@ impl<R: BufRead> Commands<R> {
             .take(LINE_BYTES)
             .read_until(b'\n', &mut self.line)?;
         match self.line.strip_suffix(b"\r\n") {
+            Some(line) if line.contains(&0) => Err(damage()),
             Some(line) => Ok(line),
             None if self.bytes.fill_buf()?.is_empty() => Err(ErrorKind::UnexpectedEof.into()),
             None => Err(damage()),
@@ -193,79 +300,4 @@ impl<R: BufRead> Commands<R> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::Write as _;
-
-    use dynomite_protocol::resp::Request;
-    use dynomite_rig::{Dir, Store, eventually, stores};
-
-    use super::*;
-    use crate::fixture::{desired, site};
-
-    const TRANSACTION: &[u8] =
-        b"*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n*1\r\n$4\r\nEXEC\r\n";
-
-    fn whole(parts: &[&[u8]]) -> io::Result<u64> {
-        let (file, bytes) = (tempfile::tempfile()?, parts.concat());
-        file.write_all_at(&bytes, 0)?;
-        whole_length(&file, bytes.len() as u64)
-    }
-
-    #[test]
-    fn a_torn_end_is_found_at_each_byte_and_before_zeros() {
-        let lookalike = Request::from_args(&[b"SET".as_slice(), TRANSACTION, &TRANSACTION[..45]]);
-        let parts: [&[u8]; 4] = [TRANSACTION, b"#TS:1\r\n", lookalike.raw(), TRANSACTION];
-        for (index, part) in parts.iter().enumerate() {
-            let before = parts[..index].concat();
-            for (kept, zeros) in (0..part.len()).flat_map(|it| [(it, 0), (it, BUFFER_BYTES + 1)]) {
-                let found = whole(&[&before, &part[..kept], &vec![0; zeros]]).unwrap();
-                assert_eq!(found, before.len() as u64, "{index} {kept} {zeros}");
-            }
-        }
-    }
-
-    #[test]
-    fn other_damage_is_not_cut_off() {
-        assert!(whole(&[TRANSACTION, &[0; 9], TRANSACTION]).is_err());
-        assert!(whole(&[b"spoilt"]).is_err());
-        assert!(whole(&[b"REDIS0009"]).is_err());
-    }
-
-    #[test]
-    fn a_torn_transaction_is_not_executed_at_a_later_start() {
-        for program in stores::releases() {
-            let (dir, mut site) = (Dir::fresh(), site());
-            (site.data_dir, site.run_dir) = (dir.to_path_buf(), dir.to_path_buf());
-            let (files, socket) = (site.store_dir(), site.store_private_socket());
-            for directory in [&files, socket.parent().unwrap()] {
-                fs::create_dir_all(directory).unwrap();
-            }
-            let settings = format!(
-                "dir {}\nappendonly yes\nappendfsync always\n",
-                files.display()
-            );
-            let mut store = Store::start_with(&program, &dir, "bare", 0, &settings);
-            std::os::unix::fs::symlink(&store.socket, socket).unwrap();
-            store.client().ask_text("SET n 0; BGREWRITEAOF");
-            eventually("the file is rewritten", || {
-                store.client().info("aof_last_rewrite_time_sec") != "-1"
-            });
-            let mut file = File::options()
-                .append(true)
-                .open(last_file(&files))
-                .unwrap();
-            file.write_all(&TRANSACTION[..45]).unwrap();
-            let length = file.metadata().unwrap().len();
-            mend(&site, &desired()).unwrap();
-            assert_eq!(file.metadata().unwrap().len(), length, "the store runs");
-
-            store.kill();
-            mend(&site, &desired()).unwrap();
-            store.restart();
-            store.client().ask_text("MULTI; INCR n; SET other 1; EXEC");
-            store.restart();
-            let count = store.client().ask(&["GET", "n"]).text();
-            assert_eq!(count, "1", "{}", program.display());
-        }
-    }
-}
+mod tests;
