@@ -15,16 +15,21 @@ const SHARED_SILENCE_SECONDS: u64 = 20;
 
 /// Findings that explain other findings, with their runbooks, the deepest cause first. For example,
 /// a full volume at a donor keeps another node from copying.
-const CAUSES: [(&str, &str); 15] = [
+const CAUSES: [(&str, &str); 20] = [
     ("MachineDown", "lost-zone"),
     ("Unschedulable", "pod-cannot-start"),
     ("ZoneWithoutNodes", "pod-cannot-start"),
     ("VolumeNotBound", "pod-cannot-start"),
     ("ImageNotPulled", "pod-cannot-start"),
     ("PodNotStarted", "pod-cannot-start"),
-    ("VolumeNearlyFull", "full"),
+    ("VolumeFails", "node-fails"),
+    ("VolumeFull", "full"),
     ("StoreCannotSave", "full"),
     ("StoreFull", "full"),
+    ("FilesNotWhole", "full"),
+    ("VolumeNearlyFull", "full"),
+    ("MemoryNearlyFull", "full"),
+    ("FilesSpoilt", "node-fails"),
     ("CrashLoop", "pod-cannot-start"),
     ("StoreCrashing", "node-fails"),
     ("EngineCrashing", "node-fails"),
@@ -92,7 +97,15 @@ impl Headline {
         if let Some(stalled) = with_status(status, ConditionType::Stalled, "True", "index") {
             return Self {
                 health: Health::Critical,
-                ..change_of_size(status, &stalled).unwrap_or(stalled)
+                ..change_of_size(status, &stalled)
+                    .or_else(|| {
+                        finding(
+                            ring,
+                            |it| it == "VolumeFull" && it == stalled.reason,
+                            "full",
+                        )
+                    })
+                    .unwrap_or(stalled)
             };
         }
         if let Some(seconds) = silence {
@@ -148,7 +161,12 @@ fn outage(ring: &Ring, status: &DynomiteClusterStatus) -> Option<Headline> {
     if let Some(apart) = datacenters_apart(status).filter(|it| it.reason == outage.reason) {
         outage = apart;
     }
-    if let Some(cause) = deepest_cause(ring) {
+    let refuses = |reason: &str| ["VolumeFull", "StoreCannotSave", "StoreFull"].contains(&reason);
+    let refusal = finding(ring, refuses, "full").filter(|_| outage.reason == "WritesRefused");
+    if let Some(refusal) = refusal {
+        // The condition only points to this finding.
+        (outage.message, outage.runbook) = (refusal.message, refusal.runbook);
+    } else if let Some(cause) = deepest_cause(ring) {
         outage.message = format!("{}. Meanwhile {}", cause.message, outage.message);
     }
     Some(Headline {

@@ -45,13 +45,20 @@ impl Troubles {
     }
 }
 
-/// Leaves out consequences, which have the form `consequence: cause`.
+/// Leaves out consequences, which have the form `consequence: cause`, and problems that another one quotes without
+/// their last remark in brackets.
 fn causes(nodes: &[Node]) -> Causes<'_> {
     let mut causes = Causes::new();
     for node in nodes {
         for problem in &node.problems {
             let explains = |cause| problem.ends_with(&format!(": {cause}"));
-            if !node.problems.iter().any(explains) {
+            let core = problem
+                .strip_suffix(')')
+                .and_then(|it| it.rsplit_once(" ("));
+            let quotes = |other: &String| {
+                other != problem && core.is_some_and(|(core, _)| other.contains(core))
+            };
+            if !node.problems.iter().any(explains) && !node.problems.iter().any(quotes) {
                 causes.entry(problem).or_default().push(&node.name);
             }
         }

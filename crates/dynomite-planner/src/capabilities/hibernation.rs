@@ -125,6 +125,10 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
                 Some(format!(
                     "node {name} has restarted with the new store.persistence"
                 ))
+            } else if node.proven() && node.has_unreliable_files() {
+                Some(format!(
+                    "node {name} has whole files again: its findings say what it needs"
+                ))
             } else {
                 let is_unsaved = node.proven() && !node.heard()?.proof.before;
                 is_unsaved.then(|| format!("node {name} has saved the data that it copied"))

@@ -141,7 +141,7 @@ pub(crate) const NODE_STARTING: &str = "NodeStarting";
 pub(crate) const NODE_UNKNOWN: &str = "NodeUnknown";
 /// A node could not be compared with its replicas.
 pub(crate) const NOT_COMPARED: &str = "NotCompared";
-/// A node may not leave until another node has saved its copied data.
+/// A node may not leave until another node has all its data in whole files.
 pub(crate) const NOT_ON_DISK: &str = "NotOnDisk";
 /// A node may not leave, because no replica is known to hold its data.
 pub(crate) const ONLY_COPY: &str = "OnlyCopy";

@@ -86,6 +86,8 @@ fn breach(node: &Node<'_>) -> Option<&'static str> {
         Some(
             "keeps its earlier maxmemory-policy, which may evict any key: set it to noeviction in spec.store.settings",
         )
+    } else if node.has_unreliable_files() {
+        Some("has files that are not whole, or a volume that fails: see its findings")
     } else if syncs(node) {
         None
     } else if pending.iter().any(|it| it.starts_with("store.")) {

@@ -35,9 +35,10 @@ use dynomite_api::Token;
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{
     CompareReport, DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
-    FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
-    FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
-    NodePhase, NodeReport, PORT_PEER, PORT_SECURE, Peer, ProofKind, StoreFacts, WarmUpProgress,
+    FINDING_FILES_NOT_WHOLE, FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED,
+    FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS,
+    FINDING_VOLUME_FAILS, FINDING_VOLUME_FULL, FINDING_WRITES_MISSED, NodePhase, NodeReport,
+    PORT_PEER, PORT_SECURE, Peer, ProofKind, REASON_COPY_NOT_TAKEN, StoreFacts, WarmUpProgress,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -444,10 +445,26 @@ impl<'a> Node<'a> {
         self.finds(&[FINDING_STORE_FULL])
     }
 
-    /// Whether the store answers and refuses writes: its memory is used, or it
-    /// cannot save.
+    /// Whether the store answers and refuses writes: its memory or its volume is full, or
+    /// it cannot save.
     pub fn refuses_writes(&self) -> bool {
-        self.is_full() || self.finds(&[FINDING_STORE_CANNOT_SAVE])
+        self.is_full() || self.finds(&[FINDING_STORE_CANNOT_SAVE, FINDING_VOLUME_FULL])
+    }
+
+    /// Whether the volumes of its token are so full that writes which add data are refused.
+    pub(crate) fn refuses_growth(&self) -> bool {
+        self.finds(&[FINDING_VOLUME_FULL])
+    }
+
+    /// Whether a restart may find files that lack writes or do not load, or a volume that takes no vote.
+    pub(crate) fn has_unreliable_files(&self) -> bool {
+        self.finds(&[FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS])
+    }
+
+    /// Whether the node has begun to replace its data by a copy, and cannot take that copy.
+    pub(crate) fn cannot_take_copy(&self) -> bool {
+        self.heard()
+            .is_some_and(|it| it.reason == REASON_COPY_NOT_TAKEN)
     }
 
     /// Whether the store is down and needs help: it crashes again and again, or cannot load its

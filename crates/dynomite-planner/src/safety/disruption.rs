@@ -33,6 +33,13 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return Err(LeaveRefusal::OtherBehind { other });
     }
     keeps_journal(cluster, node)?;
+    // The node itself copies a replica when it returns, if it has one.
+    let is_relied_on = |it: &&Node<'_>| it.name != node.name || cluster.racks.len() == 1;
+    let mut holders = ring.holders(node.token).filter(is_relied_on);
+    if let Some(other) = holders.find(|it| it.ready() && it.has_unreliable_files()) {
+        let other = other.name.clone();
+        return Err(LeaveRefusal::FilesUnreliable { other });
+    }
     if cluster.racks.len() == 1 {
         return survives_restart(cluster, node);
     }

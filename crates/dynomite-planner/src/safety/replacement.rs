@@ -54,6 +54,10 @@ pub(crate) fn may_replace(
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(comes.map_or(LeaveRefusal::OnlyCopy, refusal::node_down));
     }
+    // That copy would have replaced its data, whatever the other replicas have.
+    if node.cannot_take_copy() {
+        return Ok(());
+    }
     let is_lost = |peer: &Node<'_>| match cause_of(peer) {
         Some(Cause::VolumeLost { .. }) => true,
         Some(Cause::HostGone { .. }) => !cluster.has_volumes(),

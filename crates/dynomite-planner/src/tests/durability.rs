@@ -1,13 +1,18 @@
 //! Rings with `durability: Disk`: what is refused, when the promise holds, and what is never given up.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
-use dynomite_api::contract::{DesiredLog, NodeReport, StoreKind};
+use dynomite_api::contract::{
+    DesiredLog, FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS, FINDING_VOLUME_FULL, Finding,
+    NodePhase, NodeReport, ProofKind, REASON_COPY_NOT_TAKEN, StoreKind,
+};
 use dynomite_api::crd::{ConditionType, Durability, condition};
 use serde_json::json;
 
 use crate::fake_cluster::{FakeCluster, defaults, resource, targets};
 use crate::observed::Seen;
 use crate::plan::StepName;
+use crate::ring::Ring;
+use crate::safety::{self, Cause};
 use crate::spec::Cluster;
 
 const A: &str = "ring-a-0";
@@ -258,5 +263,71 @@ fn a_rack_counts_while_the_others_may_lack_its_writes() {
         world.kill(C);
         world.observed.stateful_sets.remove("ring-c");
         assert_eq!(world.in_pass(|it| it.ring.counted.wanted.len()), racks);
+    }
+}
+
+fn finds(world: &mut FakeCluster, node: &str, reason: &str) {
+    let report = report_of(world, node);
+    report.findings.push(Finding {
+        reason: reason.to_owned(),
+        message: String::new(),
+        since: report.at,
+        remedies: 0,
+    });
+}
+
+#[test]
+fn no_promise_roll_or_hibernation_relies_on_files_that_are_not_whole() {
+    for reason in [FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS] {
+        let mut world = durable();
+        finds(&mut world, B, reason);
+        assert_says(
+            &mut world,
+            "False NotSyncing: node ring-b-0 has files that are not whole",
+        );
+        let cluster = world.cluster();
+        let ring = Ring::new(&cluster, &world.observed);
+        let may_leave = |node| safety::may_leave(&cluster, &ring, node).is_ok();
+        assert_eq!(
+            ring.nodes.iter().map(may_leave).collect::<Vec<_>>(),
+            [false, true, false]
+        );
+        world.edit(|spec| spec.hibernated = true);
+        assert!(
+            world.reasons().contains(&"HibernationWaits"),
+            "{:?}",
+            world.reasons()
+        );
+    }
+}
+
+#[test]
+fn full_volumes_wait_for_a_person() {
+    let mut world = durable();
+    for node in [A, B, C] {
+        finds(&mut world, node, FINDING_VOLUME_FULL);
+    }
+    world.publish(&world.plan());
+    let status = world.resource.status.as_ref().expect("it was published");
+    let said = |of| condition(&status.conditions, of).expect("it is set");
+    assert_eq!(said(ConditionType::Available).reason, "WritesRefused");
+    let stalled = said(ConditionType::Stalled);
+    assert!(stalled.status == "True" && stalled.message.contains("raise spec.storage.size"));
+}
+
+#[test]
+fn a_node_without_room_for_its_copy_is_replaced_beside_another() {
+    for (reason, is_allowed) in [(REASON_COPY_NOT_TAKEN, true), ("DonorUnavailable", false)] {
+        let mut world = durable();
+        for node in [B, C] {
+            let report = report_of(&mut world, node);
+            (report.phase, report.ready) = (NodePhase::Failed, false);
+            (report.proof.kind, report.reason) = (ProofKind::Unproven, reason.to_owned());
+        }
+        let cluster = world.cluster();
+        let ring = Ring::new(&cluster, &world.observed);
+        let asked = Cause::Asked { forced: false };
+        let verdict = safety::may_replace(&cluster, &ring, &ring.nodes[1], &asked, |_| None);
+        assert_eq!(verdict.is_ok(), is_allowed, "{verdict:?}");
     }
 }

@@ -37,6 +37,8 @@ pub enum LeaveRefusal {
     WritesPending { holder: String },
     /// A node's copied data is not on its disk yet.
     NotOnDisk { other: String },
+    /// The ring would rely on a node's files, which are not whole or whose volume fails.
+    FilesUnreliable { other: String },
     /// No replica of its token is known to hold its data.
     OnlyCopy,
     /// Engines still count its rack for a quorum.
@@ -62,7 +64,7 @@ impl LeaveRefusal {
             Self::NoHeadroom { .. } => reason::NO_HEADROOM,
             Self::WouldLoseData => reason::WOULD_LOSE_DATA,
             Self::SettingRefused => FINDING_SETTING_REFUSED,
-            Self::NotOnDisk { .. } => reason::NOT_ON_DISK,
+            Self::NotOnDisk { .. } | Self::FilesUnreliable { .. } => reason::NOT_ON_DISK,
             Self::OtherUnknown { .. } => reason::OTHER_NODE_UNKNOWN,
             Self::WritesPending { .. } => reason::LOCAL_WRITES_PENDING,
             Self::OnlyCopy => reason::ONLY_COPY,
@@ -108,6 +110,10 @@ impl fmt::Display for LeaveRefusal {
             Self::NotOnDisk { other } => write!(
                 f,
                 "node {other} has what it copied in memory only: its store still writes its files"
+            ),
+            Self::FilesUnreliable { other } => write!(
+                f,
+                "the files of node {other} are not whole, or its volume fails: its findings say what it needs"
             ),
             Self::OtherUnknown {
                 other,

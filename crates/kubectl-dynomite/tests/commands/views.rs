@@ -166,6 +166,38 @@ fn the_first_line_names_the_cause_of_each_recorded_trouble() {
 }
 
 #[test]
+fn refused_writes_are_told_once_with_their_cause_and_its_runbook() {
+    let (cause, copy) = ("writes are refused at 100 %", "copying a: no room");
+    for (of, status, reason, finding) in [
+        ("Available", "False", "WritesRefused", "StoreCannotSave"),
+        ("Stalled", "True", "VolumeFull", "VolumeFull"),
+    ] {
+        let mut ring = object("ring.json");
+        let conditions = ring["status"]["conditions"].as_array_mut().unwrap();
+        let condition = conditions.iter_mut().find(|it| it["type"] == of).unwrap();
+        for (field, value) in [
+            ("status", status),
+            ("reason", reason),
+            ("message", "see the findings"),
+        ] {
+            condition[field] = json!(value);
+        }
+        nodes(&mut ring).next().unwrap()["findings"] = json!([
+            {"reason": "NodeFailed", "message": format!("{copy}; it is tried again")},
+            {"reason": "VolumeNearlyFull", "message": "it fills"},
+            {"reason": "WarmUpFails", "message": format!("{copy} (3 attempts failed)")},
+            {"reason": finding, "message": cause},
+        ]);
+        let screen = Server::with(ring).expect("status", 4, "docs/runbooks/full.md");
+        assert!(screen.lines().next().unwrap().contains(cause), "{screen}");
+        assert!(
+            screen.matches(copy).count() == 1 && !screen.contains("see the findings"),
+            "{screen}"
+        );
+    }
+}
+
+#[test]
 fn an_outdated_status_is_not_called_healthy() {
     let server = Server::healthy();
     server.put(

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SIZE, ANNOTATION_TOKEN};
+use dynomite_api::contract::FINDING_VOLUME_FULL;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
@@ -18,7 +19,7 @@ use crate::observed::ownership::other_ring;
 use crate::observed::{pod_status, store_kind};
 use crate::plan::{Object, Pass, Step};
 use crate::spec::{Cluster, DeclaredRack, ObjectKind};
-use crate::wait::Wait;
+use crate::wait::{Notice, Wait};
 
 /// Marks each claim with its node's token and lets it grow to the declared size.
 pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
@@ -48,8 +49,24 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
             });
         }
     }
+    step.wait_all(lack_of_room(pass));
     protect_spare_claims(pass, &mut step);
     step
+}
+
+/// Asks for larger volumes, unless they are on their way.
+fn lack_of_room(pass: &Pass<'_>) -> Option<Notice> {
+    let declared = quantity::parse(&pass.cluster.storage.size.0);
+    let grows = |claim: &PersistentVolumeClaim| {
+        pod_status::claim_capacity(claim).is_some_and(|it| quantity::parse(&it.0) < declared)
+    };
+    let mut nodes = pass.ring.nodes.iter();
+    let node = nodes.find(|it| it.refuses_growth() && !it.claim.is_some_and(grows))?;
+    let message = format!(
+        "the volumes of token {} are nearly full, so writes that add data are refused: raise spec.storage.size",
+        node.token
+    );
+    Some(Notice::asks_person(FINDING_VOLUME_FULL, message))
 }
 
 /// The claims of removed racks stay for the case that the rack comes back, so Argo CD must not

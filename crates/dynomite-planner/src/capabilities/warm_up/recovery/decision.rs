@@ -287,7 +287,7 @@ struct Candidates<'r, 'a> {
     /// The other replicas that are not superseded, with the number of their writes that the
     /// freshest lacks.
     others: Vec<(&'r Node<'a>, u64)>,
-    /// Whether every replica that was heard has ended in order.
+    /// Whether every replica that was heard has ended in order, and the best files have no flaw.
     in_order: bool,
     /// How many replicas that count for a quorum still have the data that they served.
     witnesses: usize,
@@ -356,7 +356,9 @@ impl<'r, 'a> Candidates<'r, 'a> {
             best,
             witnesses: witnesses.count(),
             others: others.collect(),
-            in_order: !volumes.is_empty() && volumes.iter().all(|volume| volume.complete),
+            in_order: !volumes.is_empty()
+                && volumes.iter().all(|volume| volume.complete)
+                && own.is_none_or(|it| !it.is_flawed),
             missing,
             emptied: later.map(|(node, _)| node.name.clone()).collect(),
             corrected: off.map(|(node, _)| node.name.clone()).collect(),
