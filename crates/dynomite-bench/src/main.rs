@@ -1,7 +1,7 @@
 //! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
-//! - `writes`, `durability`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
+//! - `writes`, `durability`, `power_cut`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
 //! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
@@ -21,6 +21,7 @@ mod engine;
 mod machine;
 mod order;
 mod page;
+mod power_cut;
 mod programs;
 mod redis_benchmark;
 mod rescale;
@@ -59,7 +60,7 @@ struct Common {
     /// A `dynomite` that is already built, for the rings on loopback.
     #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
     engine: Option<PathBuf>,
-    /// A `dynomite-sidecar` that is already built, for `archive`.
+    /// A `dynomite-sidecar` that is already built, for `archive` and `power-cut`.
     #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
     sidecar: Option<PathBuf>,
 }
@@ -82,6 +83,8 @@ enum Benchmark {
     /// A ring with `durability: Disk` against a primary with `WAITAOF` and against etcd: writes a second on
     /// this machine's disk, and with syncs of 2 ms.
     Durability(durability::DurabilityOptions),
+    /// A power cut of a ring with `durability: Disk`: how long writes fail, beside the time to load the files.
+    PowerCut(power_cut::PowerCutOptions),
     /// One order against the classical mode and an earlier release: rates, processor time, latency, and a
     /// leader's failover.
     Order(order::OrderOptions),
@@ -119,6 +122,7 @@ fn main() -> anyhow::Result<()> {
     match benchmark {
         Benchmark::Writes(options) => writes::run(options, common),
         Benchmark::Durability(options) => durability::run(options, common),
+        Benchmark::PowerCut(options) => power_cut::run(options, common),
         Benchmark::Order(options) => order::run(options, common),
         Benchmark::SlowLeader(options) => slow_leader::run(options, common),
         Benchmark::Engine(options) => engine::run(options, common),

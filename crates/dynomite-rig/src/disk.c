@@ -14,6 +14,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#define BLOCK 4096
+
 // Copies, because Redis overwrites its environment with the title of its process.
 static char data[PATH_MAX], program[32];
 static int notes = -1;
@@ -54,7 +56,8 @@ static void note_synced(const char *path, const struct stat *facts) {
     char name[64];
     // The link keeps a later file from getting the same inode.
     snprintf(name, sizeof name, "%lu.link", (unsigned long)facts->st_ino);
-    if (linkat(AT_FDCWD, path, notes, name, 0) && errno != EEXIST) return;
+    // A small volume is a file system of its own, which gives out no inode twice.
+    if (linkat(AT_FDCWD, path, notes, name, 0) && errno != EEXIST && errno != EXDEV) return;
     *strchr(name, '.') = 0;
     note(name, facts->st_size);
 }
@@ -76,22 +79,43 @@ int fsync(int file) {
     if (fstat(file, &facts)) return -1;
     usleep(1000);
     while (suffers(file, "Stall")) stall(file);
-    if (suffers(file, "FailedSync")) {
+    if (suffers(file, "FailedSync") || suffers(file, "Broken")) {
         errno = EIO;
         return -1;
     }
     if (S_ISREG(facts.st_mode) && is_data(file, path)) note_synced(path, &facts);
+    if (S_ISDIR(facts.st_mode) && is_data(file, path) && strcmp(strrchr(path, '/'), "/store") == 0)
+        note("store-folder", 0);
     return 0;
 }
 
 int fdatasync(int file) { return fsync(file); }
 
 ssize_t write(int file, const void *bytes, size_t count) {
-    if (suffers(file, "Full")) {
-        errno = ENOSPC;
+    struct stat facts;
+    if (suffers(file, "Broken")) {
+        errno = EIO;
         return -1;
     }
+    // The last block still takes bytes, so most failures begin with a short write.
+    if (suffers(file, "Full") && fstat(file, &facts) == 0) {
+        off_t at = fcntl(file, F_GETFL) & O_APPEND ? facts.st_size : lseek(file, 0, SEEK_CUR);
+        off_t room = (facts.st_size + BLOCK - 1) / BLOCK * BLOCK - at;
+        if (room <= 0) {
+            errno = ENOSPC;
+            return -1;
+        }
+        if (count > (size_t)room) count = room;
+    }
     return syscall(SYS_write, file, bytes, count);
+}
+
+int unlink(const char *path) {
+    int file = open(path, O_PATH), is_broken = file >= 0 && suffers(file, "Broken");
+    if (file >= 0) close(file);
+    if (!is_broken) return unlinkat(AT_FDCWD, path, 0);
+    errno = EIO;
+    return -1;
 }
 
 // The sidecar syncs the files that Kvrocks fetches. It is static, so this library cannot see that.

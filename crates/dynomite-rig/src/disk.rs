@@ -15,8 +15,10 @@ use crate::eventually;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// No file can grow.
+    /// No file gets another block, although the volume reports room.
     Full,
+    /// No write, sync or removal succeeds.
+    Broken,
     FailedSync,
     /// No sync returns.
     Stall,
@@ -87,14 +89,25 @@ impl Disk {
         self.notes.join("hit").exists()
     }
 
+    /// Whether the names in the store's folder were synced after their last change.
+    pub fn has_synced_store_folder(&self) -> bool {
+        let changed = |path: PathBuf| fs::metadata(path).and_then(|it| it.modified()).ok();
+        changed(self.notes.join("store-folder")) >= changed(self.data.join("store"))
+    }
+
     pub fn mend(&self) {
         let _ = fs::remove_dir_all(self.notes.join("faults"));
     }
 
-    /// Discards what a node that is switched off has not synced, and ends the faults.
-    pub fn lose_power(&self, tail: Tail) {
+    /// Waits for the end of a node that is switched off.
+    pub fn wait_until_unused(&self) {
         let lock = File::open(&self.notes).unwrap();
         eventually("store and engine have ended", || lock.try_lock().is_ok());
+    }
+
+    /// Discards what a node that is switched off has not synced, and ends the faults.
+    pub fn lose_power(&self, tail: Tail) {
+        self.wait_until_unused();
         for folder in ["store", LOG_FOLDER] {
             self.discard(&self.data.join(folder), tail);
         }
@@ -103,7 +116,12 @@ impl Disk {
 
     /// Gives a node that has lost its power an empty disk.
     pub fn replace(&self) {
-        fs::remove_dir_all(&self.data).unwrap();
+        for entry in fs::read_dir(&self.data).unwrap() {
+            let path = entry.unwrap().path();
+            fs::remove_dir_all(&path)
+                .or_else(|_| fs::remove_file(&path))
+                .unwrap();
+        }
     }
 
     fn discard(&self, folder: &Path, tail: Tail) {

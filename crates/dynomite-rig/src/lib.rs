@@ -2,7 +2,8 @@
 //!
 //! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
 //!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
-//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. A [`Disk`] fails under them.
+//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. A [`Disk`] fails under them,
+//!   and a [`SmallVolume`] fills.
 //!   [`Archive`] does the operator's part for its archive, which a [`Scratch`] pod replays.
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
@@ -34,6 +35,7 @@ mod scratch;
 mod secure_port;
 mod shape;
 mod sidecars;
+mod small_volume;
 mod store;
 pub mod stores;
 mod turn;
@@ -60,5 +62,6 @@ pub use ring::{Member, Ring};
 pub use scratch::Scratch;
 pub use shape::Shape;
 pub use sidecars::{SidecarRing, probe};
+pub use small_volume::SmallVolume;
 pub use store::{REPLICA_BUFFER, Store};
 pub use turn::{Alone, alone};

@@ -15,11 +15,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::node::print_after_failure;
 use crate::patience::eventually_some;
 use crate::turn::Turn;
-use crate::{Addresses, Connection, Dir, Disk, eventually, http, secure_port};
+use crate::{Addresses, Connection, Dir, Disk, SmallVolume, eventually, http, secure_port};
 
 /// Three racks, whose nodes are numbered rack after rack.
 pub struct SidecarRing {
     supervisor: Supervisor,
+    volumes: Vec<SmallVolume>,
     dirs: Vec<Dir>,
     _turn: Turn,
 }
@@ -45,12 +46,25 @@ impl SidecarRing {
         nodes_per_rack: u8,
         change: impl Fn(&mut NodeDesired),
     ) -> Self {
+        Self::start_on(programs, nodes_per_rack, None, change).expect("it mounts nothing")
+    }
+
+    fn start_on(
+        programs: Programs,
+        nodes_per_rack: u8,
+        volume_mebibytes: Option<u64>,
+        change: impl Fn(&mut NodeDesired),
+    ) -> Option<Self> {
         let (dir, turn) = (Dir::fresh(), Turn::take());
         let hosts = (0..3 * nodes_per_rack).map(|_| Addresses::unused().clients.ip().to_string());
         let kind = kind_of(&programs.store);
         let layout = Layout::new(hosts.collect(), nodes_per_rack, kind, Ports::STANDARD);
         let mut nodes = layout.unwrap().write(&dir).unwrap();
+        let mut volumes = Vec::new();
         for node in &mut nodes {
+            if let Some(size) = volume_mebibytes {
+                volumes.push(SmallVolume::mount(&node.path().join("data"), size)?);
+            }
             secure_port::write_certificates(&node.path().join("tls"), node.site().clients().ip());
             let prepare = |desired: &mut NodeDesired| {
                 // The keys of backups need a namespace.
@@ -61,24 +75,39 @@ impl SidecarRing {
         }
         let mut ring = Self {
             supervisor: Supervisor::start(nodes, programs, Output::Files).unwrap(),
+            volumes,
             dirs: vec![dir],
             _turn: turn,
         };
         ring.wait_until_all_serve();
-        ring
+        Some(ring)
     }
 
-    /// A node in each rack, each with a [`Disk`]. The ring waits only a second for a missing replica.
-    pub fn on_disks(programs: Programs, change: impl Fn(&mut NodeDesired)) -> Self {
+    /// A node in each rack, each with a [`Disk`], and on a [`SmallVolume`] if that has a size. The ring waits only a
+    /// second for a missing replica.
+    pub fn on_disks(
+        programs: Programs,
+        volume_mebibytes: Option<u64>,
+        change: impl Fn(&mut NodeDesired),
+    ) -> Option<Self> {
         let scripts = Dir::fresh();
-        let mut ring = Self::start(Disk::under(programs, &scripts), 1, |desired| {
-            desired.order = DesiredWriteOrder::One {
-                wait_seconds: Some(1),
-            };
-            change(desired);
-        });
+        let mut ring = Self::start_on(
+            Disk::under(programs, &scripts),
+            1,
+            volume_mebibytes,
+            |desired| {
+                desired.order = DesiredWriteOrder::One {
+                    wait_seconds: Some(1),
+                };
+                change(desired);
+            },
+        )?;
         ring.dirs.push(scripts);
-        ring
+        Some(ring)
+    }
+
+    pub fn volumes(&self) -> &[SmallVolume] {
+        &self.volumes
     }
 
     pub fn wait_until_all_serve(&mut self) {
@@ -111,7 +140,7 @@ impl SidecarRing {
     }
 
     /// Edits the document of a running node. [`Self::node`] keeps the first document.
-    pub(crate) fn change(&self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
+    pub fn change(&self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
         self.node(node).clone().change(change).unwrap();
     }
 

@@ -2,187 +2,20 @@
 //!
 //! A long run tries each case on each store. Otherwise the releases of Redis and Valkey share the cases.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dynomite_protocol::order::OrderRole;
-use dynomite_rig::{Connection, Disk, DiskFault, NodeProcess, Reply, SidecarRing, Tail, stores};
+use dynomite_rig::{DiskFault, NodeProcess, Reply, Tail, stores};
 
-use crate::{PROGRAM, is_long};
+use super::trial::{ALL, Trial, try_ask};
+use crate::is_long;
 
-const ALL: [usize; 3] = [0, 1, 2];
 const LEADER: usize = 0;
 const FOLLOWER: usize = 1;
-const READ: &[&str] = &["LRANGE", "list", "0", "-1"];
-const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// A sidecar restarts a store that hangs for this long.
 const RESTART: Duration = Duration::from_mins(1);
 const STALL: Duration = Duration::from_secs(3);
-
-type Acknowledged = Mutex<BTreeSet<String>>;
-
-/// A ring, and the items that it has promised to keep.
-struct Trial {
-    acknowledged: Arc<Acknowledged>,
-    ring: SidecarRing,
-    is_durable: bool,
-}
-
-impl Trial {
-    fn start(store: &Path, is_durable: bool) -> Option<Self> {
-        println!("{}", store.display());
-        let programs = SidecarRing::programs(PROGRAM, store.to_owned())?;
-        let ring = SidecarRing::on_disks(programs, |it| {
-            it.log.is_durable = is_durable;
-            // After a power cut, a ring waits this long until no old request can return.
-            it.engine.timeout_ms = 1000;
-            it.engine
-                .settings
-                .insert("allow_flush".into(), "true".into());
-        });
-        let mut trial = Self {
-            acknowledged: Arc::default(),
-            ring,
-            is_durable,
-        };
-        trial.by_role();
-        Some(trial)
-    }
-
-    /// A client of each node writes until the trial ends, through all faults.
-    fn under_load(store: &Path, is_durable: bool) -> Option<Self> {
-        let mut trial = Self::start(store, is_durable)?;
-        for node in ALL {
-            let address = trial.ring.node(node).site().clients();
-            let acknowledged = Arc::downgrade(&trial.acknowledged);
-            thread::spawn(move || write_items(address, &acknowledged));
-        }
-        trial.wait_for_writes();
-        Some(trial)
-    }
-
-    /// Waits until all nodes count, and returns them with the leader first. If the leader then changes, a test
-    /// only tries another case.
-    fn by_role(&mut self) -> [usize; 3] {
-        self.ring.wait_until("all nodes count", |ring| {
-            let counts = |node| {
-                ring.serving(node)
-                    .is_some_and(|it| it.is_durable == self.is_durable)
-            };
-            ALL.into_iter().all(counts)
-        });
-        let mut nodes = ALL;
-        nodes.sort_by_key(|it| self.ring.serving(*it).unwrap().role != OrderRole::Leader);
-        nodes
-    }
-
-    fn disk(&self, node: usize) -> Disk {
-        Disk::of(self.ring.node(node))
-    }
-
-    /// Some of these writes begin after the call, because each client has only one write under way.
-    fn wait_for_writes(&mut self) {
-        let count = || self.acknowledged.lock().unwrap().len();
-        let enough = count() + 2 * ALL.len();
-        self.ring
-            .wait_until("writes are acknowledged", |_| count() >= enough);
-    }
-
-    fn stall_stores(&self, nodes: &[usize]) {
-        for node in nodes {
-            self.disk(*node).fail(NodeProcess::Store, DiskFault::Stall);
-        }
-    }
-
-    fn wait_for_hit(&mut self, nodes: &[usize]) {
-        let disks: Vec<_> = nodes.iter().map(|it| self.disk(*it)).collect();
-        self.ring.wait_until("a store meets the fault", |_| {
-            disks.iter().any(Disk::is_hit)
-        });
-    }
-
-    fn cut_power(&mut self, nodes: &[usize], tail: Tail) {
-        self.ring.switch(nodes, false);
-        for node in nodes {
-            self.disk(*node).lose_power(tail);
-        }
-    }
-
-    /// Waits for an answer other than an error.
-    fn ask(&mut self, node: usize, request: &[&str]) -> Reply {
-        let mut reply = None;
-        self.ring.wait_until("the node answers", |ring| {
-            let address = ring.node(node).site().clients();
-            reply = ring
-                .serving(node)
-                .and_then(|_| Connection::to(address).ok())
-                .and_then(|mut it| try_ask(&mut it, request));
-            reply.is_some()
-        });
-        reply.unwrap()
-    }
-
-    /// Starts these nodes, and returns the acknowledged items that the ring has lost.
-    fn lost_with(&mut self, nodes: &[usize]) -> Vec<String> {
-        self.ring.switch(nodes, true);
-        let acknowledged = self.acknowledged.lock().unwrap().clone();
-        let items = distinct(&self.ask(nodes[0], READ));
-        acknowledged.difference(&items).cloned().collect()
-    }
-
-    /// These nodes take writes again, and each of their stores has each acknowledged item once.
-    fn recovers_with(&mut self, nodes: &[usize]) {
-        assert_eq!(
-            self.lost_with(nodes),
-            [""; 0],
-            "acknowledged writes are lost"
-        );
-        self.wait_for_writes();
-        let acknowledged = self.acknowledged.lock().unwrap().clone();
-        for &node in nodes {
-            self.ring.wait_until("the store has every item", |ring| {
-                let store = ring.serving(node).and_then(|_| ring.try_store(node));
-                let items = store.and_then(|mut it| try_ask(&mut it, READ));
-                items.is_some_and(|it| distinct(&it).is_superset(&acknowledged))
-            });
-        }
-    }
-}
-
-fn try_ask(client: &mut Connection, request: &[&str]) -> Option<Reply> {
-    let reply = client.pipeline(&[request]).ok()?.pop();
-    reply.filter(|it| !matches!(it, Reply::Error(_)))
-}
-
-fn distinct(list: &Reply) -> BTreeSet<String> {
-    let mut items = BTreeSet::new();
-    for item in list.texts() {
-        assert_eq!(items.replace(item), None, "a write was applied twice");
-    }
-    items
-}
-
-/// Sends no item twice.
-fn write_items(address: SocketAddr, acknowledged: &Weak<Acknowledged>) {
-    let (mut client, mut number) = (None, 0);
-    while acknowledged.strong_count() > 0 {
-        number += 1;
-        let item = format!("{address}/{number}");
-        client = client.or_else(|| Connection::to(address).ok());
-        let reply = client
-            .as_mut()
-            .and_then(|it| try_ask(it, &["RPUSH", "list", &item]));
-        match reply.and(acknowledged.upgrade()) {
-            Some(acknowledged) => acknowledged.lock().unwrap().extend([item]),
-            None => client = None,
-        }
-        thread::sleep(WRITE_PAUSE);
-    }
-}
 
 /// The stores of a case, with Kvrocks if the case `is_for_kvrocks` in a short run too.
 fn stores_of(is_for_kvrocks: bool) -> Vec<PathBuf> {
@@ -252,6 +85,50 @@ fn torn_files_repeat_no_write_after_a_second_power_cut() {
         trial.recovers_with(&followers);
         trial.cut_power(&followers, Tail::Torn);
         trial.recovers_with(&ALL);
+    }
+}
+
+/// The lagging follower gets its last entries from a backlog, which the kill of a process leaves whole.
+#[test]
+fn only_the_former_leader_copies_after_all_nodes_have_died() {
+    for (store, lags) in stores_of(true)
+        .iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let Some(mut trial) = Trial::start(store, true) else {
+            return;
+        };
+        let [leader, followers @ ..] = trial.by_role();
+        let lagging = followers[1];
+        assert!(
+            ALL.iter()
+                .all(|it| trial.disk(*it).has_synced_store_folder())
+        );
+        if lags {
+            trial.cut_power(&[lagging], Tail::Nothing);
+        }
+        trial.ask(leader, &["SET", "last", "write"]);
+        let running = if lags { &followers[..1] } else { &followers };
+        trial.wait_until_at_rest(leader, running);
+        if lags {
+            trial.kill(&ALL);
+        } else {
+            trial.cut_power(&ALL, Tail::Nothing);
+        }
+        trial.ring.switch(&ALL, true);
+        trial.by_role();
+        let how = |node| {
+            trial
+                .ring
+                .report(node)?
+                .last_warm_up
+                .clone()
+                .map(|it| it.reason)
+        };
+        assert_eq!(how(leader).as_deref(), Some("Copied"));
+        let ways: Vec<_> = followers.into_iter().filter_map(how).collect();
+        assert_eq!(ways, ["Resumed"], "the other follower has begun to serve");
+        assert_eq!(trial.ask(leader, &["GET", "last"]), Reply::of("write"));
     }
 }
 

@@ -3,9 +3,11 @@
 mod race;
 mod repertoire;
 pub(crate) mod restarts;
+mod trial;
 
 mod costs;
 mod databases;
+mod disk_hunt;
 mod durability;
 mod each_store;
 mod eviction;
@@ -26,6 +28,7 @@ mod switchover;
 mod threads;
 mod tls;
 mod two_releases;
+mod volumes;
 mod working_store;
 
 use std::path::Path;

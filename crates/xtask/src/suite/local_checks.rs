@@ -1,6 +1,7 @@
 //! The parts of a test run that need no cluster: lints, unit tests, charts, installation, a release.
 
 use std::env;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
@@ -110,8 +111,10 @@ impl Run<'_> {
             is_dealt && arguments.passes_filter(&name)
         });
         let netflix = env::var_os(NETFLIX).is_some();
+        let is_root = std::fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
         for (ending, can_run, need) in [
             ("_in_long_runs", arguments.long, "`--long`"),
+            ("_as_root", is_root, "root"),
             ("_with_netflix", netflix, NETFLIX),
             ("_in_benchmarks", false, "`cargo xtask bench`"),
         ] {

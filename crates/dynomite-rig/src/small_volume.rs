@@ -1,0 +1,65 @@
+//! A node's volume with a file system of its own, in memory, so that it can really be full. It needs root.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const FILLER: &str = "filler";
+
+pub struct SmallVolume(PathBuf);
+
+impl SmallVolume {
+    /// Skips the test if this process may not mount.
+    pub(crate) fn mount(path: &Path, mebibytes: u64) -> Option<Self> {
+        fs::create_dir_all(path).unwrap();
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"]);
+        let is_mounted = mount.arg(path).output().is_ok_and(|it| it.status.success());
+        test_tier::or_skip(
+            is_mounted.then(|| Self(path.to_owned())),
+            "it needs root to mount a volume",
+        )
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub fn resize(&self, mebibytes: u64) {
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,size={mebibytes}m")]);
+        assert!(mount.arg(&self.0).status().unwrap().success());
+    }
+
+    pub fn free_bytes(&self) -> u64 {
+        let facts = rustix::fs::statvfs(&self.0).unwrap();
+        facts.f_bavail * facts.f_frsize
+    }
+
+    /// Takes all room but so many bytes, as another program would. The node may give room back afterwards.
+    pub fn fill(&self, left: u64) {
+        let filler = File::options()
+            .create(true)
+            .append(true)
+            .open(self.0.join(FILLER));
+        let mut filler = filler.unwrap();
+        while let wanted @ 1.. = self.free_bytes().saturating_sub(left).min(1 << 20) {
+            match filler.write_all(&vec![0; wanted.try_into().unwrap()]) {
+                Err(error) if error.kind() == ErrorKind::StorageFull => return,
+                outcome => outcome.unwrap(),
+            }
+        }
+    }
+
+    pub fn free(&self) {
+        let _ = fs::remove_file(self.0.join(FILLER));
+    }
+}
+
+impl Drop for SmallVolume {
+    fn drop(&mut self) {
+        // Killed processes may still have files open.
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
