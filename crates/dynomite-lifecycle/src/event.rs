@@ -139,6 +139,8 @@ pub struct StoreInfo {
     /// Whether the store's files hold the data that it has copied. A store rewrites its log after a
     /// copy. If it ends before that, it loads the older data.
     pub durable: bool,
+    /// Whether a write has failed, after which this process takes no other. Its data is in its files.
+    pub needs_restart: bool,
     /// It is read only while the node has no proof, and may be that of a donor.
     pub bookmark: Bookmark,
     /// Changes since the last snapshot. The count grows while writes arrive.

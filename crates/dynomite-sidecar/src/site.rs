@@ -8,6 +8,8 @@ use dynomite_api::contract;
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::store::volume::STORE_FOLDER;
 
+use crate::launch::{failed_write_note, sockets_dir};
+
 /// The node's directories, addresses and ports.
 ///
 /// In a pod the contract fixes all of them. Several nodes on one machine differ in their
@@ -124,6 +126,11 @@ impl PodArguments {
 impl Site {
     pub(crate) fn store_dir(&self) -> PathBuf {
         self.data_dir.join(STORE_FOLDER)
+    }
+
+    /// Exists once a write of the store has failed.
+    pub(crate) fn failed_write_note(&self) -> PathBuf {
+        failed_write_note(&sockets_dir(&self.run_dir), ProcessName::Store.name())
     }
 
     /// The store's socket while its data is unproven.

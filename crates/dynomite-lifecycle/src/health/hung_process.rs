@@ -23,7 +23,7 @@ const HANG: Duration = Duration::from_secs(10);
 /// The wait before the first restart of a hung process. It doubles each time.
 const RESTART_FIRST: Duration = Duration::from_mins(1);
 pub(super) const RESTARTS: u32 = 5;
-const RESTART_GRACE: Duration = Duration::from_secs(5);
+pub(super) const RESTART_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
 pub(super) struct Restart {

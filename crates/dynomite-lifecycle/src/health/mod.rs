@@ -30,6 +30,7 @@ pub(crate) use readiness::Readiness;
 pub use report::Outline;
 pub(crate) use shortages::{Shortages, report_killed_sidecar};
 pub(crate) use slow_request::SlowRequest;
+pub(crate) use volume::restart_failed_store;
 pub(crate) use wait_log::WaitLog;
 
 /// A read-only view of the parts. Judging the node's health changes nothing.

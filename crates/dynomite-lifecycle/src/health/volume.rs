@@ -6,11 +6,25 @@ use dynomite_api::contract::Persistence;
 
 use super::View;
 use super::findings::Symptom;
+use super::hung_process::RESTART_GRACE;
+use crate::context::Context;
+use crate::event::ProcessName;
 use crate::reason;
 use crate::volume::mebibytes;
 
 /// A single failed write is retried before it is a finding.
 const FAILS_FOR: Duration = Duration::from_secs(2);
+
+/// Nothing else lets such a store write again once its volume works.
+pub(crate) fn restart_failed_store(cx: &mut Context) {
+    if cx.store_process.is_up() && cx.store.fresh().is_some_and(|it| it.needs_restart) {
+        let message =
+            "the store is restarted, because it takes no write after its volume has failed";
+        cx.outbox
+            .remedied(cx.now, reason::VOLUME_FAILS, message.to_owned());
+        cx.stop(ProcessName::Store, RESTART_GRACE);
+    }
+}
 
 impl View<'_> {
     pub(super) fn volume_symptoms(&self) -> Vec<Symptom> {

@@ -17,7 +17,7 @@ use crate::effect::NodeEffect;
 use crate::event::{Event, ProcessName};
 use crate::health::{
     BusyEngine, CopyRefusal, Findings, Outline, Readiness, Shortages, SlowRequest, View, WaitLog,
-    check_interval,
+    check_interval, restart_failed_store,
 };
 use crate::hold::keep_down;
 use crate::outbox::{COMMAND_LIMIT, Outbox};
@@ -133,6 +133,7 @@ impl Lifecycle {
     fn upkeep(&mut self) {
         let (cx, state, search) = (&mut self.cx, &self.state, &mut self.search);
         self.slow_request.end_unkillable(cx, state, search);
+        restart_failed_store(cx);
         if let State::Open(proof) = state {
             self.rescale.save_copy(cx, proof);
         }

@@ -194,6 +194,23 @@ fn the_varying_memory_of_a_refused_store_is_no_progress() {
 }
 
 #[test]
+fn a_store_that_takes_no_write_after_a_failure_is_restarted_once() {
+    let mut world = World::new(desired());
+    world.until_ready();
+    let observation = Box::new(StoreInfo {
+        facts: world.outline().store.expect("it answers"),
+        needs_restart: true,
+        ..StoreInfo::default()
+    });
+    world.send(Event::Store(StoreObservation::Facts(observation)));
+    world.steps(20);
+    world.until_ready();
+    let remedies = world.outline().remedies;
+    let reasons: Vec<_> = remedies.iter().map(|it| &it.reason).collect();
+    assert_eq!(reasons, [reason::VOLUME_FAILS]);
+}
+
+#[test]
 fn a_warning_comes_before_the_volume_is_full() {
     for persistence in [Persistence::Aof, Persistence::None] {
         let mut desired = desired();

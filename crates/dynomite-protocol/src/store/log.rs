@@ -25,6 +25,10 @@ const DAMAGED: &[&str] = &[
 /// leaves a file that merely ends early.
 const FAILED_WRITE: [&str; 2] = ["AOF write error looks solved", "Fail to fsync the AOF file"];
 
+/// Kvrocks then refuses all writes until it restarts. Only from a lack of room does it recover by itself.
+const FAILED_DATABASE: &str = "bg_error: IO error";
+const NO_ROOM: &str = "No space left";
+
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
 /// Precedes a rejected line of the configuration.
@@ -39,6 +43,7 @@ pub fn cannot_load(line: &str) -> bool {
 
 pub fn tells_of_failed_write(line: &str) -> bool {
     FAILED_WRITE.iter().any(|words| line.contains(words))
+        || line.contains(FAILED_DATABASE) && !line.contains(NO_ROOM)
 }
 
 pub fn is_newer_format(line: &str) -> bool {

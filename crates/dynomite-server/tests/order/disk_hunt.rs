@@ -123,7 +123,7 @@ fn serves_or_leaves(trial: &mut Trial, node: usize) {
 
 #[test]
 fn no_fault_of_disks_costs_a_write_of_the_default_store_as_root() {
-    hunt(stores::first(), &[0, 1, 2]);
+    hunt(stores::first(), &[1, 2, 3, 4]);
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn no_fault_of_disks_costs_a_write_of_the_newest_redis_as_root_in_long_runs() {
 
 #[test]
 fn no_fault_of_disks_costs_a_write_of_kvrocks_as_root_in_long_runs() {
-    test_tier::only_long().and_then(|()| hunt(stores::kvrocks(), &[0, 1]));
+    test_tier::only_long().and_then(|()| hunt(stores::kvrocks(), &[0, 1, 101]));
 }

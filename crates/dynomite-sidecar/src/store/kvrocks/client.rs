@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use dynomite_api::contract::Bookmark;
-use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_lifecycle::{CommandId, Event, StoreInfo, StoreObservation};
 use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::store::Info;
 use redis::{Cmd, RedisResult};
@@ -68,9 +68,10 @@ impl Client {
         if sockets::run_id(self.store.site())? != run_id {
             return Err(io::Error::other("it has restarted during the check").into());
         }
-        Ok(StoreObservation::Facts(Box::new(facts::store(
-            &info, run_id, empty, complaint,
-        ))))
+        Ok(StoreObservation::Facts(Box::new(StoreInfo {
+            needs_restart: self.store.site().failed_write_note().exists(),
+            ..facts::store(&info, run_id, empty, complaint)
+        })))
     }
 
     async fn finds_no_key(&mut self) -> RedisResult<bool> {

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::DonorObservation;
+use dynomite_lifecycle::{DonorObservation, Unmended};
 use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
@@ -58,6 +58,14 @@ impl Store for Kvrocks {
 
     fn data_files(&self) -> &'static [&'static str] {
         &[files::DATABASE]
+    }
+
+    /// The new process knows nothing of the last one's failure.
+    fn mend_files(&self, site: &Site, _: &NodeDesired) -> io::Result<Option<Unmended>> {
+        match std::fs::remove_file(site.failed_write_note()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(None),
+        }
     }
 
     fn upkeep(&self, site: &Site) -> Option<Upkeep> {

@@ -10,9 +10,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use dynomite_lifecycle::{FileFlaw, ProcessName};
+use dynomite_lifecycle::FileFlaw;
 
-use crate::launch::{failed_write_note, sockets_dir};
 use crate::site::Site;
 
 const FOLDER: &str = "appendonlydir";
@@ -34,13 +33,9 @@ pub(super) struct AppendFiles {
     _turn: MutexGuard<'static, ()>,
 }
 
-fn note_path(site: &Site) -> PathBuf {
-    failed_write_note(&sockets_dir(&site.run_dir), ProcessName::Store.name())
-}
-
 /// Does not touch the data volume, which may hang.
 pub(super) fn note_failed_write(site: &Site) {
-    if let Err(error) = File::create(note_path(site)) {
+    if let Err(error) = File::create(site.failed_write_note()) {
         tracing::error!(%error, "cannot note the store's failed write");
     }
 }
@@ -49,7 +44,7 @@ impl AppendFiles {
     pub(super) fn of(site: &Site) -> Self {
         Self {
             store: site.store_dir(),
-            note: note_path(site),
+            note: site.failed_write_note(),
             _turn: IN_USE.lock().unwrap_or_else(PoisonError::into_inner),
         }
     }

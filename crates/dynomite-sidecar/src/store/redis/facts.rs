@@ -55,6 +55,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         is_fed: follows_feed(info),
         all_keys: info.all_keys(),
         durable: !info.awaits_rewrite(),
+        needs_restart: false,
         bookmark: Bookmark::Unread,
         changes: info.number("rdb_changes_since_last_save"),
         saving: info.flag("rdb_bgsave_in_progress"),

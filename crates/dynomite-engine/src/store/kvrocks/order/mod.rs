@@ -48,6 +48,8 @@ struct Kvrocks {
     /// The time of a renewal that came after its key had expired here, and the last entry before it. No
     /// later entry counts until the store has been asked about compactions.
     revival: Option<(u64, u64)>,
+    /// Why the volume has refused a write batch, while later batches await their answers.
+    failure: Option<String>,
     last_compaction: LastCompaction,
     lag: Lag,
     changed: ChangedKeys,
@@ -172,8 +174,8 @@ impl Backend for Kvrocks {
     }
 
     fn reset(&mut self, links: &mut StoreLinks) {
-        // The bookmark has passed a renewal that nobody will check now.
-        if self.revival.is_some() {
+        // The bookmark may have passed a renewal that nobody will check now, or a batch that has failed.
+        if self.revival.is_some() || self.failure.is_some() {
             links.report(StoreEvent::Rejected);
         }
         *self = Self {
@@ -183,7 +185,9 @@ impl Backend for Kvrocks {
     }
 
     fn feed(&mut self, links: &mut StoreLinks, effects: Vec<Bytes>, number: u64, marking: Marking) {
-        self.send_entries(links, &effects, number, &marking);
+        if self.failure.is_none() {
+            self.send_entries(links, &effects, number, &marking);
+        }
     }
 
     fn read_bookmark(&mut self, links: &mut StoreLinks) {

@@ -15,6 +15,8 @@ use super::stream::BatchStream;
 use super::write_batch::{APPLY, Record, WriteBatch};
 use crate::store::own::{ChangedKeys, StoreLinks, has_settings, refusal};
 
+const IO_ERROR: &[u8] = b"-ERR IO error";
+
 #[derive(Debug)]
 pub(super) enum Expected {
     Info(Occasion),
@@ -66,6 +68,9 @@ impl Kvrocks {
                 self.report_dumps(links);
             }
             Expected::Bookmark => links.report(StoreEvent::AppliedPosition(library_text(answer))),
+            Expected::Applied(_) if self.failure.is_some() || answer.starts_with(IO_ERROR) => {
+                return self.take_failed_batch(answer);
+            }
             _ if reply::is_error(answer) => {
                 // A later batch may still move the bookmark.
                 if matches!(expected, Expected::Applied(_)) {
@@ -116,6 +121,18 @@ impl Kvrocks {
             Expected::Released => self.phase = StorePhase::Detached,
         }
         Ok(())
+    }
+
+    /// A failing volume is no rejection: the bookmark stays right, unless a later batch succeeds. All replicas may
+    /// fail at once, and a durable ring then needs their bookmarks.
+    fn take_failed_batch(&mut self, answer: &Bytes) -> Result<(), String> {
+        let why = self.failure.get_or_insert_with(|| refusal(answer));
+        if !reply::is_error(answer) {
+            return Err(why.clone());
+        }
+        let mut open = self.expected.iter();
+        let is_last = !open.any(|it| matches!(it, Expected::Applied(_)));
+        self.failure.take_if(|_| is_last).map_or(Ok(()), Err)
     }
 
     fn take_info(
