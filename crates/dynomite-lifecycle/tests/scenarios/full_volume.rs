@@ -259,10 +259,8 @@ fn a_failed_write_is_told_and_rewritten_once_there_is_room() {
     );
     world.send(Event::Flaw(None));
     world.steps(100);
-    assert_eq!(
-        (ordered(&world, "RewriteFiles"), ordered(&world, "always")),
-        (1, 1)
-    );
+    assert_eq!(ordered(&world, "RewriteFiles"), 1);
+    assert_ne!(ordered(&world, "always"), 0);
     assert_eq!(world.outline().findings, []);
 }
 
@@ -323,7 +321,9 @@ fn files_that_cannot_be_mended_name_their_cost() {
         ),
     ] {
         let mut world = World::new(desired());
+        world.until_ready();
         (world.files_spoilt, world.ring.reachable) = (true, false);
+        world.kill(dynomite_lifecycle::ProcessName::Store);
         world.send(Event::FilesChecked(Some(unmended)));
         world.until(words, |it| {
             found(it, reason::FILES_SPOILT).is_some_and(|(said, _)| said.contains(words))

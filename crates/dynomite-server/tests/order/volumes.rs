@@ -163,18 +163,18 @@ fn a_ring_stops_growing_before_its_volumes_are_full_as_root() {
             .ring
             .wait_until("writes are refused for good", |ring| {
                 let refusal = (0..).find_map(|_| {
-                    keys += 1;
-                    set_large(&mut client, keys, 128)
+                    let refusal = set_large(&mut client, keys + 1, 128);
+                    keys += u64::from(refusal.is_none());
+                    refusal
                 });
                 let refusal = refusal.unwrap();
                 assert!(
                     refusal.starts_with("OOM") && refusal.contains("spec.storage.size"),
                     "{refusal}"
                 );
-                ALL.into_iter()
-                    .all(|it| Trial::finding(ring, it, "VolumeFull").is_some())
+                let is_told = |node| Trial::finding(ring, node, "VolumeFull").is_some();
+                keys / 8 > size * 2 / 3 && ALL.into_iter().all(is_told)
             });
-        assert!(keys / 8 > size / 2, "{keys} keys");
         assert!(trial.ring.volumes().iter().all(|it| it.free_bytes() > 0));
         let reports = ALL.map(|it| trial.ring.report(it).unwrap());
         assert!(reports.iter().all(|it| it.store_process.starts == 1));

@@ -47,7 +47,9 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         used_memory_bytes: info.number("used_memory"),
         max_memory_bytes: info.number("maxmemory"),
         replication_offset: info.number("master_repl_offset"),
-        complaint: complaint.or_else(|| out_of_memory(info)),
+        complaint: complaint
+            .or_else(|| failed_append(info))
+            .or_else(|| out_of_memory(info)),
     };
     Some(StoreInfo {
         facts,
@@ -92,6 +94,12 @@ fn link(info: &Info<'_>) -> ReplicaLink {
         copies: 0,
         offset: info.number("slave_repl_offset"),
     }
+}
+
+/// A replica of Redis 6 answers PING while it cannot append, and keeps those writes in its memory.
+fn failed_append(info: &Info<'_>) -> Option<String> {
+    (info.flag("aof_enabled") && info.text("aof_last_write_status") == "err")
+        .then(|| "MISCONF Errors writing to the AOF file".to_owned())
 }
 
 /// A full store refuses writes, but PING does not show that.
