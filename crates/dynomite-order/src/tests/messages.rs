@@ -12,7 +12,8 @@ const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitt
     successor:8 position:1 first:8 terms:8 joined:8 admits:1 stamp:8 wall:8 echo:8 echo_of:8 \
     echo_age:8 takes_direct_answers:1 works:1 saves:1 has_backlog:1 shutdown:1 serial:8 \
     earlier_serial:8 files_of:1 ready_to_inherit:1 level:1 unapplied:8 repairs_rejections:1 \
-    delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1";
+    delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1 \
+    is_nearly_full:1";
 
 /// A status in which the named fields are 1, and all others 0.
 fn encoded(set: &str) -> Bytes {
@@ -75,6 +76,7 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
     check("unapplied", |it| it.unapplied == 1);
     check("repairs_rejections", |it| it.repairs_rejections);
     check("knows_receipts", |it| it.knows_receipts);
+    check("is_nearly_full", |it| it.state.volume.is_nearly_full);
     check("knows_databases", |it| it.state.databases.known);
     check("peers_know_databases", |it| {
         it.state.databases.known_by_peers
@@ -84,7 +86,7 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
 #[test]
 fn a_status_of_an_earlier_release_lacks_only_the_later_fields() {
     let whole = encoded("id active admitted fit leads majority stamp echo_age");
-    for missing in [1, 4, 5, 6, 14, 16, 17, 36, 37, 38] {
+    for missing in [1, 2, 5, 6, 7, 15, 17, 18, 37, 38, 39] {
         assert_eq!(
             decoded(&whole.slice(..whole.len() - missing)),
             decoded(&whole)

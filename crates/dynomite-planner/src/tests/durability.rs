@@ -270,7 +270,7 @@ fn finds(world: &mut FakeCluster, node: &str, reason: &str) {
     let report = report_of(world, node);
     report.findings.push(Finding {
         reason: reason.to_owned(),
-        message: String::new(),
+        message: "the volume needs care".to_owned(),
         since: report.at,
         remedies: 0,
     });
