@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::Database;
 
+use super::attempt::{LIST, SORTED_SET};
 use super::sensor::{Sensed, Sensor};
 use crate::interface::Attempt;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES};
@@ -34,6 +35,8 @@ struct Line {
     is_asked: bool,
     /// Something has happened since the question.
     is_stale: bool,
+    /// The key is a stream that existed at the last answer.
+    has_stream: bool,
 }
 
 #[derive(Debug)]
@@ -176,6 +179,14 @@ impl WaitingLines {
                     return Vec::new();
                 };
                 line.is_asked = false;
+                let is_stream = !matches!(&id.kind[..], LIST | SORTED_SET);
+                let had_stream = std::mem::replace(&mut line.has_stream, is_stream && count > 0);
+                // All readers of a group get an error when their stream is deleted.
+                let count = if had_stream && count == 0 {
+                    usize::MAX
+                } else {
+                    count
+                };
                 let clients = line.by_place.values().copied();
                 let woken = clients.filter(|(asker, _)| heard(*asker)).take(count);
                 let woken = woken.collect();
@@ -195,6 +206,21 @@ mod tests {
 
     use super::*;
     use crate::interface::SessionId;
+
+    #[test]
+    fn all_readers_of_a_deleted_stream_are_woken_once() {
+        let mut lines = WaitingLines::new(Endpoint::Unix("/store".to_owned()), true);
+        let id = LineId {
+            database: Database::ZERO,
+            key: "k".into(),
+            kind: "a group".into(),
+        };
+        for ticket in 0..3 {
+            lines.join((None, ticket), &id.kind, &["k".into()]);
+        }
+        let woken = |count| lines.take(Sensed::Ready(id.clone(), count), |_| true).len();
+        assert_eq!([1, 0, 0].map(woken), [1, 3, 0]);
+    }
 
     #[test]
     fn the_oldest_clients_of_living_coordinators_are_woken_and_nothing_stays() {

@@ -88,6 +88,12 @@ local function build()
         alpha = alpha or word(args[i]) == 'alpha'
       end
       return by_pattern and alpha and 'Dynomite: a missing weight would end Kvrocks: sort by numbers, without ALPHA'
+    elseif name == 'xtrim' then
+      -- The store would ignore these options, and so delete the entries that ACKED protects.
+      for i = 4, select('#', ...) do
+        local option = word((select(i, ...)))
+        if option == 'acked' or option == 'delref' then return 'Dynomite: Kvrocks has no option ' .. option:upper() end
+      end
     elseif name == 'pfmerge' then
       for _, key in ipairs({...}) do
         local count = redis.pcall('pfcount', key)
@@ -168,7 +174,7 @@ local function build()
         break
       end
     end
-    -- XTRIM would ignore an unknown option, and so delete the entries that ACKED protects.
+    -- XTRIM would ignore an unknown option.
     if not strategy or name == 'xtrim' and at ~= select('#', ...) + 1 then return ... end
     local key = args[1]
     strategy, threshold = limited_trim(name, key, strategy, threshold, limit)

@@ -101,6 +101,8 @@ fn with_exact_trim(request: &Request) -> Option<Request> {
         if is_strategy && request.arg(at + 1) == b"~" {
             tilde = Some(at + 1);
             at += 3;
+        } else if is_strategy && request.arg(at + 1) == b"=" {
+            at += 3;
         } else if is_strategy || request.arg_is(at, "limit") {
             at += 2;
         } else {
@@ -108,9 +110,12 @@ fn with_exact_trim(request: &Request) -> Option<Request> {
         }
         trim_options += 1;
     }
-    let tilde = tilde?;
-    if trim_options == 1 && (adds || at == request.len()) {
-        return Some(request.with_arg(tilde, b"="));
+    let has_more = !adds && at < request.len();
+    if !has_more && trim_options == 1 {
+        return Some(request.with_arg(tilde?, b"="));
+    }
+    if !has_more {
+        tilde?;
     }
     // The enclosure checks further options, and reads the stream to keep to a `LIMIT`.
     let call = script("EVAL", CALL, &[request.arg(1)], request.args_from(0));

@@ -33,6 +33,9 @@ const TRIMS: &[(&str, &str, usize)] = &[
     ("XTRIM s MAXLEN ~ 1 LIMIT -1", "ERR", 40),
     ("XTRIM s MAXLEN ~ 1 LIMIT", "ERR", 40),
     ("XTRIM s MAXLEN ~ 1 ACKED", "ERR", 40),
+    ("XTRIM s MAXLEN 1 ACKED", "ERR", 40),
+    ("XTRIM s MINID = 9 delref", "ERR", 40),
+    ("XTRIM s MAXLEN = 1", ":39", 1),
     ("XTRIM s MAXLEN 1 LIMIT 3", "ERR", 40),
 ];
 

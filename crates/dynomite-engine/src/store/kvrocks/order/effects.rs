@@ -18,6 +18,10 @@ impl EffectFormat for WriteBatches {
         Box::new(commands(effects).map(|effect| unit_of(&effect)))
     }
 
+    fn is_physical(&self) -> bool {
+        true
+    }
+
     fn survives_flush(&self, _: &Unit, _: &[u8]) -> bool {
         false
     }
