@@ -8,6 +8,10 @@ use std::path::Path;
 pub(super) struct CgroupCounters {
     /// Processes that the kernel has killed for memory.
     pub(super) memory_kills: u64,
+    /// How often `memory.high` has held a process back.
+    pub(super) memory_throttles: u64,
+    /// For how many microseconds some process has waited for memory.
+    pub(super) memory_stall: u64,
     /// Periods of the CPU limit in which the container wanted to run.
     pub(super) periods: u64,
     /// Periods in which the container has used up its CPU limit.
@@ -29,6 +33,9 @@ impl CgroupCounters {
         let cpu = read("cpu.stat", "cpu/cpu.stat");
         Self {
             memory_kills: counter(&memory, "oom_kill"),
+            memory_throttles: counter(&memory, "high"),
+            memory_stall: stall(&read("memory.pressure", "memory/memory.pressure"))
+                .unwrap_or_default(),
             periods: counter(&cpu, "nr_periods"),
             throttled_periods: counter(&cpu, "nr_throttled"),
         }
@@ -39,6 +46,11 @@ fn counter(text: &str, name: &str) -> u64 {
     text.lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
         .unwrap_or_default()
+}
+
+fn stall(pressure: &str) -> Option<u64> {
+    let (_, total) = pressure.lines().next()?.split_once("total=")?;
+    total.parse().ok()
 }
 
 #[cfg(test)]
@@ -64,6 +76,7 @@ mod tests {
             ),
             ("cpu.stat", "usage_usec 1\nnr_periods 9\nnr_throttled 7\n"),
         ];
+        assert_eq!(stall("some avg10=0.00 total=41\nfull total=7\n"), Some(41));
         for files in [v1, v2] {
             let root = tempfile::tempdir().unwrap();
             for (name, text) in files {

@@ -20,6 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A program that waits for the disk this often in a second to get its own pages back is thrashing.
 const FAULTS_PER_SECOND: u64 = 50;
+/// A container that only sheds its cache meets `memory.high` too, but its program then hardly waits.
+const THROTTLED_SHARE: u32 = 4;
 /// The place of the major page faults in a `stat` file, after the program's name.
 const MAJOR_FAULTS: usize = 9;
 
@@ -47,7 +49,10 @@ impl Reading {
         let growth = |of: fn(Self) -> u64| of(self).saturating_sub(of(earlier));
         let waited = self.waited.saturating_sub(earlier.waited);
         let thrashes = growth(|it| it.major_faults) > FAULTS_PER_SECOND * age.as_secs();
-        if thrashes || growth(|it| it.cgroup.memory_kills) > 0 {
+        let stalled = Duration::from_micros(growth(|it| it.cgroup.memory_stall));
+        let is_held_back =
+            growth(|it| it.cgroup.memory_throttles) > 0 && stalled > age / THROTTLED_SHARE;
+        if thrashes || is_held_back || growth(|it| it.cgroup.memory_kills) > 0 {
             Some(Shortage::Memory)
         } else if waited < age / 2 {
             None
@@ -149,10 +154,21 @@ mod tests {
                     memory_kills,
                     periods: 50,
                     throttled_periods,
+                    ..CgroupCounters::default()
                 },
             };
             let found = reading.shortage_since(Reading::default(), INTERVAL);
             assert_eq!(found, expected, "{reading:?}");
+        }
+    }
+
+    #[test]
+    fn a_store_that_memory_high_holds_back_lacks_memory() {
+        for (memory_stall, expected) in [(50_000, None), (4_000_000, Some(Shortage::Memory))] {
+            let mut reading = Reading::default();
+            (reading.cgroup.memory_throttles, reading.cgroup.memory_stall) = (90, memory_stall);
+            let found = reading.shortage_since(Reading::default(), INTERVAL);
+            assert_eq!(found, expected);
         }
     }
 

@@ -38,14 +38,16 @@ pub(crate) fn send(caller: &UnixStream, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The `stat` file of the thread that runs requests: a thread named `worker`, or else the main thread.
+/// The `stat` file of the thread that runs requests: a worker of Kvrocks or memcached, or else the main thread.
 pub(crate) fn serving_thread(pid: i32) -> PathBuf {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()
         .flatten()
         .flatten();
-    let is_worker =
-        |thread: &PathBuf| fs::read(thread.join("comm")).is_ok_and(|it| it == b"worker\n");
+    let is_worker = |thread: &PathBuf| {
+        fs::read(thread.join("comm"))
+            .is_ok_and(|it| matches!(&it[..], b"worker\n" | b"mc-worker\n"))
+    };
     let worker = threads.map(|thread| thread.path()).find(is_worker);
     worker.map_or_else(|| stat_path(pid).into(), |thread| thread.join("stat"))
 }
@@ -113,8 +115,10 @@ mod tests {
     fn a_worker_is_watched_in_place_of_the_main_thread() {
         let pid = i32::try_from(std::process::id()).unwrap();
         assert_eq!(serving_thread(pid), PathBuf::from(stat_path(pid)));
-        let worker = std::thread::Builder::new().name("worker".to_owned());
-        let stat = worker.spawn(move || fs::read_to_string(serving_thread(pid)).unwrap());
-        assert!(stat.unwrap().join().unwrap().contains("(worker)"));
+        for name in ["worker", "mc-worker"] {
+            let worker = std::thread::Builder::new().name(name.to_owned());
+            let stat = worker.spawn(move || fs::read_to_string(serving_thread(pid)).unwrap());
+            assert!(stat.unwrap().join().unwrap().contains("worker)"));
+        }
     }
 }
