@@ -1,13 +1,14 @@
 //! A clean shutdown with connection draining: leave the endpoints, finish open requests, stand by,
-//! stop the engine, stop the store, save the account.
+//! pass on the writes that no other replica has, stop the engine, stop the store, save the account.
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Account, Persistence};
+use dynomite_api::contract::{Account, ConsistencyLevel, EngineState, OrderFacts, Persistence};
+use dynomite_protocol::order::LoneWrites;
 use jiff::Timestamp;
 
 use crate::context::Context;
-use crate::effect::NodeEffect;
+use crate::effect::{Command, NodeEffect};
 use crate::event::ProcessName;
 use crate::proof::{Next, breach, last_account};
 use crate::reason;
@@ -24,6 +25,10 @@ const QUIET_LIMIT: Duration = Duration::from_secs(6);
 const REWRITE_LIMIT: Duration = Duration::from_secs(15);
 /// After this long, an engine that does not go to standby is stopped anyway.
 const STANDBY_LIMIT: Duration = Duration::from_secs(1);
+/// The longest shutdown before writes at `DC_ONE` are given up. The store needs the rest of the pod's grace period.
+const MERGE_LIMIT: Duration = Duration::from_secs(30);
+/// After this long, a leader on standby has handed over, and has heard which entries its successor has.
+const HANDOVER: Duration = Duration::from_secs(2);
 /// The engine's time to exit. It has nothing to save.
 pub(crate) const ENGINE_GRACE: Duration = Duration::from_secs(3);
 /// The store's time to save its data. Its launcher shortens it to the rest of the pod's grace
@@ -32,6 +37,7 @@ const STORE_GRACE: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Drain {
+    begun: Timestamp,
     /// Whether the sidecar itself ends afterwards.
     exit: bool,
     /// The time of the proof that the node had when the shutdown began.
@@ -51,6 +57,10 @@ enum DrainStep {
     Quiet(ClientDrain, ProofRecord),
     /// The engine is ordered to standby.
     Standby {
+        since: Timestamp,
+    },
+    /// The engine serves again, because only then can a leader merge its writes.
+    Merge {
         since: Timestamp,
     },
     Engine,
@@ -75,6 +85,7 @@ impl Drain {
         cx.inform(reason::TERMINATING, "the node leaves".to_owned());
         Self {
             exit: false,
+            begun: cx.now,
             proven_since: proof.map(|it| it.since),
             back: false,
             account,
@@ -111,6 +122,8 @@ impl Drain {
     }
 
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Option<Next> {
+        let may_merge = cx.engine_process.is_up() && elapsed(cx.now, self.begun) < MERGE_LIMIT;
+        let lone = lone_writes(cx).filter(|_| may_merge);
         self.step = match &mut self.step {
             DrainStep::Quiet(_, proof) if breach(cx, proof).is_some() => {
                 cx.outbox.withdraw();
@@ -118,13 +131,31 @@ impl Drain {
             }
             DrainStep::Quiet(clients, _) => {
                 let may_wait = elapsed(cx.now, clients.since) < REWRITE_LIMIT;
-                if !clients.poll(cx) || (cx.record.awaits_rewrite() && may_wait) {
+                let awaits_merge = may_merge && awaits_merge(cx);
+                if !clients.poll(cx) || (cx.record.awaits_rewrite() && may_wait) || awaits_merge {
+                    return None;
+                }
+                DrainStep::Standby { since: cx.now }
+            }
+            DrainStep::Standby { since } if lone.is_some() && cx.stands_by() => {
+                if elapsed(cx.now, *since) < HANDOVER || !lone?.hears_taker {
+                    return None;
+                }
+                DrainStep::Merge { since: cx.now }
+            }
+            DrainStep::Merge { since } => {
+                // A leader with clients always has some lone writes.
+                let is_in_step = cx.order_facts().is_some_and(OrderFacts::is_in_step);
+                if lone.is_some() && (!is_in_step || elapsed(cx.now, *since) < HANDOVER) {
+                    if cx.engine_state() == Some(EngineState::Standby) {
+                        cx.command(Command::EngineState(EngineState::Normal));
+                    }
                     return None;
                 }
                 DrainStep::Standby { since: cx.now }
             }
             DrainStep::Standby { since } => {
-                if !cx.stands_by() && elapsed(cx.now, *since) < STANDBY_LIMIT {
+                if !cx.stands_by() && (lone.is_some() || elapsed(cx.now, *since) < STANDBY_LIMIT) {
                     cx.command_standby();
                     return None;
                 }
@@ -161,6 +192,26 @@ impl Drain {
         };
         Some(Next::Step)
     }
+}
+
+fn writes_at_one(cx: &Context) -> bool {
+    cx.desired
+        .get()
+        .is_some_and(|it| it.consistency.write == ConsistencyLevel::DcOne)
+}
+
+/// The entries that the node should pass on. Even without an acknowledged write in them, its next log would begin
+/// after the entry from which the other replicas go on, and could not merge their writes.
+fn lone_writes(cx: &Context) -> Option<LoneWrites> {
+    let lone = cx.order_facts()?.lone_writes;
+    lone.filter(|it| it.has_taker && (it.count > 0 || writes_at_one(cx)))
+}
+
+/// During a partition, each side may have writes at `DC_ONE` of its own. They are merged only while both serve.
+fn awaits_merge(cx: &Context) -> bool {
+    cx.order_facts().is_some_and(|it| {
+        it.awaits_writes && writes_at_one(cx) || lone_writes(cx).is_some() && !it.is_in_step()
+    })
 }
 
 /// The wait for clients to go elsewhere, after the node has left the endpoints.

@@ -333,7 +333,12 @@ impl Settings {
     /// Which settings are left out, and why, with what a person can do.
     pub(crate) fn refused_why(&self, cx: &Context) -> Option<Why> {
         if let Some(why) = &self.invalid {
-            let message = format!("the node goes on with its earlier settings: {why}");
+            let outcome = if self.is_rendered() {
+                "goes on with its earlier settings"
+            } else {
+                "does not serve, because it has no valid settings"
+            };
+            let message = format!("the node {outcome}: {why}");
             return Some((reason::SETTING_REFUSED, message));
         }
         let mut message = String::new();

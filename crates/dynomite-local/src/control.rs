@@ -145,6 +145,19 @@ pub(crate) fn kill_store(dir: &Path, rack: &str) -> Result<()> {
     ask(&nodes, (Request::KillStore, true), has_noticed)
 }
 
+pub(crate) fn may_stop(node: &NodeDir, wait_seconds: u32) -> Result<()> {
+    let (name, mut obstacle) = (node.name(), None);
+    holds_within(Duration::from_secs(wait_seconds.into()), || {
+        obstacle = Replicas::of(node).obstacle_to_stop(name);
+        obstacle.is_none()
+    });
+    if let Some(obstacle) = obstacle {
+        bail!("{name} must not stop now, because {obstacle}");
+    }
+    say(&format!("{name} may stop: all its replicas serve."));
+    Ok(())
+}
+
 pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
     let name = node.name();
     ensure!(

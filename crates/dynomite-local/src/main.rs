@@ -35,6 +35,14 @@ enum Command {
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
+    /// Succeeds if a node may stop now, because all its replicas count and have its writes.
+    MayStop {
+        /// The node's directory.
+        dir: PathBuf,
+        /// Waits up to so many seconds for that.
+        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+        wait: u32,
+    },
     /// Kills all processes of a rack, as if its zone lost power.
     Off(Rack),
     /// Starts a rack again.
@@ -145,6 +153,7 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Start(arguments) => foreground::run(|| start(&arguments)),
         Command::Status { ring, wait } => control::status(&ring.dir, wait),
+        Command::MayStop { dir, wait } => control::may_stop(&NodeDir::open(&dir)?, wait),
         Command::Off(Rack { rack, ring }) => control::off(&ring.dir, &rack),
         Command::On(Rack { rack, ring }) => control::on(&ring.dir, &rack),
         Command::KillStore(Rack { rack, ring }) => control::kill_store(&ring.dir, &rack),

@@ -220,8 +220,10 @@ fn after_a_power_cut_the_rack_that_was_off_first_does_not_win() {
     };
     laptop.start(&any_port());
     laptop.client(0).expect("SET count 1", "+OK");
+    laptop.run("may-stop dynomite-data/dc1-a-0 --wait 100");
     laptop.run("off dc1-a");
     laptop.refuse("status", "not all nodes serve");
+    laptop.refuse("may-stop dynomite-data/dc1-b-0", "dc1-a-0 does not serve");
     let mut client = laptop.client(1);
     eventually("two racks take a write", || {
         client.ask_text("SET count 2") == "+OK"

@@ -29,6 +29,10 @@ pub(crate) const NEW_SERIAL: u32 = 5 * SECOND;
 pub(crate) const FETCH: u32 = 5 * SECOND;
 /// Ticks without progress after which a node that resumes copies instead.
 pub(crate) const RESUME: u32 = 15 * SECOND;
+/// Ticks for which a replica waits for a leader that can merge its writes.
+pub(crate) const MERGE: u32 = 60 * SECOND;
+/// Ticks for which a copy of an unelected leader waits for that leader, before it may lead itself.
+pub(crate) const EARLIER_ENTRIES: u32 = 5 * SECOND;
 
 /// Ticks between two heartbeats to another datacenter.
 pub(crate) const BEACON: u32 = 5;

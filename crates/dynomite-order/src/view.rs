@@ -10,7 +10,7 @@ use crate::follower::{Backfill, Lag};
 use crate::group::{Group, Peer, RoundTrips};
 use crate::interface::{Config, NodeId, Now, Protections};
 use crate::leader::Leader;
-use crate::limits::{ALONE, LAGGING, MOST_PATIENCE, SILENT, SLOW_VOTE, TICK};
+use crate::limits::{ALONE, EARLIER_ENTRIES, LAGGING, MOST_PATIENCE, SILENT, SLOW_VOTE, TICK};
 use crate::log::Log;
 use crate::message::PeerState;
 use crate::output::VolumeCondition;
@@ -69,7 +69,12 @@ impl View<'_> {
     pub(crate) fn is_available(&self) -> bool {
         let is_left_behind =
             || self.is_held_by_volume() && self.group.states().any(|it| it.leads().is_some());
-        self.config.serves && !self.life.is_lost() && !self.lag.is_too_far() && !is_left_behind()
+        let awaits_repair = self.is_damaged && self.election.ticks_leaderless() >= ALONE;
+        self.config.serves
+            && !self.life.is_lost()
+            && !self.lag.is_too_far()
+            && !is_left_behind()
+            && !awaits_repair
     }
 
     /// Whether it can follow or lead.
@@ -211,7 +216,22 @@ impl View<'_> {
     }
 
     pub(crate) fn may_lead(&self) -> bool {
-        self.is_active() && !self.lag.is_too_far() && !self.health.is_stuck && !self.is_damaged
+        self.is_active()
+            && !self.lag.is_too_far()
+            && !self.health.is_stuck
+            && !self.is_damaged
+            && !self.awaits_earlier_entries()
+    }
+
+    /// A copy of an unelected leader first gets that leader's earlier entries. Without them, it could not merge
+    /// the writes of a replica that has copied a moment before.
+    fn awaits_earlier_entries(&self) -> bool {
+        let lacks =
+            |log: &Log| log.committed() < log.first() && !log.term_at(log.first()).is_elected();
+        !self.is_durable()
+            && self.life.log().is_some_and(lacks)
+            && !self.lag.was_ever_in_sync()
+            && self.election.ticks_leaderless() < EARLIER_ENTRIES
     }
 
     pub(crate) fn is_fit(&self) -> bool {

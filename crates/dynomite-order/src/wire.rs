@@ -170,16 +170,16 @@ pub(crate) fn later<T: Field + Default>(from: &mut Bytes) -> T {
 /// A struct is its fields, in this order. Earlier releases end before the fields in `later`. The fields in
 /// `apart` are not encoded with their struct.
 macro_rules! fields {
-    ($($name:ident { $($field:tt)* } $([later $later:ident])? $((apart $($apart:ident)*))?)*) => {$(
+    ($($name:ident { $($field:tt)* } $([later $($later:ident)*])? $((apart $($apart:ident)*))?)*) => {$(
         impl $crate::wire::Field for $name {
             fn put(&self, to: &mut impl $crate::wire::Sink) {
-                to$(.field(&self.$field))*$(.field(&self.$later))?;
+                to$(.field(&self.$field))*$($(.field(&self.$later))*)?;
             }
 
             fn take(from: &mut bytes::Bytes) -> Option<Self> {
                 Some(Self {
                     $($field: $crate::wire::Field::take(from)?,)*
-                    $($later: $crate::wire::later(from),)?
+                    $($($later: $crate::wire::later(from),)*)?
                     $($($apart: Default::default(),)*)?
                 })
             }

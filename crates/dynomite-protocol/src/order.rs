@@ -126,7 +126,7 @@ pub struct OrderPosition {
     pub elected: EntryId,
     /// Entries up to this number are known to be on a majority.
     pub committed: LogIndex,
-    /// How many later entries have a write that was acknowledged at `DC_ONE`.
+    /// How many writes in later entries were acknowledged at `DC_ONE`.
     pub unconfirmed: u64,
     /// Whether the replica leads, or gets its leader's entries without delay.
     pub level: bool,
@@ -227,6 +227,15 @@ pub struct OrderFacts {
     /// Keys for which a write at `DC_ONE` was given up, because both sides of a partition wrote
     /// them. Counted by the leader, since its start.
     pub conflicts: u64,
+    /// Present while the log has entries that no other replica is known to have.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub lone_writes: Option<LoneWrites>,
+    /// Whether another replica may have such writes, and need this one to merge them.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub awaits_writes: bool,
+    /// The token's last losses, whichever replica has noticed them. Absent at earlier engines.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub losses: Option<Vec<Loss>>,
     /// Whether the store keeps its position with its data, so that the node may resume after a restart.
     pub resumable: bool,
     /// The [lineage](crate::applied_position::AppliedPosition::lineage) in its saved votes; 0 if they have
@@ -259,6 +268,76 @@ pub struct OrderFacts {
     /// Absent at earlier engines, which know no ring map. Also reported while the order is off.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub rescale: Option<Box<RescaleFacts>>,
+}
+
+impl OrderFacts {
+    /// Whether the replica leads a majority, or follows such a leader without delay.
+    pub fn is_in_step(&self) -> bool {
+        self.majority && self.position.is_some_and(|it| it.level)
+    }
+}
+
+/// Writes at `DC_ONE` that end with their replica, unless it passes them on first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
+pub struct LoneWrites {
+    /// How many were acknowledged.
+    pub count: u64,
+    /// Whether a replica that could take them has served when it was last heard.
+    pub has_taker: bool,
+    /// Whether such a replica is heard now.
+    pub hears_taker: bool,
+}
+
+/// The acknowledged writes that one run of an engine has lost for one cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Loss {
+    pub id: u64,
+    pub cause: LossCause,
+    /// The rack of that engine.
+    pub rack: String,
+    /// It only grows, and is 0 if the number is unknown.
+    pub writes: u64,
+    /// When it last happened, in milliseconds since 1970.
+    pub at: u64,
+}
+
+/// The numbers are sent between replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum LossCause {
+    /// The replica has led a merge, and has kept its own values of keys that both sides had written.
+    Conflict = 1,
+    /// No leader could merge the replica's writes, and it has given its data up.
+    Unmerged = 2,
+    /// The replica has stopped or lost its store, with writes that no other replica was known to have.
+    Unshared = 3,
+    /// The replica has ended without notice, while it may have acknowledged writes at `DC_ONE` alone.
+    Ended = 4,
+    /// The replica was elected without the replicas that may have had the last writes.
+    GivenUp = 5,
+    /// The replica's store has rejected a write, and no replica could repair its keys.
+    Rejected = 6,
+    /// A cause of a later release.
+    #[cfg_attr(feature = "serde", serde(other))]
+    Other = 0,
+}
+
+impl LossCause {
+    pub fn of(number: u64) -> Self {
+        let mut known = [
+            Self::Conflict,
+            Self::Unmerged,
+            Self::Unshared,
+            Self::Ended,
+            Self::GivenUp,
+            Self::Rejected,
+        ]
+        .into_iter();
+        known.find(|it| *it as u64 == number).unwrap_or(Self::Other)
+    }
 }
 
 /// The effects of leaders that a replica's store has rejected since the engine's start.

@@ -147,7 +147,8 @@ impl View<'_> {
             }
         }
         // The engine is on standby meanwhile, so its refusal of `PING` is no fault.
-        if opening.is_continuation() && cx.desired.is_durable() {
+        let hangs = cx.engine.is_slow(&cx.desired.health());
+        if opening.is_continuation() && cx.desired.is_durable() && !hangs {
             let message = "the engine goes on from the store's files. A former leader first waits for \
                            another replica, which would notice an old copy of this volume. If no other \
                            replica can return, replace one; that loses any writes which only it has";

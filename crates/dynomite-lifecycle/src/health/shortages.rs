@@ -92,7 +92,7 @@ fn symptom(container: Container, shortage: Shortage) -> Symptom {
         Shortage::Memory => (
             reason::SHORT_OF_MEMORY,
             format!(
-                "container {name} lacks memory, so the kernel evicts its pages or kills its child processes: raise the memory in {resources}"
+                "container {name} lacks memory, so the kernel holds it back, evicts its pages or kills its child processes: raise the memory in {resources}"
             ),
         ),
     };

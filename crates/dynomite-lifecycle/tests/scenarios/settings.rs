@@ -1,9 +1,11 @@
 //! Changes of settings, and settings that the store rejects.
 
-use dynomite_lifecycle::{Event, NodeEffect, NotRendered, ProcessEvent, ProcessName, reason};
+use dynomite_lifecycle::{
+    Beginning, Event, Lifecycle, NodeEffect, NotRendered, ProcessEvent, ProcessName, Record, reason,
+};
 
 use crate::ordered;
-use crate::world::{World, desired};
+use crate::world::{POD, World, desired};
 
 /// The node's message about settings that are left out.
 fn left_out(world: &World) -> String {
@@ -171,6 +173,20 @@ fn settings_that_cannot_be_rendered_touch_nothing() {
     );
     world.kill(ProcessName::Store);
     world.until_ready();
+}
+
+#[test]
+fn a_node_that_has_never_had_valid_settings_says_that_it_does_not_serve() {
+    let mut world = World::new(desired());
+    world.life = Lifecycle::new(Beginning {
+        pod_uid: POD.to_owned(),
+        desired: Some(desired()),
+        record: Record::default(),
+        exposed: false,
+    });
+    let invalid = Event::Rendered(Err(NotRendered("port".to_owned())));
+    world.life.handle(world.now(), invalid);
+    assert!(left_out(&world).contains("does not serve"));
 }
 
 #[test]

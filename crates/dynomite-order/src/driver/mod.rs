@@ -21,7 +21,8 @@ use crate::interface::{Attempt, CutId, Now, Operation, Protection, Protections};
 use crate::log::{Log, Span};
 use crate::output::{Outbox, Output};
 use crate::rejection::shortcut;
-use crate::store::{Dialect as _, Requester, Store, StoreCut, StorePhase, Unit};
+use crate::repair::Merge;
+use crate::store::{Dialect as _, Requester, Store, StoreCut, StorePhase};
 
 /// The store, and the work that it has open. That work outlasts a term.
 #[derive(Debug, Clone)]
@@ -39,11 +40,11 @@ pub(crate) struct Driver<S> {
     /// Cuts that wait for an idle store, and cuts that wait for its answer.
     waiting_cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
-    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`. These are
-    /// the last request ids of their coordinators.
-    merging: Option<Vec<(u64, u64)>>,
-    /// Keys that have lost such a write.
+    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`.
+    merging: Option<Merging>,
+    /// Keys that have lost such a write, and the lost writes that are not recorded yet.
     conflicts: u64,
+    unmerged_writes: u64,
     /// The store may differ from the stores that have the same entries.
     deviates: bool,
     recovery: Recovery,
@@ -66,6 +67,7 @@ impl<S: Store> Driver<S> {
             asked_cuts: Vec::new(),
             merging: None,
             conflicts: 0,
+            unmerged_writes: 0,
             deviates: false,
             recovery: Recovery::default(),
             request_keys: BTreeMap::new(),
@@ -305,31 +307,39 @@ impl<S: Store> Driver<S> {
     }
 
     /// Repeats writes from the other side of a partition, as one batch.
-    pub(crate) fn merge(&mut self, repeated: &[Unit], origins: Vec<(u64, u64)>, conflicts: u64) {
-        if conflicts > 0 {
+    pub(crate) fn merge(&mut self, merge: &Merge, origins: Vec<(u64, u64)>) {
+        if merge.lost_keys > 0 {
             tracing::warn!(
-                keys = conflicts,
+                keys = merge.lost_keys,
+                writes = merge.lost_writes,
                 "both sides of a partition wrote these keys: the leader's values stay"
             );
         }
-        self.conflicts += conflicts;
-        for unit in repeated {
+        self.conflicts += merge.lost_keys;
+        self.unmerged_writes += merge.lost_writes;
+        for unit in &merge.repeated {
             self.store.repeat(&unit.commands);
         }
         self.store.end_batch();
         if !self.store.is_idle() {
             self.taken.extend(origins.iter().copied());
-            self.merging = Some(origins);
+            let writes = merge.repeated.len().max(1) as u64;
+            self.merging = Some(Merging { origins, writes });
         }
     }
 
-    /// Returns the request ids of the batch that has just ended, if it was a merge.
-    pub(crate) fn finish_merge(&mut self) -> Option<Vec<(u64, u64)>> {
+    /// Present if the batch that has just ended was a merge.
+    pub(crate) fn finish_merge(&mut self) -> Option<Merging> {
         self.merging.take()
+    }
+
+    pub(crate) fn take_unmerged_writes(&mut self) -> u64 {
+        std::mem::take(&mut self.unmerged_writes)
     }
 
     pub(crate) fn note_not_repeated(&mut self, why: &str) {
         self.conflicts += 1;
+        self.unmerged_writes += 1;
         if self.conflicts.is_power_of_two() {
             tracing::warn!(why, "a write from the other side of a partition is lost");
         }
@@ -373,6 +383,13 @@ impl<S: Store> Driver<S> {
         self.asked_cuts.retain(|asked| *asked != id);
         out.push(Output::Cut(id, cut));
     }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Merging {
+    /// The last request id of each coordinator behind the writes.
+    pub origins: Vec<(u64, u64)>,
+    pub writes: u64,
 }
 
 /// How far the store is with the log.

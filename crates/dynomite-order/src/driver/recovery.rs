@@ -125,6 +125,21 @@ impl<S: Store> Driver<S> {
         self.feed_values(earlier.into_iter().chain(effects).collect(), number);
     }
 
+    /// Sends the damaged store the rest of the log, whose keys are then in doubt too. Returns whether there was
+    /// a rest; `None` if its keys are unknown.
+    pub(crate) fn feed_rest(&mut self, log: &Log) -> Option<bool> {
+        let span = self.damage()?.span();
+        if span.last == log.last() {
+            return Some(false);
+        }
+        let last = log.last();
+        let damage = Damage::new(self.store.effect_format(), log, Span { last, ..span })?;
+        let effects = log.after(span.last).map(|it| it.effects.clone());
+        (self.recovery.damage, self.fed) = (Some(damage), last);
+        self.store.feed(effects.collect(), last, Marking::Keep);
+        Some(true)
+    }
+
     /// Asks the store for its own values of the damaged keys. Returns false if other keys may have changed too.
     pub(crate) fn begin_salvage(&mut self, log: &Log, ticket: u64) -> bool {
         let Some(damage) = &mut self.recovery.damage else {

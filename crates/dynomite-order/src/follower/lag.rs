@@ -22,7 +22,8 @@ pub(crate) enum Gap {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
-
+    /// For how many ticks it has had a gap since it was last in sync.
+    gap_ticks: u32,
     /// The term of a leader for which the uncommitted suffix is too large.
     unrepairable: Option<Term>,
     /// When the store last had all entries of the leader.
@@ -38,6 +39,17 @@ impl Lag {
             backfill.start_over();
         }
         self.gap = gap;
+    }
+
+    pub(crate) fn tick(&mut self) {
+        self.gap_ticks = self
+            .gap_ticks
+            .saturating_add(self.ticks_out_of_reach().is_some().into());
+    }
+
+    /// Present while the log of a leader cannot be joined.
+    pub(crate) fn ticks_out_of_reach(&self) -> Option<u32> {
+        (!matches!(self.gap, Gap::None)).then_some(self.gap_ticks)
     }
 
     pub(crate) fn is_too_far(&self) -> bool {
@@ -57,7 +69,7 @@ impl Lag {
     }
 
     pub(crate) fn note_in_sync(&mut self, at: Duration) {
-        self.in_sync_at = Some(at);
+        (self.in_sync_at, self.gap_ticks) = (Some(at), 0);
     }
 
     pub(crate) fn was_ever_in_sync(&self) -> bool {

@@ -26,6 +26,8 @@ pub(crate) struct Peer {
     /// Its last status, and our clock at its arrival.
     status: Option<Status>,
     status_at: Uptime,
+    /// The last status from its rack's former address.
+    former: Option<Box<Status>>,
     /// Ticks since its last bytes, and after how many it is not heard any more.
     silent: u32,
     patience: u32,
@@ -41,10 +43,14 @@ pub(crate) struct Peer {
 impl Peer {
     pub(super) fn new(member: Member, known: Option<Self>) -> Self {
         let starts = known.as_ref().map(|it| it.starts).unwrap_or_default();
+        let former = known.as_ref().and_then(Self::last_word).cloned();
+        let status_at = known.as_ref().map(Self::status_at).unwrap_or_default();
         let peer = known
             .filter(|it| it.id == member.id)
             .unwrap_or_else(|| Self {
                 starts,
+                former: former.map(Box::new),
+                status_at,
                 id: member.id,
                 rack: member.rack,
                 patience: SILENT,
@@ -124,6 +130,15 @@ impl Peer {
     /// Its last status, however old.
     pub(crate) fn status(&self) -> Option<&Status> {
         self.status.as_ref()
+    }
+
+    /// The last status from its rack, whatever address that had.
+    pub(crate) fn last_word(&self) -> Option<&Status> {
+        self.status().or(self.former.as_deref())
+    }
+
+    pub(crate) fn status_at(&self) -> Uptime {
+        self.status_at
     }
 
     pub(crate) fn tick(&mut self, patience: u32) {

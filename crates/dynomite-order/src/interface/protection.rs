@@ -15,6 +15,12 @@ pub enum Protection {
     Admission,
     /// The leader executes a request id once.
     Duplicates,
+    /// A leader hands over to a follower whose log can merge another replica's writes.
+    MergingLeader,
+    /// A request that both sides of a partition have executed is no conflict.
+    SharedRequests,
+    /// A log that begins after the last commit gets the entries before it.
+    EarlierEntries,
     /// An entry names the keys of its requests, because an effect may have lost its key.
     RequestKeys,
     /// The entry with a store's salvaged values has the ids of the requests behind them.

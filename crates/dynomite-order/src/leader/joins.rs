@@ -7,12 +7,12 @@ use super::Leader;
 use super::progress::Progress;
 use crate::driver::Driver;
 use crate::group::Peer;
-use crate::interface::{Attempt, Incarnation, Now};
+use crate::interface::{Attempt, Incarnation, Now, Protection, Protections};
 use crate::log::{Entry, Log};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::repair;
-use crate::store::{EffectFormat, Store};
+use crate::store::{Dialect, EffectFormat, Failure, Store};
 
 /// A request to join that needs the leader's store.
 #[derive(Debug, Clone)]
@@ -65,6 +65,7 @@ impl Leader {
         driver: &mut Driver<S>,
         tickets: &mut Incarnation,
         out: &mut Outbox,
+        protections: Protections,
     ) -> bool {
         let store = driver.store_mut();
         if !self.repair_requests.prepare(now, log, store, tickets, out) {
@@ -81,10 +82,14 @@ impl Leader {
         {
             if driver.store().is_idle() && !join.acknowledged.is_empty() {
                 let acknowledged = std::mem::take(&mut join.acknowledged);
-                let (repeated, conflicts) = repair::merge(format, log, join, &acknowledged);
+                if !protections.has(Protection::SharedRequests) {
+                    join.executed.clear();
+                }
+                let merged = <S::Dialect as Dialect>::error(Failure::UnknownOutcome);
+                let merge = repair::merge(format, log, join, &acknowledged, &merged);
                 let mut origins = std::mem::take(&mut join.origins);
                 origins.retain(|(origin, id)| *id > log.last_id(*origin));
-                driver.merge(&repeated, origins, conflicts);
+                driver.merge(&merge, origins);
             }
             if !driver.store().is_idle() {
                 return false;
@@ -142,6 +147,12 @@ impl Leader {
             if join.copied_at > LogIndex::ZERO {
                 welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
             }
+            welcome.earlier = join.lacks.and_then(|(committed, first)| {
+                let after = committed.max(log.first());
+                let entries: Vec<_> = log.between(after, first).cloned().collect();
+                let is_useful = !entries.is_empty() && log.committed() < first;
+                is_useful.then(|| (log.position_at(after), entries))
+            });
             follower.note_welcome(until);
         } else {
             welcome.too_large = true;

@@ -49,8 +49,9 @@ struct Kept {
     entry: Entry,
     at: Duration,
     total: LogTotals,
-    /// This replica acknowledged a `DC_ONE` write in it before it was committed.
-    acknowledged: bool,
+    /// How many of its writes this replica has acknowledged at `DC_ONE` before it was committed.
+    acknowledged: u64,
+    is_all_acknowledged: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -74,7 +75,7 @@ pub(crate) struct Log {
     large: Vec<(LogIndex, u64)>,
     /// The entries for which each repair entry stands. It follows the last of them.
     repairs: VecDeque<Span>,
-    /// The newest acknowledged entry that was dropped uncommitted, and how many were.
+    /// The newest acknowledged entry that was dropped uncommitted, and the writes in all such entries.
     dropped_unconfirmed: (LogIndex, u64),
     /// The last request id of each coordinator in the whole log.
     last_ids: BTreeMap<u64, u64>,
@@ -209,7 +210,7 @@ impl Log {
 
     pub(crate) fn acknowledged_after(&self, number: LogIndex) -> impl Iterator<Item = &Entry> {
         let kept = self.entries.range(self.index_after(number)..);
-        kept.filter(|kept| kept.acknowledged)
+        kept.filter(|kept| kept.acknowledged > 0)
             .map(|kept| &kept.entry)
     }
 
@@ -310,31 +311,85 @@ impl Log {
         self.position_at(self.last())
     }
 
-    /// How many entries were acknowledged and are not committed.
+    /// How many writes were acknowledged and are not committed.
     pub(crate) fn unconfirmed(&self) -> u64 {
-        let (newest, count) = self.dropped_unconfirmed;
-        let dropped = if newest > self.committed { count } else { 0 };
-        dropped + self.acknowledged_after(self.committed).count() as u64
+        self.acknowledged_writes_after(self.committed)
     }
 
-    pub(crate) fn acknowledge(&mut self, number: LogIndex) {
+    /// `number` must not be below the last commit.
+    pub(crate) fn acknowledged_writes_after(&self, number: LogIndex) -> u64 {
+        let (newest, count) = self.dropped_unconfirmed;
+        let dropped = if newest > number { count } else { 0 };
+        let kept = self.entries.range(self.index_after(number)..);
+        dropped + kept.map(|it| it.acknowledged).sum::<u64>()
+    }
+
+    pub(crate) fn acknowledge(&mut self, number: LogIndex, writes: u64) {
         if let Some(index) = self.index_after(number).checked_sub(1) {
             // The answers beside salvaged values are errors, so no leader must repeat those values.
             let kept = &mut self.entries[index];
-            kept.acknowledged = kept.entry.repairs().is_none();
+            if kept.entry.repairs().is_none() && !kept.is_all_acknowledged {
+                kept.acknowledged += writes;
+            }
         }
     }
 
-    /// The last entry that this log shares with a leader's, if both still have all later entries.
-    /// The leader's log has grown since it was described, but only in the term `leads`.
+    /// Counts all writes of this unelected leader's entries after `after` as acknowledged. Any replica may have
+    /// answered them, and that one may be unable to join the next leader.
+    pub(crate) fn acknowledge_all(&mut self, term: Term, after: LogIndex) {
+        let start = self.index_after(after);
+        for kept in self.entries.range_mut(start..) {
+            let entry = &kept.entry;
+            if entry.id.term == term && !entry.effects.is_empty() && entry.repairs().is_none() {
+                let writes = request_ids(entry).len() as u64;
+                (kept.acknowledged, kept.is_all_acknowledged) =
+                    (writes.max(kept.acknowledged), true);
+            }
+        }
+    }
+
+    /// Puts the entries after `start` before the first entry, which must follow them.
+    pub(crate) fn prepend(&mut self, now: Duration, start: &OrderPosition, earlier: Vec<Entry>) {
+        let first = self.position_at(self.first).entry();
+        let is_run = (start.last.0 + 1..)
+            .zip(&earlier)
+            .all(|(at, it)| it.id.number.0 == at);
+        if !is_run || earlier.last().is_none_or(|it| it.id != first) {
+            return;
+        }
+        let mut log = Self::at(start);
+        (log.history, log.base, log.committed) = (self.history, self.base, self.committed);
+        log.first_total.tally = self.first_total.tally;
+        for entry in earlier {
+            let (term, before) = (entry.id.term, log.last());
+            log.append(now, entry);
+            if !term.is_elected() {
+                log.acknowledge_all(term, before);
+            }
+        }
+        for kept in self.entries.drain(..) {
+            log.append(kept.at, kept.entry);
+            if let Some(last) = log.entries.back_mut() {
+                (last.acknowledged, last.is_all_acknowledged) =
+                    (kept.acknowledged, kept.is_all_acknowledged);
+            }
+        }
+        for (origin, (id, at)) in &self.dropped_ids {
+            log.learn_ids(*at, &[(*origin, *id)]);
+        }
+        *self = log;
+    }
+
+    /// The last entry that this log shares with another, if both still have all later entries.
+    /// A leader's log has grown since it was described, but only in the term `leads`.
     pub(crate) fn common_with(
         &self,
         first: LogIndex,
         terms: &[EntryId],
-        leads: Term,
+        leads: Option<Term>,
     ) -> Option<EntryId> {
         let shared = self.terms.iter().rev().find_map(|own| {
-            if own.term == leads {
+            if Some(own.term) == leads {
                 return Some(*own);
             }
             let theirs = terms.iter().find(|run| run.term == own.term)?;
@@ -365,7 +420,8 @@ impl Log {
             total,
             entry,
             at: now,
-            acknowledged: false,
+            acknowledged: 0,
+            is_all_acknowledged: false,
         });
     }
 
@@ -431,10 +487,10 @@ impl Log {
             if !may_go(number, age, self.bytes_after(self.first)) {
                 break;
             }
-            if kept.acknowledged && number > self.committed {
+            if kept.acknowledged > 0 && number > self.committed {
                 let (newest, count) = self.dropped_unconfirmed;
                 let count = if newest > self.committed { count } else { 0 };
-                self.dropped_unconfirmed = (number, count + 1);
+                self.dropped_unconfirmed = (number, count + kept.acknowledged);
             }
             note_ids(&kept.entry, |origin, id| {
                 let known = self.dropped_ids.entry(origin).or_default();
@@ -459,6 +515,13 @@ impl Log {
             !is_old
         });
     }
+}
+
+/// The coordinator and the id of each request that has its answer in this entry.
+pub(crate) fn request_ids(entry: &Entry) -> Vec<(u64, u64)> {
+    let mut ids = Vec::new();
+    note_ids(entry, |origin, id| ids.push((origin, id)));
+    ids
 }
 
 /// The last request id of each coordinator in these entries.
@@ -509,7 +572,8 @@ mod tests {
     #[test]
     fn two_logs_share_the_shorter_run_of_their_last_common_term() {
         let (own, mut leader) = (log(&[1, 1, 1, 1]), log(&[1, 1, 2, 2, 2]));
-        let common = |leader: &Log| own.common_with(leader.first(), leader.terms(), id(2, 0).term);
+        let common =
+            |leader: &Log| own.common_with(leader.first(), leader.terms(), Some(id(2, 0).term));
         assert_eq!(common(&leader), Some(id(1, 2)));
         leader.trim(Duration::ZERO, |number, _, _| number <= LogIndex(2));
         assert_eq!(common(&leader), Some(id(1, 2)));

@@ -14,8 +14,8 @@ use crate::wire::{Field, Sink, Truncated, fields, later};
 fields! {
     Operation { origin id quorum write payload } (apart repeatable local)
     DirectAnswer { origin id reply }
-    Join { term attempt common has_suffix keys acknowledged copied_at } [later origins]
-    Welcome { attempt history too_large origins entries values }
+    Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks]
+    Welcome { attempt history too_large origins entries values } [later earlier]
     Append { attempt committed entries } [later is_unawaited]
     Beacon { serves asks reads hears tally }
     Subscribe { attempt after copied_at }
@@ -28,7 +28,7 @@ fields! {
 macro_rules! letters {
     ($($letter:literal $kind:ident($($field:ident),*))*) => {
         impl Message {
-            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjwBEFLNPRS`;
+            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjwBEFLNOPRS`;
             /// the extension and the host may use others.
             pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
                 match &self.0 {
@@ -72,6 +72,7 @@ letters! {
     b'E' Fetched(run)
     b'R' Repair(request)
     b'N' RepairRefused(request)
+    b'O' Losses(losses)
     b'B' Beacon(heartbeat)
     b'S' Subscribe(request)
     b'P' Piece(piece)
@@ -108,7 +109,8 @@ impl Field for Status {
             .field(&self.delays)
             .field(&(state.databases.known, state.databases.known_by_peers))
             .field(&state.databases.first_group.map(|it| u64::from(it.0)))
-            .field(&(self.knows_receipts, volume.is_nearly_full));
+            .field(&(self.knows_receipts, volume.is_nearly_full))
+            .field(&state.wanted_leader);
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -151,6 +153,7 @@ impl Field for Status {
         let first_group: Option<u64> = later(from);
         state.databases.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
+        state.wanted_leader = later(from);
         Some(status)
     }
 }
@@ -209,14 +212,16 @@ mod tests {
                 acknowledged: "effects".into(),
                 copied_at: LogIndex(2),
                 origins,
+                executed: Vec::new(),
+                lacks: None,
             })))
         };
         let mut out = BytesMut::new();
         join(vec![(3, 4)]).write(&mut out);
         let read = |end| Message::read(out[0], &mut Bytes::copy_from_slice(&out[1..end]));
         assert_eq!(read(out.len()), Ok(Some(join(vec![(3, 4)]))));
-        // An earlier release ends before the list's length and its two numbers.
-        assert_eq!(read(out.len() - 24), Ok(Some(join(Vec::new()))));
+        // An earlier release ends before the two lists and the option.
+        assert_eq!(read(out.len() - 33), Ok(Some(join(Vec::new()))));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::home::Tally;
-use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
+use dynomite_protocol::order::{EntryId, LogIndex, Loss, OrderPosition, Term};
 
 pub(crate) use self::peer_state::{
     Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
@@ -53,7 +53,7 @@ pub(crate) struct Status {
     pub state: PeerState,
     /// The end of its log; `None` without a log.
     pub position: Option<OrderPosition>,
-    /// Of a leader: the number before its first entry, and the last entry of each term.
+    /// The number before its first entry, and the last entry of each term. Earlier engines send these only as leaders.
     pub first: LogIndex,
     pub terms: Vec<EntryId>,
     /// Of a leader: the receiver's [`Join`] that it serves, and whether the receiver is admitted.
@@ -105,6 +105,10 @@ pub(crate) struct Join {
     pub copied_at: LogIndex,
     /// The last request id of each coordinator behind the acknowledged effects.
     pub origins: Vec<(u64, u64)>,
+    /// The first requests behind those effects. A leader may have executed them too, before the two parted.
+    pub executed: Vec<(u64, u64)>,
+    /// The last commit and the number before the first entry, if the replica's log begins after that commit.
+    pub lacks: Option<(LogIndex, LogIndex)>,
 }
 
 /// The leader's answer to a [`Join`]. A replica with an uncommitted suffix applies all of it in one step.
@@ -119,6 +123,9 @@ pub(crate) struct Welcome {
     pub entries: Vec<Entry>,
     /// Commands that give the suffix's keys their values after these entries.
     pub values: Bytes,
+    /// The entries that the replica [lacks](Join::lacks), and the position before them. Without those, it could
+    /// not merge with a replica that has parted at one of them.
+    pub earlier: Option<(OrderPosition, Vec<Entry>)>,
 }
 
 /// Raft's `AppendEntries`. The [`Join`] has matched the logs, so the attempt stands for the term and the previous entry.
@@ -183,6 +190,8 @@ pub(crate) enum Body {
     /// To the leader, from any datacenter: write a repair entry. Only a refusal is answered.
     Repair(RepairRequest),
     RepairRefused(RepairRequest),
+    /// To all peers, every second.
+    Losses(Vec<Loss>),
     /// Only over a channel, here and below. `Forward` and `Direct` also go there, between reader and source.
     Beacon(Box<(Beacon, Status)>),
     Subscribe(Subscribe),

@@ -26,6 +26,8 @@ pub(crate) struct PeerState {
     pub preference: u64,
     /// The replica for which it has just resigned, as in Raft's `TimeoutNow`; otherwise [`NodeId::NONE`].
     pub successor: NodeId,
+    /// The follower that [must lead](crate::rules::merging) to merge its writes; otherwise [`NodeId::NONE`].
+    pub wanted_leader: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
     pub databases: DatabaseState,

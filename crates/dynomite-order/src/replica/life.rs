@@ -9,6 +9,7 @@ use crate::limits::ALONE;
 use crate::log::Log;
 use crate::output::Output;
 use crate::remote::Channel;
+use crate::rules::merging;
 use crate::state::{Admission, Life, Resume, Source};
 use crate::store::Store;
 
@@ -23,6 +24,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if config.serves {
             self.resume = Resume::Off;
+        }
+        if config.leaves && !old.leaves && !old.serves {
+            self.give_up_lone_writes();
         }
         if old.serves != config.serves {
             self.election.restart_waits();
@@ -147,6 +151,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Forgets the log: the store's data is unknown, or about to be replaced. The promise stays.
     pub(super) fn drop_log(&mut self) -> Option<Log> {
         self.resume.interrupt();
+        self.give_up_lone_writes();
         let log = self.life.take_log()?;
         // No other replica may know yet that the last entries have committed.
         if self.config.desired.is_some_and(|it| it.archives)
@@ -167,6 +172,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.election.end_candidacy();
         (self.lag, self.backfill) = Default::default();
         Some(log)
+    }
+
+    /// Records the writes that end with the log, or with the process.
+    fn give_up_lone_writes(&mut self) {
+        if let Some((cause, writes)) = merging::loss(&self.view()) {
+            self.note_loss(cause, writes);
+        }
     }
 
     /// Leaves the order once the last entry is executed, and has reached the others or cannot.

@@ -13,7 +13,7 @@ mod stamps;
 
 use std::time::Duration;
 
-use dynomite_protocol::order::Term;
+use dynomite_protocol::order::{LossCause, Term};
 
 use crate::announced::Announced;
 use crate::driver::Driver;
@@ -28,13 +28,14 @@ use crate::interface::{
 use crate::leader::{Application, Progress};
 use crate::limits::SECOND;
 use crate::log::Log;
+use crate::losses::Losses;
 use crate::message::{Body, Message, Status};
 use crate::output::{Outbox, Output};
 use crate::pace::{Meter, Pace};
 use crate::remote::Remotes;
 use crate::report::Observations;
 use crate::request::{Ancestry, Pending};
-use crate::rules::{announcement, election, slowness};
+use crate::rules::{announcement, election, merging, slowness};
 use crate::state::{Admission, Life, Resume, Role, Source};
 use crate::store::{Store, StoreEvent};
 use crate::view::View;
@@ -99,6 +100,7 @@ pub struct Replica<S, E> {
     group: Group,
     remotes: Remotes,
     observations: Observations,
+    losses: Losses,
     life: Life,
     source: Source,
     admission: Admission,
@@ -145,6 +147,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             group: Group::of_one(),
             remotes: Remotes::default(),
             observations: Observations::default(),
+            losses: Losses::default(),
             life: Life::Off,
             source: Source::Copy,
             admission: Admission::Awaited,
@@ -223,6 +226,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // 8. The heartbeat describes the result of all steps. It shows a vote of step 2 only in a later
         // turn, once the volume has saved that vote; a replica without a volume shows it now.
         self.send_statuses();
+        self.send_losses(false);
     }
 
     /// Takes the oldest output.
@@ -286,6 +290,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.pending.note_direct_answers(number, answers);
             }
 
+            (Body::Losses(losses), _) => self.losses.learn(losses, peer.rack()),
             (Body::Fetch(after), _) => self.read_backlog(self.group[from].id(), after),
             (Body::Fetched(run), Role::Waiting) => self.handle_fetched(from, run),
             (body, _) => {
@@ -325,6 +330,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.pace.note_handover(self.now.since_start);
         }
         let (peer, overrun) = (&mut self.group[from], status.state.store.overrun);
+        if merging::has_ended_alone(self.now, peer, &status)
+            && let Some(last) = peer.last_word()
+        {
+            self.losses.note_end(self.now, last.state.id, peer.rack());
+        }
         let has_restarted = peer.handle_status(self.now, self.incarnation.id(), status);
         match (&mut self.role, self.life.log_mut()) {
             (Role::Leader(leader), _) if has_restarted => leader.forget(peer.id()),
@@ -350,7 +360,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let mut has_news = self.announced.note_state(state);
         has_news |= log.is_some_and(|it| self.announced.note_progress(it, self.driver.applied()));
         for peer in self.group.peers_mut() {
-            let Some(common) = peer.next_status(self.now, has_news, leader.and(log)) else {
+            let Some(common) = peer.next_status(self.now, has_news, log) else {
                 continue;
             };
             let follower = leader.and_then(|it| it.progress(peer.id()));
@@ -365,6 +375,24 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 ..common
             };
             self.out.send(peer.id(), Body::Status(Box::new(status)));
+        }
+    }
+
+    fn note_loss(&mut self, cause: LossCause, writes: u64) {
+        self.losses
+            .add(self.now, self.incarnation.id(), cause, writes);
+    }
+
+    /// Tells the peers of new losses, and of all if that `is_due`.
+    fn send_losses(&mut self, is_due: bool) {
+        match self.driver.take_unmerged_writes() {
+            0 => {}
+            writes => self.note_loss(LossCause::Conflict, writes),
+        }
+        if let Some(losses) = self.losses.take_news(is_due) {
+            for peer in self.group.peers().filter(|it| it.is_connected()) {
+                self.out.send(peer.id(), Body::Losses(losses.to_vec()));
+            }
         }
     }
 
@@ -407,6 +435,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.watch_slow_requests();
         self.watch_pace();
         self.backfill.tick();
+        self.lag.tick();
+        self.send_losses(self.ticks.is_multiple_of(SECOND));
         self.volume.iter_mut().for_each(Volume::tick);
         self.driver.tick();
         self.tick_channels();

@@ -123,6 +123,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.driver.confirmed() > self.driver.applied()
     }
 
+    #[cfg(test)]
+    pub(crate) fn losses(&self) -> Vec<dynomite_protocol::order::Loss> {
+        self.losses.report("")
+    }
+
     /// The store's position, with the last confirmed entry if the store lacks it.
     pub fn received(&self) -> Option<OrderPosition> {
         Some(OrderPosition {
@@ -219,7 +224,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     /// The report of this replica, which is in `rack`. The host fills in `obstacle` and `dropped`.
     pub fn facts(&self, rack: &str) -> OrderFacts {
-        let mut facts = report::facts(&self.view(), &self.driver, &self.observations, rack);
+        let mut facts = report::facts(
+            &self.view(),
+            &self.driver,
+            &self.observations,
+            &self.losses,
+            rack,
+        );
         if let (Some(home), Some(extension)) = (&mut facts.home, self.extension()) {
             extension.report(&self.view(), self.store(), home);
         }

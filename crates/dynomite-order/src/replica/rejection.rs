@@ -2,10 +2,14 @@
 
 use bytes::Bytes;
 
+use dynomite_protocol::order::LossCause;
+
 use super::Replica;
 use crate::driver::{Damage, Stage};
 use crate::extension::{Event, Extension};
+use crate::group::Peer;
 use crate::interface::{Protection, Recipient};
+use crate::limits::ALONE;
 use crate::log::{Entry, Log, last_ids};
 use crate::message::{Body, PeerState, RepairRequest, Status};
 use crate::request::answers;
@@ -91,10 +95,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.out.send_to(leader, Body::Repair(request));
             }
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
-            // A salvage would drop entries that a commit may have counted. A lost store leaves a debt for them.
-            if self.is_ahead_of_store() && self.protections.has(Protection::ConfirmedEntries) {
-                return self
-                    .give_up_repair("its leader is gone, and the write was confirmed already");
+            if self.keeps_confirmed_entries() {
+                if !self.is_beyond_repair() {
+                    return;
+                }
+                let log = self.life.log();
+                match log.map(|log| self.driver.feed_rest(log)) {
+                    Some(Some(true)) => return,
+                    Some(Some(false)) => {}
+                    _ => return self.give_up_repair("the keys around it are unknown"),
+                }
             }
             let ticket = self.incarnation.unique();
             if !self
@@ -105,6 +115,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.give_up_repair("its leader is gone in the middle of a flush or a repair");
             }
         }
+    }
+
+    /// A commit may have counted the entries that were confirmed on receipt, so no salvage may drop them.
+    fn keeps_confirmed_entries(&self) -> bool {
+        self.is_ahead_of_store() && self.protections.has(Protection::ConfirmedEntries)
+    }
+
+    /// Whether no replica can have the right values any more. Any that had them would lead by now.
+    fn is_beyond_repair(&self) -> bool {
+        let is_spent = |peer: &Peer| {
+            let status = peer.heard();
+            status.is_some_and(|it| it.state.volume.files_of.is_none())
+                || peer.is_given_up(&self.config)
+        };
+        self.election.ticks_leaderless() >= 2 * ALONE && self.group.peers().all(is_spent)
     }
 
     /// The leader whose log continues the own log, here or at the home.
@@ -158,13 +183,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Replaces the entries in doubt, and all later ones, by one unelected entry with the store's `values`.
+    /// Replaces the entries in doubt, and all later ones, by one unelected entry with the store's `values`. That
+    /// entry follows them instead if they were confirmed, so only the rejected effect is lost.
     fn salvage(&mut self, values: Bytes) {
         self.step_down();
+        let keeps_entries = self.keeps_confirmed_entries();
+        if keeps_entries {
+            self.note_loss(LossCause::Rejected, 0);
+        }
         let (Some(damage), Some(log)) = (self.driver.damage(), self.life.log_mut()) else {
             return;
         };
-        let span = damage.span();
+        let mut span = damage.span();
+        if keeps_entries {
+            span.after = span.last;
+        }
         // Their requests may have taken effect, so they are neither answered nor executed again.
         let mut ids = last_ids(log.within(span));
         if !self.protections.has(Protection::SalvagedIds) {

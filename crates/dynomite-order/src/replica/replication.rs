@@ -7,6 +7,7 @@ use dynomite_protocol::order::{BacklogSize, EntryId, LogIndex};
 
 use super::Replica;
 use crate::extension::Extension;
+use crate::follower::Follower;
 use crate::interface::{Operation, Waiter};
 use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
@@ -84,7 +85,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // Cuts and repairs need an idle store, so they go before further operations.
         if !is_open
             || driver.waiting_cuts() > 0
-            || !leader.prepare_repairs(self.now, log, driver, &mut self.incarnation, &mut self.out)
+            || !leader.prepare_repairs(
+                self.now,
+                log,
+                driver,
+                &mut self.incarnation,
+                &mut self.out,
+                self.protections,
+            )
         {
             return;
         }
@@ -131,8 +139,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let mut entry = Entry {
             effects,
             answers: merged
-                .as_deref()
-                .map_or(answers, answers::of_merge::<S::Dialect>),
+                .as_ref()
+                .map_or(answers, |it| answers::of_merge::<S::Dialect>(&it.origins)),
             ..Entry::default()
         };
         if let Some(extension) = &mut self.extension {
@@ -154,8 +162,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(log) = self.life.log_mut() {
             log.note_direct_answers(direct_bytes);
             // The other replica gives these writes up. If their entry is dropped, repeat them again.
-            if merged.is_some() {
-                log.acknowledge(log.last());
+            if let Some(merged) = merged {
+                log.acknowledge(log.last(), merged.writes);
+            }
+            if let Some(term) = self
+                .role
+                .leader()
+                .map(Leader::term)
+                .filter(|it| !it.is_elected())
+            {
+                log.acknowledge_all(term, log.last().back(1));
             }
         }
     }
@@ -219,6 +235,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let Some(log) = self.life.log_mut() else {
             return false;
         };
+        let (after, term) = (log.last(), self.role.follower().map(Follower::term));
         for entry in entries {
             if entry.id.number != log.last() + 1 {
                 return false;
@@ -227,6 +244,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.election.learn(entry.id.term);
             self.pending.note_answers(&entry);
             log.append(self.now.since_start, entry);
+        }
+        if let Some(term) = term.filter(|it| !it.is_elected()) {
+            log.acknowledge_all(term, after);
         }
         true
     }

@@ -1,7 +1,7 @@
 //! How a replica becomes a leader or a follower: the transitions of [`Role`].
 
 use bytes::Bytes;
-use dynomite_protocol::order::{EntryId, Term};
+use dynomite_protocol::order::{EntryId, LossCause, Term};
 
 use super::Replica;
 use crate::extension::{Event, Extension};
@@ -12,7 +12,7 @@ use crate::leader::Leader;
 use crate::log::{Log, last_ids};
 use crate::message::{Join, Welcome};
 use crate::repair;
-use crate::rules::{admission, election, epoch, following, handover};
+use crate::rules::{admission, election, epoch, following, handover, merging};
 use crate::state::{Admission, Role};
 use crate::store::{Store, StorePhase};
 
@@ -79,6 +79,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.election
                 .name_successor(handover::successor(&self.view()));
             self.step_down();
+        } else if let Some(successor) = merging::wanted_successor(&self.view())
+            && let Role::Leader(leader) = &mut self.role
+        {
+            tracing::info!(
+                "this leader hands over to a replica whose log can merge another's writes"
+            );
+            leader.resign_for(successor);
         } else if handover::is_due(&self.view())
             && let Role::Leader(leader) = &mut self.role
         {
@@ -93,6 +100,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     fn win(&mut self) {
+        if election::wins_with_loss(&self.view()) {
+            tracing::warn!("this replica is elected without replicas that may have later writes");
+            self.note_loss(LossCause::GivenUp, 0);
+        }
         let (term, mut founders) = (self.election.promised(), Vec::new());
         if let Some(log) = self.life.log_mut().filter(|log| log.history() == 0) {
             log.set_history(identify(&[term.counter, term.leader]));
@@ -182,11 +193,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             acknowledged: repair::acknowledged(log, common.number),
             copied_at: self.source.unknown_ids(),
             origins: last_ids(log.acknowledged_after(common.number)),
+            executed: repair::first_requests(log, common.number),
+            lacks: (log.committed() < log.first()
+                && self.protections.has(Protection::EarlierEntries))
+            .then(|| (log.committed(), log.first())),
         };
         follower.join(self.now, join, &mut self.out);
     }
 
-    pub(super) fn handle_welcome(&mut self, from: usize, welcome: Welcome) {
+    pub(super) fn handle_welcome(&mut self, from: usize, mut welcome: Welcome) {
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log_mut()) else {
             return;
         };
@@ -202,6 +217,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if log.history() != welcome.history {
             log.set_history(welcome.history);
             self.admission = Admission::Awaited;
+        }
+        if let Some((start, earlier)) = welcome.earlier.take() {
+            let (format, shift) = (
+                self.driver.store().effect_format(),
+                self.group[from].clock_shift(),
+            );
+            let earlier = earlier
+                .into_iter()
+                .map(|it| it.received(format, shift.unwrap_or(0)));
+            log.prepend(self.now.since_start, &start, earlier.collect());
         }
         log.learn_ids(self.now.since_start, &welcome.origins);
         // A leader that is a new copy itself has no ids to send, and says that it is unfit.

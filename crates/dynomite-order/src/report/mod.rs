@@ -9,7 +9,8 @@ use crate::driver::Driver;
 use crate::group::{Group, Peer};
 use crate::interface::PeerId;
 use crate::limits::{SECOND, SLOW_VOTE};
-use crate::rules::{durability, following, resume};
+use crate::losses::Losses;
+use crate::rules::{durability, following, merging, resume};
 use crate::state::Role;
 use crate::store::Store;
 use crate::view::View;
@@ -22,6 +23,7 @@ pub(crate) fn facts(
     view: &View,
     driver: &Driver<impl Store>,
     seen: &Observations,
+    losses: &Losses,
     rack: &str,
 ) -> OrderFacts {
     let is_ordered = view.life.log().is_some();
@@ -48,7 +50,7 @@ pub(crate) fn facts(
         needs_copy: following::needs_copy(view) || view.life.is_lost(),
         cannot_repeat: driver.recovery().cannot_repeat(),
         rejections: driver.recovery().rejections(),
-        apart: view.lag.is_apart(),
+        apart: view.lag.is_apart() && merging::wanted_leader(view).is_none(),
         // Without an order, clocks are not measured again.
         clock_ahead_ms: if is_ordered {
             view.group.clock_ahead()
@@ -56,6 +58,9 @@ pub(crate) fn facts(
             0
         },
         conflicts: driver.conflicts(),
+        lone_writes: merging::lone_writes(view),
+        awaits_writes: merging::awaits_writes(view),
+        losses: Some(losses.report(rack)),
         knows_homes: true,
         knows_databases: true,
         knows_archive: true,

@@ -71,7 +71,7 @@ impl Queue {
                     if operation.write
                         && let Some(log) = &mut log
                     {
-                        log.acknowledge(number);
+                        log.acknowledge(number, 1);
                     }
                     reply.clone()
                 }

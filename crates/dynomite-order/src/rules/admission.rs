@@ -77,10 +77,6 @@ pub(crate) fn admits(view: &View, leader: &Leader, applicant: &Peer, number: Log
 /// absent voters had are lost.
 pub(crate) fn are_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let (group, history) = (view.group, view.history());
-    let others = group
-        .voters()
-        .filter(|peer| agrees(peer) && peer.counts(history));
-    let remember = others.count() + usize::from(group.votes() && view.admission.is_granted());
     let has_committed = view
         .life
         .log()
@@ -93,9 +89,19 @@ pub(crate) fn are_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
         };
         peer.heard().is_some_and(is_empty) && group.has_spoken_since_last_loss(peer)
     };
-    remember + group.majority() > group.size()
+    remember_enough(view, &agrees)
         || group
             .voters()
             .all(|peer| agrees(peer) || knows_nothing(peer) || peer.is_given_up(view.config))
         || !view.protections.has(Protection::Admission)
+}
+
+/// Whether the admitted voters among this replica and those that agree overlap with every majority.
+pub(crate) fn remember_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
+    let group = view.group;
+    let others = group
+        .voters()
+        .filter(|peer| agrees(peer) && peer.counts(view.history()));
+    let remember = others.count() + usize::from(group.votes() && view.admission.is_granted());
+    remember + group.majority() > group.size()
 }

@@ -2,7 +2,8 @@
 
 use dynomite_protocol::order::Term;
 
-use super::{epoch, resume};
+use super::{epoch, merging, resume};
+use crate::interface::NodeId;
 use crate::leader::Leader;
 use crate::message::{
     Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
@@ -35,6 +36,7 @@ pub(crate) fn own_state(view: &View) -> PeerState {
         keeps_leader: view.keeps_leader(),
         preference: view.preference(),
         successor: view.election.successor(),
+        wanted_leader: merging::wanted_leader(view).unwrap_or(NodeId::NONE),
         store: StoreState {
             fit: view.is_fit(),
             busy: view.is_busy(),

@@ -29,11 +29,11 @@ use std::cmp::Reverse;
 
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
-use super::{admission, announcement, durability, epoch};
+use super::{admission, announcement, durability, epoch, merging};
 use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
-use crate::limits::{ALONE, OLD_HEARTBEATS, SILENT, SLOW_VOTE};
+use crate::limits::{ALONE, MERGE, OLD_HEARTBEATS, SILENT, SLOW_VOTE};
 use crate::log::Log;
 use crate::message::{Majority, PeerState};
 use crate::state::{Role, Source};
@@ -93,10 +93,6 @@ pub(crate) fn is_superseded(view: &View) -> bool {
 /// Whether this candidate becomes the leader now: [enough replicas](would_elect) promise exactly its term, and
 /// its own vote is saved.
 pub(crate) fn has_won(view: &View) -> bool {
-    let has_voted = |peer: &Peer| {
-        peer.with_log()
-            .is_some_and(|(it, _)| it.promised == view.election.promised())
-    };
     // A term with an heir hands over to another datacenter, and its first entry is the seal.
     // A store that still leads could add effects after the seal.
     let may_seal = view.election.promised().heir().is_none() || view.phase == StorePhase::Following;
@@ -114,7 +110,21 @@ pub(crate) fn has_won(view: &View) -> bool {
         && may_seal
         && view.is_active()
         && view.has_saved_state()
-        && would_elect(view, has_voted)
+        && would_elect(view, |peer| has_voted(view, peer))
+}
+
+fn has_voted(view: &View, peer: &Peer) -> bool {
+    peer.with_log()
+        .is_some_and(|(it, _)| it.promised == view.election.promised())
+}
+
+/// Whether the winner may lack committed writes, because the replicas that had them are given up, or have lost
+/// their data while it followed. If all replicas were down, its host has chosen the data, and knows more.
+pub(crate) fn wins_with_loss(view: &View) -> bool {
+    let is_given_up = view.group.voters().any(|it| it.is_given_up(view.config));
+    view.history() != 0
+        && (is_given_up || view.lag.was_ever_in_sync() && view.admission.is_granted())
+        && !admission::remember_enough(view, |peer| has_voted(view, peer))
 }
 
 /// Whether this replica announces a clean shutdown, which leaves its last promise with its leader. A replica
@@ -245,6 +255,13 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
         return false;
     }
     let (group, waited) = (view.group, view.election.ticks_leaderless());
+    // A rack that was removed hears nothing from the others, and nobody would merge its writes.
+    if !group.votes() && group.voters().any(Peer::is_connected) {
+        return false;
+    }
+    if merging::is_unmergeable(view) && waited < MERGE && !group.peers().all(Peer::is_away) {
+        return false;
+    }
     let patience = if is_best(view, |_| true) {
         ALONE
     } else {

@@ -2,7 +2,7 @@
 
 use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
-use super::{epoch, reading};
+use super::{epoch, merging, reading};
 use crate::follower::Gap;
 use crate::interface::{PeerId, Protection};
 use crate::leader::Leader;
@@ -101,7 +101,7 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
 /// The last entry that the own log shares with a leader's, if this replica can go on from there.
 pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
     let (log, term) = (view.life.log()?, leader.state.leads()?);
-    let common = log.common_with(leader.first, &leader.terms, term)?;
+    let common = log.common_with(leader.first, &leader.terms, Some(term))?;
     // Every history begins at entry 0, each with other data.
     let is_same = leader.position?.history == log.history() || log.committed() == LogIndex::ZERO;
     (is_same && view.lag.is_repairable_in(term)).then_some(common)
@@ -110,5 +110,8 @@ pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
 /// Whether neither the leader's log nor a backlog continues the own log.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let has_hope = |log| view.backfill.has_hope(view.group, log);
-    reading::needs_copy(view) || view.lag.is_too_far() && !view.life.log().is_some_and(has_hope)
+    reading::needs_copy(view)
+        || view.lag.is_too_far()
+            && !view.life.log().is_some_and(has_hope)
+            && merging::wanted_leader(view).is_none()
 }

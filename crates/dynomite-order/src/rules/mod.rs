@@ -8,6 +8,7 @@
 //! | `durability` | what the files of a durable ring say of themselves |
 //! | `announcement` | what its heartbeats say |
 //! | `following`, `reading` | whose entries it takes, in the home and outside |
+//! | `merging` | what becomes of writes at `DC_ONE` that no other replica has |
 //! | `receipts` | when a follower confirms entries before its store has executed them |
 //! | `handover` | when a leader resigns |
 //! | `slowness` | when a replica is much slower than its peers |
@@ -21,6 +22,7 @@ pub(crate) mod election;
 pub(crate) mod epoch;
 pub(crate) mod following;
 pub(crate) mod handover;
+pub(crate) mod merging;
 pub(crate) mod reading;
 pub(crate) mod receipts;
 pub(crate) mod resume;

@@ -106,7 +106,7 @@ pub(crate) fn before_void_suffix(view: &View) -> Option<EntryId> {
     sources(view).filter(|it| it.serves()).find_map(|channel| {
         let status = channel.peer().heard()?;
         let (at, term) = (status.position?, status.terms.last()?.term);
-        let common = log.common_with(LogIndex::ZERO, &status.terms, term)?;
+        let common = log.common_with(LogIndex::ZERO, &status.terms, Some(term))?;
         let is_void = common.number < log.last() && !log.has_effects_after(common.number);
         (is_void && at.history == log.history()).then_some(common)
     })

@@ -21,6 +21,11 @@ pub trait EffectFormat {
         false
     }
 
+    /// Whether effects are the store's records, so that they overwrite another execution of their request.
+    fn is_physical(&self) -> bool {
+        false
+    }
+
     /// Whether a store of their author's release executes these effects, whatever its keys hold.
     fn is_infallible(&self, _effects: &[u8]) -> bool {
         false

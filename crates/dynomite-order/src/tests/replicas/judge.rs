@@ -1,9 +1,9 @@
 //! The invariants, as far as clients, stores and readers show them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dynomite_protocol::order::EntryId;
+use dynomite_protocol::order::{EntryId, LossCause};
 
 use super::extension::Inert;
 use super::store::{ERROR, LOST, ListStore, Lists};
@@ -49,7 +49,10 @@ pub(super) struct Judge {
     /// A reader that asks every replica.
     cursor: Option<Cursor>,
     read: Vec<u8>,
-    /// A forced promotion may drop committed writes.
+    /// The reader has yet to get the values with which the key goes on after a loss.
+    awaits_values: bool,
+    losses: BTreeSet<(u64, u64)>,
+    /// A forced promotion may drop committed writes: see "Can I lose a write?" in `docs/reference/consistency.md`.
     may_fork: bool,
 }
 
@@ -58,10 +61,16 @@ impl Judge {
         self.may_fork = true;
     }
 
-    /// The order begins again with any store, and numbers its entries anew.
-    pub(super) fn allow_new_history(&mut self) {
-        self.allow_forks();
-        self.stores.clear();
+    /// A recorded rejection costs the rejected command's key: see "A store rejects a write" in
+    /// `docs/reference/recovery.md`. Later answers must agree with each other again.
+    fn note_losses(&mut self, replica: &Replica<ListStore, Inert>) {
+        for loss in replica.losses() {
+            if loss.cause == LossCause::Rejected && self.losses.insert((loss.id, loss.at)) {
+                self.acknowledged.clear();
+                self.open.values_mut().for_each(|least| *least = 0);
+                self.awaits_values = true;
+            }
+        }
     }
 
     /// A new judge for the same coordinators, which have written nothing so far.
@@ -120,6 +129,7 @@ impl Judge {
         &mut self,
         replica: &Replica<ListStore, Inert>,
     ) -> Result<(), Violation> {
+        self.note_losses(replica);
         let lists = &replica.store().lists;
         if let Some(position) = replica.position().filter(|_| is_settled(replica)) {
             if let Some(known) = self.stores.get(&position.entry()) {
@@ -156,7 +166,7 @@ impl Judge {
                     self.cursor = Some(cursor);
                     for pair in effects.chunks(2).filter(|it| it[0] % LOST == QUORUM_KEY) {
                         match pair[1] {
-                            0 => self.read.clear(),
+                            0 => (self.read, self.awaits_values) = (Vec::new(), false),
                             item => self.read.push(item),
                         }
                     }
@@ -175,7 +185,7 @@ impl Judge {
         }
         // After a copy, no replica may have the reader's next entry.
         require(
-            agree(&self.read, &self.acknowledged),
+            self.awaits_values || agree(&self.read, &self.acknowledged),
             Violation::CommitsDiffer,
         )
     }

@@ -1,5 +1,7 @@
 //! Followers that confirm entries before their stores have executed them. Replica 0 leads at first.
 
+use dynomite_protocol::order::LossCause;
+
 use super::judge::Violation;
 use super::world::{FAILOVER, Fault, World};
 use super::{chosen, play, seeds};
@@ -77,6 +79,28 @@ fn a_salvage_would_drop_an_answered_write() {
         assert_ne!(harm, Some(Violation::NoRecovery));
         assert_eq!(harm.is_some(), without.is_some(), "{harm:?}");
     }
+}
+
+#[test]
+fn a_rejection_and_a_crash_cost_one_key_and_leave_a_record() -> Result<(), Violation> {
+    let mut world = World::new(3, None).with_receipts();
+    let history = world.facts(0).position.map(|it| it.history);
+    world.write(1)?;
+    world.inject(Fault::FreezeStore(1));
+    world.inject(Fault::FreezeStore(2));
+    world.write(1)?;
+    world.run(2)?;
+    for fault in [Fault::Abort(1), Fault::Abort(2), Fault::Restart(0)] {
+        world.inject(fault);
+    }
+    world.recover()?;
+    for replica in 0..3 {
+        let facts = world.facts(replica);
+        assert_eq!(facts.position.map(|it| it.history), history);
+        let mut losses = facts.losses.into_iter().flatten();
+        assert!(losses.any(|it| it.cause == LossCause::Rejected));
+    }
+    Ok(())
 }
 
 #[test]

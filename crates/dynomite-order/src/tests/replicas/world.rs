@@ -327,17 +327,6 @@ impl World {
         self.others(a).filter(forgets).count() < self.size / 2
     }
 
-    /// A follower gives up its store if its leader crashes in a repair. `may_forget` cannot foresee that.
-    /// With a home, other datacenters still have stores.
-    fn has_lost_all_stores(&self) -> bool {
-        self.nodes
-            .iter()
-            .all(|it| it.home.is_none() && it.replica.position().is_none())
-            && (0..self.size)
-                .filter_map(|it| self.facts(it).rejections)
-                .any(|it| it.awaits_copy)
-    }
-
     fn restart(&mut self, a: usize) {
         let reached: Vec<_> = self
             .others(a)
@@ -500,9 +489,6 @@ impl World {
                 if self.round.is_multiple_of(8) {
                     self.copy_if_needed(index);
                 }
-            }
-            if self.has_lost_all_stores() {
-                self.judge.allow_new_history();
             }
             for (from, to, message, waits) in sent {
                 let connection = &mut self.nodes[to].incoming[from];

@@ -1,0 +1,118 @@
+//! What becomes of writes at `DC_ONE` that only their replica has.
+//!
+//! A leader [merges](crate::repair) them if its log reaches back to the entry at which the two have parted. The
+//! log of a replica that has restarted since does not. So the replica with the writes names a follower whose log
+//! does, and the leader hands over to that follower.
+
+use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause};
+
+use super::following;
+use crate::follower::Follower;
+use crate::group::Peer;
+use crate::interface::{NodeId, Now, Protection, Uptime};
+use crate::leader::Leader;
+use crate::limits::{ALONE, MERGE, TICK};
+use crate::log::Log;
+use crate::message::Status;
+use crate::view::View;
+
+/// The last entry that the own log shares with a peer's, as of its last status.
+fn shared_with(log: &Log, peer: &Status, first: LogIndex) -> Option<LogIndex> {
+    let is_related = peer.position?.history == log.history();
+    let common = log.common_with(first, &peer.terms, None);
+    common.filter(|_| is_related).map(|it| it.number)
+}
+
+/// The follower that must lead, so that the own writes can be merged.
+pub(crate) fn wanted_leader(view: &View) -> Option<NodeId> {
+    let log = view.life.log()?;
+    let has_hope = view.lag.ticks_out_of_reach().is_some_and(|it| it < MERGE)
+        && view.protections.has(Protection::MergingLeader)
+        && log.unconfirmed() > 0;
+    let statuses = view.group.voters().filter_map(Peer::status);
+    let mut able = statuses.filter(|it| {
+        has_hope
+            && it.state.can_lead()
+            && it.state.leads().is_none()
+            && view.lag.is_repairable_in(it.state.promised)
+            && shared_with(log, it, it.first).is_some()
+    });
+    able.next().map(|it| it.state.id)
+}
+
+/// The follower for which a leader resigns now, because another replica wants that.
+pub(crate) fn wanted_successor(view: &View) -> Option<NodeId> {
+    let leader = view.role.leader().filter(|it| !it.is_resigning())?;
+    let mut able = view.group.voters().filter_map(|peer| {
+        let (state, _) = peer.with_log()?;
+        (state.can_lead() && leader.moving(peer)?.confirmed().is_some()).then_some(state.id)
+    });
+    able.find(|id| view.group.states().any(|it| it.wanted_leader == *id))
+}
+
+pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
+    let log = view.life.log()?;
+    let statuses = view.group.peers().filter_map(Peer::status);
+    let shared = statuses.filter_map(|it| shared_with(log, it, LogIndex::ZERO));
+    let shared = shared.fold(log.committed(), LogIndex::max);
+    let serves = |it: &Status| !it.state.is_away() && !following::needs_copy(view);
+    (shared < log.last()).then(|| LoneWrites {
+        count: log.acknowledged_writes_after(shared),
+        has_taker: view.group.peers().filter_map(Peer::last_word).any(serves),
+        hears_taker: view.group.peers().filter_map(Peer::heard).any(serves),
+    })
+}
+
+/// Whether a replica that serves has just fallen silent, or has writes that the own log lacks.
+pub(crate) fn awaits_writes(view: &View) -> bool {
+    // The other racks do not list a rack that has left any more.
+    let Some(log) = view.life.log().filter(|_| view.group.votes()) else {
+        return false;
+    };
+    let leader = view.role.leader().map(Leader::term);
+    let term = leader.or(view.role.follower().map(Follower::term));
+    view.group.peers().any(|peer| {
+        let is_apart = |it: &Status| {
+            let has_more = it.position.is_some_and(|at| {
+                at.unconfirmed > 0 && shared_with(log, it, LogIndex::ZERO) < Some(at.last)
+            });
+            has_more && (term.is_none() || it.state.leads() != term)
+        };
+        // After a partition, the first statuses are those that have waited in the connection.
+        let current = peer.heard().filter(|_| peer.has_heard_recently(view.now));
+        peer.last_word().is_some_and(|it| !it.state.is_away())
+            && current.map_or(peer.silent_ticks() < MERGE, is_apart)
+    })
+}
+
+/// Whether the store is a copy of writes that their leader took alone. The log lacks those entries, so no other
+/// leader could undo them, or merge what this replica writes on top of them.
+pub(crate) fn is_unmergeable(view: &View) -> bool {
+    view.life
+        .log()
+        .is_some_and(|log| log.committed() < log.first() && !log.term_at(log.first()).is_elected())
+}
+
+/// What is lost if the log ends now. The writes stay if all replicas stop, because the freshest files then count.
+pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
+    let lone = lone_writes(view).filter(|it| it.count > 0 && !view.life.has_ended())?;
+    let cause = if view.lag.ticks_out_of_reach().is_some() {
+        LossCause::Unmerged
+    } else if lone.has_taker {
+        LossCause::Unshared
+    } else {
+        return None;
+    };
+    Some((cause, lone.count))
+}
+
+/// Whether the last run of a peer may have taken writes with it. `status` is the first of its next run.
+pub(crate) fn has_ended_alone(now: Now, peer: &Peer, status: &Status) -> bool {
+    let silence = now.uptime().since(peer.status_at());
+    let had_time = silence >= TICK * ALONE + status.sent_at.since(Uptime(0));
+    peer.last_word().is_some_and(|last| {
+        last.state.id != status.state.id
+            && last.state.is_active()
+            && (last.state.leads().is_some() || had_time)
+    })
+}
