@@ -3763,6 +3763,57 @@ spec:
                 - epoch
                 - role
                 type: object
+              lostWrites:
+                description: The acknowledged writes that are lost. Absent until the first loss.
+                properties:
+                  last:
+                    description: The last losses, oldest first.
+                    items:
+                      description: One loss.
+                      properties:
+                        at:
+                          description: When it last happened.
+                          format: date-time
+                          type: string
+                        id:
+                          description: Its id.
+                          type: string
+                        message:
+                          description: What has happened.
+                          type: string
+                        node:
+                          description: The node that it concerns.
+                          type: string
+                        reason:
+                          description: The reason of its Event.
+                          enum:
+                          - WritesConflicted
+                          - WritesDropped
+                          - WritesPossiblyLost
+                          type: string
+                        writes:
+                          description: How many writes are lost at most; 0 if that is unknown.
+                          format: int64
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - at
+                      - id
+                      - message
+                      - node
+                      - reason
+                      - writes
+                      type: object
+                    type: array
+                  writes:
+                    description: The sum of the known numbers. It never falls.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                required:
+                - last
+                - writes
+                type: object
               missedWrites:
                 description: The writes that other datacenters have missed while the ring had no home.
                 items:

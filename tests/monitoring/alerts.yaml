@@ -116,6 +116,17 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteReplicasDiffer",cluster="ring"}', value: 1}]
+  - name: DynomiteWritesLost
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_cluster_last_loss_timestamp_seconds{cluster="ring"}', values: 0x269 16200x150}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DynomiteWritesLost, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteWritesLost, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteWritesLost",cluster="ring"}', value: 1}]
   - name: DynomiteOperatorSilent
     interval: 1m
     input_series:

@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has keys that differ between replicas.
           runbook_url: replicas-differ.md
+      - alert: DynomiteWritesLost
+        expr: time() - (dynomite_cluster_last_loss_timestamp_seconds > 0) < 3600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has lost acknowledged writes in the last hour, or may have.
+          runbook_url: lost-writes.md
       - alert: DynomiteOperatorSilent
         expr: max by (namespace, cluster, ring) (dynomite_operator_silence_seconds) > 300
         for: 1m

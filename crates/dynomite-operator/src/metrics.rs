@@ -46,6 +46,8 @@ pub struct Metrics {
     warming_up: Family<ClusterLabels, Gauge>,
     behind: Family<ClusterLabels, Gauge>,
     remote_missed_writes: Family<ClusterLabels, Gauge>,
+    lost_writes: Family<ClusterLabels, Gauge>,
+    lost_at: Family<ClusterLabels, Gauge>,
     remotes_known: Family<ClusterLabels, Gauge>,
     backup_healthy: Family<ClusterLabels, Gauge>,
     backup_completed: Family<ClusterLabels, Gauge>,
@@ -219,6 +221,16 @@ impl Default for Metrics {
                 "remote_missed_writes",
                 "Writes that remote datacenters have missed or may have missed; it never falls",
             ),
+            lost_writes: add(
+                ring,
+                "lost_writes",
+                "Acknowledged writes that are lost or may be lost, where their number is known; it never falls",
+            ),
+            lost_at: add(
+                ring,
+                "last_loss_timestamp_seconds",
+                "When acknowledged writes were last lost, or may have been; 0 if never",
+            ),
             remotes_known: add(
                 ring,
                 "remotes_known",
@@ -350,7 +362,7 @@ impl Metrics {
     }
 
     /// The families with one series for each cluster.
-    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 18] {
+    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 20] {
         [
             &self.ready,
             &self.available,
@@ -360,6 +372,8 @@ impl Metrics {
             &self.warming_up,
             &self.behind,
             &self.remote_missed_writes,
+            &self.lost_writes,
+            &self.lost_at,
             &self.remotes_known,
             &self.backup_healthy,
             &self.backup_completed,
@@ -411,6 +425,10 @@ impl Metrics {
         set(&self.warming_up, count(copies));
         let is_behind = |node: &&NodeStatus| node.findings.iter().any(|f| f.reason == BEHIND);
         set(&self.behind, count(nodes().filter(is_behind).count()));
+        let writes = status.lost_writes.as_ref().map_or(0, |it| it.writes);
+        set(&self.lost_writes, i64::try_from(writes).unwrap_or(i64::MAX));
+        let newest = status.losses().last();
+        set(&self.lost_at, newest.map_or(0, |it| it.at.0.as_second()));
         let missed = status.missed_writes.iter().map(|it| it.writes);
         set(
             &self.remote_missed_writes,

@@ -336,6 +336,16 @@ impl FakeCluster {
         self.waits().iter().map(Wait::reason).collect()
     }
 
+    /// The reason and the number of each loss in the status.
+    pub(crate) fn losses(&self) -> Vec<(dynomite_api::crd::LossReason, u64)> {
+        let losses = self
+            .resource
+            .status
+            .as_ref()
+            .map_or(&[][..], |it| it.losses());
+        losses.iter().map(|it| (it.reason, it.writes)).collect()
+    }
+
     /// The UIDs of all pods.
     pub(crate) fn uids(&self) -> Vec<String> {
         let pods = self.observed.pods.values();

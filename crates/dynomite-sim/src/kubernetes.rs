@@ -155,7 +155,7 @@ impl World {
             self.check_new_pod(&pod, ordinal.cast_unsigned());
             self.make_pod(&pod, set, &revision);
         }
-        for ordinal in replicas.cast_unsigned()..self.config.grows_to.unwrap_or(0) {
+        for ordinal in replicas.cast_unsigned()..self.config.most_nodes() {
             let pod = format!("{name}-{ordinal}");
             let found = self.server.objects.pods.get(&pod);
             if found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()) {

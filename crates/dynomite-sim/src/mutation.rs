@@ -46,6 +46,10 @@ pub enum Without {
     Votes,
     /// No engine sweeps, and the planner takes every leader for swept.
     Sweep,
+    /// A node that shuts down does not learn of writes that only it has.
+    Drain,
+    /// The planner does not learn of such writes.
+    LoneWrites,
     /// The engines lack one of their protections.
     Engine(Protection),
 }
@@ -64,6 +68,7 @@ impl Without {
         };
         match (self, &mut engine.order) {
             (Self::Numbers, _) => engine.received = None,
+            (Self::LoneWrites, Some(facts)) => facts.lone_writes = None,
             (Self::Admission, Some(facts)) => facts.admitted = true,
             (Self::Votes, Some(facts)) => {
                 (facts.admitted, facts.majority, facts.refuses_quorum) = (true, true, false);

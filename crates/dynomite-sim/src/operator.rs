@@ -448,12 +448,10 @@ impl World {
             self.server.publish(made);
         }
         // These notices stay until an engine restarts or a person edits the spec, and nothing waits for them.
-        let only_informs = plan.waits.iter().all(|it| {
-            matches!(
-                it.wait.reason(),
-                "WritesConflicted" | "EffectRejected" | "HomeSpecStale"
-            )
-        });
+        let only_informs = plan
+            .waits
+            .iter()
+            .all(|it| matches!(it.wait.reason(), "EffectRejected" | "HomeSpecStale"));
         let idle = plan.actions.is_empty() && only_informs && outcome.failures.is_empty();
         self.operator.idle = if idle { self.operator.idle + 1 } else { 0 };
         self.operator.quiet = if idle && !changed && view.fresh {

@@ -128,7 +128,7 @@ impl WorldConfig {
         self.racks == 1 && self.databases != [0]
     }
 
-    fn most_nodes(&self) -> u32 {
+    pub(crate) fn most_nodes(&self) -> u32 {
         self.grows_to.unwrap_or(self.nodes)
     }
 }

@@ -13,7 +13,6 @@ mod arguments;
 mod commands;
 mod completion;
 mod connection;
-mod headline;
 mod kubernetes;
 mod moment;
 mod output;

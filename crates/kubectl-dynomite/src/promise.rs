@@ -1,8 +1,9 @@
-//! One line that says what the ring's acknowledged writes survive.
+//! The lines that say what the ring's acknowledged writes survive, and who can connect.
 
 use dynomite_api::contract::{ConsistencyLevel, HomeRole, Persistence};
 use dynomite_api::crd::{
-    ConditionType, DynomiteClusterSpec, DynomiteClusterStatus, StorageMedium, WriteOrder, condition,
+    ClientTlsMode, ConditionType, DynomiteClusterSpec, DynomiteClusterStatus, PeerTlsMode,
+    SharedPlace, StorageMedium, WriteOrder, condition,
 };
 
 /// The line continues the title "Writes".
@@ -33,12 +34,24 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
         _ => "the last writes",
     };
     let remedy = "set spec.consistency.write to DC_QUORUM";
-    let survive = "survive the loss of one node or rack";
+    let shared = SharedPlace::find(&status.racks);
+    let survive = match &shared {
+        Some(SharedPlace {
+            place, is_machine, ..
+        }) => {
+            let part = if *is_machine { "pod" } else { "node" };
+            format!("survive the loss of one {part}, but not of {place}")
+        }
+        None => "survive the loss of one node or rack".to_owned(),
+    };
     let is_classical = spec.consistency.order == Some(WriteOrder::Classical)
         || says(ConditionType::OneOrder, "False");
     match spec.racks.len() {
         1 => format!("have one copy, and a power cut can lose {at_risk}"),
         2 => format!("may be lost in a failover; to prevent that, add a third rack and {remedy}"),
+        _ if !is_quorum && shared.is_some() => {
+            format!("may be lost in a failover; to prevent that, move the racks apart and {remedy}")
+        }
         _ if !is_quorum => format!("may be lost in a failover; to {survive}, {remedy}"),
         _ if is_classical => format!(
             "reach a majority, but racks may differ without leaders; a power cut of all racks can lose {at_risk}"
@@ -46,9 +59,46 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
         _ if !spec.is_durable() => {
             format!("{survive}; a power cut of all racks can lose {at_risk}")
         }
+        _ if says(ConditionType::Durable, "True") && shared.is_some() => {
+            format!("{survive}; they survive a power cut of all racks")
+        }
         _ if says(ConditionType::Durable, "True") => {
             format!("{survive}, and a power cut of all racks")
         }
         _ => format!("{survive}, but not yet a power cut of all racks: see the condition Durable"),
     }
+}
+
+/// The line continues the title "Access".
+pub(crate) fn access(status: &DynomiteClusterStatus) -> String {
+    let Some(access) = &status.access else {
+        return "anyone who reaches the pods can connect, and no traffic is encrypted".to_owned();
+    };
+    let who = if access.password_required {
+        "clients must authenticate"
+    } else {
+        "clients need no password"
+    };
+    let encrypted = match (access.client_tls, access.peer_tls) {
+        (ClientTlsMode::Required, PeerTlsMode::Required) => "all traffic is encrypted",
+        (ClientTlsMode::Required, _) => "their traffic is encrypted, but that of peers may not be",
+        (ClientTlsMode::Optional, PeerTlsMode::Required) => {
+            "TLS is optional for them, and required of peers"
+        }
+        (ClientTlsMode::Optional, _) => "TLS is optional for them and for peers",
+        (ClientTlsMode::Disabled, PeerTlsMode::Required) => {
+            "only the traffic of peers is encrypted"
+        }
+        (ClientTlsMode::Disabled, _) => {
+            "their traffic is not encrypted, and that of peers may not be"
+        }
+    };
+    let closed = condition(&status.conditions, ConditionType::Closed);
+    let is_pending = closed.is_some_and(|it| it.status != "True");
+    let hint = if is_pending {
+        " (see the condition Closed)"
+    } else {
+        ""
+    };
+    format!("{who}, and {encrypted}{hint}")
 }

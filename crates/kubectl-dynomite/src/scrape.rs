@@ -11,9 +11,28 @@ use serde::Serialize;
 
 use crate::kubernetes::FAN_OUT;
 use crate::ring::Ring;
+use dynomite_api::crd::NodeHints;
 
 /// By node: its metrics, or why they are missing.
 pub(crate) type Scrapes = BTreeMap<String, Result<Scrape, &'static str>>;
+
+pub(crate) fn hints<'a>(ring: &Ring, scrapes: &'a Scrapes) -> NodeHints<'a> {
+    let heard = || {
+        scrapes
+            .iter()
+            .filter_map(|(node, it)| Some((node, it.as_ref().ok()?)))
+    };
+    let is_silent = |name| scrapes.get(name).is_some_and(Result::is_err);
+    NodeHints {
+        operator_silence: heard()
+            .filter_map(|(_, it)| it.gauge("dynomite_operator_silence_seconds"))
+            .min(),
+        has_silent_node: ring.nodes().any(|it| it.ready && is_silent(&it.name)),
+        unready: heard()
+            .find(|(_, it)| it.gauge("dynomite_node_ready") == Some(0))
+            .map(|(node, _)| node.as_str()),
+    }
+}
 
 pub(crate) async fn all(ring: &Ring) -> Scrapes {
     let with_pods = ring.nodes().filter(|node| node.pod_uid.is_some());

@@ -3,9 +3,9 @@
 use console::{Style, Term, measure_text_width, style};
 use dynomite_protocol::store::Ability;
 
-use crate::headline::Health;
 use crate::text::{self, GAP, columns, or_gap, plain};
 use crate::view::{Node, Usage, View};
+use dynomite_api::crd::Health;
 
 /// How many lines of one kind follow the grid.
 const LINES_MAX: usize = 6;
@@ -225,6 +225,8 @@ fn details(view: &View) -> String {
         ("Local writes", view.local_writes.clone()),
         ("Datacenters", datacenters.collect()),
         ("Writes", vec![view.writes.clone()]),
+        ("Lost writes", view.lost_writes.clone()),
+        ("Access", vec![view.access.clone()]),
         ("Backups", vec![view.backups.clone()]),
         ("Operator", view.troubles.operator.clone()),
         ("Gaps (?)", view.gaps.clone()),

@@ -15,12 +15,12 @@ use dynomite_protocol::store::Ability;
 use indicatif::HumanDuration;
 use serde::Serialize;
 
-use crate::headline::{Headline, Health};
 use crate::promise;
 use crate::ring::Ring;
 use crate::scrape::{self, Scrape, Scrapes};
 use crate::text;
 use crate::troubles::Troubles;
+use dynomite_api::crd::{Headline, Health};
 
 /// A gap names this many nodes, and counts more.
 const NAMED_MAX: usize = 3;
@@ -41,6 +41,10 @@ pub(crate) struct View {
     pub consistency: String,
     /// What acknowledged writes survive.
     pub writes: String,
+    /// The last losses, the newest first.
+    pub lost_writes: Vec<String>,
+    /// Who can connect, and what is encrypted.
+    pub access: String,
     pub racks: Vec<String>,
     pub tokens: Vec<Token>,
     pub ranges: Vec<RangeStatus>,
@@ -117,7 +121,7 @@ impl View {
         for token in &tokens {
             mark_leader(*token, &mut nodes, status, scrapes);
         }
-        let headline = Headline::of(ring, scrapes);
+        let headline = Headline::of(ring.current_status(), &scrape::hints(ring, scrapes));
         let troubles = Troubles::new(ring, &headline.message, &nodes, &status.plan);
         let gaps = gaps(kind, &nodes, scrapes);
         let databases_token = scrape::first_group(scrapes).ok();
@@ -140,6 +144,10 @@ impl View {
                 spec.consistency.write.name()
             ),
             writes: promise::describe(spec, status),
+            lost_writes: (status.losses().iter().rev())
+                .map(|it| format!("at {}: {}", it.at.0, it.message))
+                .collect(),
+            access: promise::access(status),
             racks: status.racks.iter().map(|rack| rack.name.clone()).collect(),
             tokens,
             ranges: ring.ranges(),

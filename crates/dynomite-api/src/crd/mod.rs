@@ -17,9 +17,12 @@ mod definition;
 mod durability;
 mod dynomite_cluster;
 mod gateway;
+mod headline;
 mod home;
+mod lost_writes;
 mod maintenance;
 mod missed_writes;
+mod placement;
 mod quantities;
 mod recovery;
 mod refresh;
@@ -62,9 +65,12 @@ pub use dynomite_cluster::{
     HealthSpec, PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
 pub use gateway::GatewaySpec;
+pub use headline::{Headline, Health, NodeHints};
 pub use home::{HomeSpec, HomeStatus, LocalWritesStatus, RemoteLagStatus, UndeliveredStatus};
+pub use lost_writes::{LossReason, LossStatus, LostWritesStatus};
 pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
+pub use placement::SharedPlace;
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
 pub use rescale::{MoveStatus, RangeStatus, RescaleSpec, RescaleStatus};

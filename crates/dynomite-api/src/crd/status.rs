@@ -91,6 +91,9 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["datacenter"]))]
     pub missed_writes: Vec<super::MissedWritesStatus>,
+    /// The acknowledged writes that are lost. Absent until the first loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_writes: Option<super::LostWritesStatus>,
     /// The cluster's refresh, if its spec has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refresh: Option<super::refresh::RefreshStatus>,
@@ -100,6 +103,16 @@ pub struct DynomiteClusterStatus {
 }
 
 impl DynomiteClusterStatus {
+    /// The nodes of all racks.
+    pub fn all_nodes(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.racks.iter().flat_map(|rack| &rack.nodes)
+    }
+
+    /// The last losses of acknowledged writes, oldest first.
+    pub fn losses(&self) -> &[super::LossStatus] {
+        self.lost_writes.as_ref().map_or(&[], |it| &it.last)
+    }
+
     /// Whether the ring stops or has stopped on purpose, so that missing nodes are no failure.
     pub fn hibernates(&self) -> bool {
         matches!(

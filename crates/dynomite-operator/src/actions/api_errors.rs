@@ -3,6 +3,8 @@
 
 use dynomite_planner::trial::quota_remedy;
 
+pub(crate) const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
+
 /// An error as status and metrics show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedError {
@@ -19,7 +21,7 @@ pub fn describe(error: &kube::Error) -> DescribedError {
             ("QuotaExceeded", format!("{}. {remedy}", status.message))
         }
         kube::Error::Api(status) if is_leaving(&status.message) => (
-            "NamespaceTerminating",
+            NAMESPACE_TERMINATING,
             "the namespace is being deleted".to_owned(),
         ),
         kube::Error::Api(status) if status.code == 403 => forbidden(&status.message),

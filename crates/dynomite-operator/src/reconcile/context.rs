@@ -150,6 +150,8 @@ impl Context {
 /// it: a restarted operator starts without it.
 #[derive(Default)]
 pub struct Memory {
+    /// The API server has said that the namespace is being deleted.
+    pub(crate) namespace_leaves: bool,
     /// The cluster's UID. A different UID resets this state.
     pub uid: String,
     pub secrets: Option<Secrets>,

@@ -13,6 +13,7 @@ use dynomite_planner::{Cluster, Violations, invalid_status, plan, status};
 use futures::FutureExt;
 use tokio::time::Instant;
 
+use crate::actions::api_errors::NAMESPACE_TERMINATING;
 use crate::actions::apply;
 use crate::backup::dependents;
 use crate::backup::tasks::BucketTasks;
@@ -175,8 +176,14 @@ async fn reconcile_once(
     let plan = plan(&cluster, &observed, ctx.now());
     memory.bucket_tasks.confirm(&plan.bucket_tasks, began);
     memory.access.note(&plan, began);
+    // Kubernetes deletes the resource next, and until then only its deletion can succeed.
+    if !cluster.deleting && memory.namespace_leaves {
+        return Ok((Went::Waited, HIDDEN_LOOK));
+    }
     // client
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
+    let mut failures = applied.outcome.failures.iter();
+    memory.namespace_leaves |= failures.any(|it| it.reason == NAMESPACE_TERMINATING);
     cache::guard(ctx, memory, resource, &cluster, Instant::now()).await;
     // pure
     memory.patience.note(&observed, &plan, ctx.now());

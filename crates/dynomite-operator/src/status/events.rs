@@ -3,7 +3,7 @@
 
 use dynomite_api::contract::{HomeRole, NodePhase, REASON_RESUMED};
 use dynomite_api::crd::{
-    ConditionType, DynomiteClusterStatus, NodeStatus, RemedyStatus, condition,
+    ConditionType, DynomiteClusterStatus, LossReason, NodeStatus, RemedyStatus, condition,
 };
 use dynomite_planner::POD_TERMINATES;
 
@@ -56,6 +56,14 @@ pub enum EventReason {
     DatacentersLevel,
     /// Warning: this ring had writes that a datacenter lacked when it was promoted by force.
     WritesUndelivered,
+    /// Warning: both sides of a partition wrote the same keys at `DC_ONE`, and one side's writes are lost.
+    WritesConflicted,
+    /// Warning: writes were given up. Use `DC_QUORUM` for important data.
+    WritesDropped,
+    /// Warning: acknowledged writes may be lost. The message says why.
+    WritesPossiblyLost,
+    /// Warning: the spec puts the keys of databases 1 to 15 out of reach.
+    KeysHidden,
     /// Warning: the archive has a break. Later times can be restored from the next backup on.
     RestoreWindowEnded,
     /// `spec.paused` was set.
@@ -81,6 +89,10 @@ impl EventReason {
                 | Self::Stalled
                 | Self::DatacentersApart
                 | Self::WritesUndelivered
+                | Self::WritesConflicted
+                | Self::WritesDropped
+                | Self::WritesPossiblyLost
+                | Self::KeysHidden
                 | Self::RestoreWindowEnded
                 | Self::RemoteUnanswered
         )
@@ -148,6 +160,21 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     }
     for (reason, message) in datacenters(old, new) {
         tell(reason, message);
+    }
+    let hides = |status: &DynomiteClusterStatus| {
+        let databases = condition(&status.conditions, ConditionType::Databases);
+        databases.is_some_and(|it| it.reason == EventReason::KeysHidden.name())
+    };
+    if hides(new) && !hides(old) {
+        tell(EventReason::KeysHidden, words(ConditionType::Databases));
+    }
+    for loss in new.losses().iter().filter(|it| !old.losses().contains(it)) {
+        let reason = match loss.reason {
+            LossReason::WritesConflicted => EventReason::WritesConflicted,
+            LossReason::WritesDropped => EventReason::WritesDropped,
+            LossReason::WritesPossiblyLost => EventReason::WritesPossiblyLost,
+        };
+        tell(reason, format!("at {}: {}", loss.at.0, loss.message));
     }
     if let Some(message) = ended_window(old, new) {
         tell(EventReason::RestoreWindowEnded, message);
@@ -398,6 +425,27 @@ mod tests {
                 .contains("ended at 2026-01-01T04")
         );
         assert_eq!(changes(&closed, &closed), []);
+    }
+
+    #[test]
+    fn a_loss_is_a_warning_with_its_time_whenever_it_grows() {
+        let with = |writes: u64| DynomiteClusterStatus {
+            lost_writes: serde_json::from_value(serde_json::json!({"writes": writes, "last": [{
+                "id": "1", "at": "2027-01-02T03:04:05Z", "node": "a", "reason": "WritesConflicted",
+                "writes": writes, "message": format!("{writes} writes are lost"),
+            }]}))
+            .expect("a record"),
+            ..DynomiteClusterStatus::default()
+        };
+        for old in [DynomiteClusterStatus::default(), with(2)] {
+            let events = changes(&old, &with(3));
+            assert!(matches!(&events[..], [it] if it.warns()));
+            assert_eq!(
+                events[0].message,
+                "at 2027-01-02T03:04:05Z: 3 writes are lost"
+            );
+        }
+        assert_eq!(changes(&with(3), &with(3)), []);
     }
 
     #[test]

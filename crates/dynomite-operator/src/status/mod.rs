@@ -168,6 +168,7 @@ fn is_urgent(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> bool {
             status.observed_generation,
             status.served_since.clone(),
             status.plan.is_empty(),
+            status.lost_writes.clone(),
         )
     }
     heads(old) != heads(new)

@@ -292,6 +292,26 @@ async fn a_right_that_is_taken_away_is_named_and_its_return_heals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nothing_is_created_again_in_a_namespace_that_is_being_deleted() {
+    let server = server_with(cluster());
+    let ctx = operator(&server, Leadership::unlimited());
+    settle(&server, &ctx).await;
+    server.remove("services", "db", "ring");
+    server.refuse(Box::new(|plural, _, _| {
+        let words = "unable to create new content in namespace db because it is being terminated";
+        (plural == "services").then(|| (403, words.to_owned()))
+    }));
+    let mut writes = Vec::new();
+    for _ in 0..5 {
+        sleep(Duration::from_secs(6)).await;
+        let before = server.writes();
+        look(&server, &ctx).await.expect("a look");
+        writes.push(server.writes() > before);
+    }
+    assert_eq!(writes, [true, false, false, false, false]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn deleted_objects_come_back() {
     let server = server_with(cluster());
     let ctx = operator(&server, Leadership::unlimited());

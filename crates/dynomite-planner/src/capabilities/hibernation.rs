@@ -125,6 +125,10 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
                 Some(format!(
                     "node {name} has restarted with the new store.persistence"
                 ))
+            } else if node.awaits_merge(cluster) {
+                Some(format!(
+                    "another replica has the writes that only node {name} has: repair its network"
+                ))
             } else if node.proven() && node.has_unreliable_files() {
                 Some(format!(
                     "node {name} has whole files again: its findings say what it needs"

@@ -1,6 +1,7 @@
 //! Deletes the racks that left the spec, once the declared racks have their data.
 
-use dynomite_api::contract::Peer;
+use dynomite_api::contract::{ConsistencyLevel, Peer};
+use dynomite_api::crd::LossReason;
 use kube::ResourceExt;
 
 use crate::capabilities::repair::renewal::tell_dropped;
@@ -38,12 +39,27 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
         step.act(Action::normal(reason::RACK_RETIRED, message), why);
         let of_set = |node: &&Node<'_>| pass.cluster.rack_name(&node.rack.name) == name;
         for node in pass.ring.leaving.iter().filter(of_set) {
-            if let Some(behind) = pass.ring.sync.behind(&node.name) {
-                tell_dropped(pass, node, behind, &mut step);
-            }
+            give_up_writes(pass, node, &mut step);
         }
     }
     step
+}
+
+fn give_up_writes(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
+    let name = &node.name;
+    if let Some(writes) = node.stranded_writes() {
+        let message = format!(
+            "node {name} is removed while it is cut off, with at least {writes} writes at DC_ONE that no other replica has. Its volume stays"
+        );
+        step.lose(pass, node, (LossReason::WritesDropped, writes), message);
+    } else if let Some(behind) = pass.ring.sync.behind(name) {
+        tell_dropped(pass, node, behind, step);
+    } else if node.report.is_err() && pass.cluster.consistency.write == ConsistencyLevel::DcOne {
+        let message = format!(
+            "node {name} is removed while it cannot be asked, and may have writes at DC_ONE that no other replica has. Its volume stays"
+        );
+        step.lose(pass, node, (LossReason::WritesPossiblyLost, 0), message);
+    }
 }
 
 /// The Services of racks that are gone.
@@ -70,7 +86,7 @@ pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
 mod tests {
     use dynomite_api::contract::Source;
 
-    use crate::fake_cluster::{self, FakeCluster, Life};
+    use crate::fake_cluster::{FakeCluster, Life};
     use crate::wait::Wait;
 
     #[test]
@@ -208,12 +224,11 @@ mod tests {
     fn an_event_reports_writes_that_only_a_retired_rack_had() {
         let has = |gap| source(20, &[(gap, gap)], None);
         let mut world = only_a("ring-b-0", [has(2), has(2), has(9)]);
-        let mut told = Vec::new();
         for _ in 0..10 {
-            told.extend(fake_cluster::summary(&world.pass()));
+            world.pass();
         }
         assert_eq!(world.uids().len(), 1);
-        assert!(told.iter().any(|line| line == "Retire Event WritesDropped"));
+        assert_eq!(world.losses(), [(super::LossReason::WritesDropped, 1)]);
     }
 
     #[test]

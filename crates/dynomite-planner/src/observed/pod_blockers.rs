@@ -12,7 +12,8 @@ use crate::spec::DeclaredRack;
 /// How often a `StatefulSet` that cannot make its pods is touched.
 const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 
-const NO_ADDRESS: &str = "its pod has no address yet, and the operator knows no cause: if this lasts, see the pod's Events";
+const NO_ADDRESS: &str =
+    "its pod is starting, and has no address yet: if this lasts, see the pod's Events";
 
 /// An external cause that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{BackupPlace, CallAnswer, Hidden, NodeDesired};
 use dynomite_api::crd::{
-    DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, DynomiteRestoreStatus,
+    DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, DynomiteRestoreStatus, LossStatus,
 };
 use dynomite_snapshot::task::BucketTask;
 use jiff::Timestamp;
@@ -40,6 +40,8 @@ pub struct Plan {
     pub held_racks: Vec<String>,
     /// The ids of the tasks that are still wanted. The operator stops and forgets all others.
     pub bucket_tasks: BTreeSet<String>,
+    /// The writes that the actions give up.
+    pub losses: Vec<LossStatus>,
 }
 
 impl Plan {

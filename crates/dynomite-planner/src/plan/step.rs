@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::contract::{NodeDesired, RingHistory};
-use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
+use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus, LossReason, LossStatus};
 use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::task::BucketTask;
 use jiff::{SignedDuration, Timestamp};
@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use super::{Action, AsSeen, Object, Plan, Planned, StepName, Waiting};
 use crate::helpers::digest;
 use crate::observed::Observed;
-use crate::ring::Ring;
+use crate::ring::{Node, Ring};
 use crate::spec::{Cluster, ObjectKind};
 use crate::turns::Underway;
 use crate::wait::Wait;
@@ -63,6 +63,7 @@ pub(crate) struct Step {
     pub(crate) held_racks: Vec<String>,
     /// The ids of the tasks that the step orders.
     pub(crate) bucket_tasks: std::collections::BTreeSet<String>,
+    pub(crate) losses: Vec<LossStatus>,
     pub(crate) stop: bool,
 }
 
@@ -76,6 +77,28 @@ impl Step {
         if self.actions.iter().all(|(earlier, _)| *earlier != action) {
             self.act(action, why);
         }
+    }
+
+    /// Records that the step gives up writes. The state of `node` tells this loss from a later one.
+    pub(crate) fn lose(
+        &mut self,
+        pass: &Pass<'_>,
+        node: &Node<'_>,
+        (reason, writes): (LossReason, u64),
+        message: String,
+    ) {
+        let since = node.heard().map(|it| {
+            let unproven = it.unproven.as_ref();
+            it.proof.since.or(unproven.map(|it| it.since))
+        });
+        self.losses.push(LossStatus {
+            id: digest(&(&node.name, node.pod_uid(), since)),
+            at: Time(pass.now),
+            node: node.name.clone(),
+            reason,
+            writes,
+            message,
+        });
     }
 
     /// Takes a person's annotation off the cluster, and answers it by an Event.

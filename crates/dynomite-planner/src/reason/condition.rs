@@ -58,6 +58,8 @@ pub(crate) const ALL_DATABASES: &str = "AllDatabases";
 pub(crate) const DATABASES_PENDING: &str = "DatabasesPending";
 /// `Databases`: a ring with this spec has only database 0. The message says why.
 pub(crate) const ONE_DATABASE: &str = "OneDatabase";
+/// `Databases`: the same, and databases 1 to 15 have keys. The message says how they return.
+pub(crate) const KEYS_HIDDEN: &str = "KeysHidden";
 /// `Closed`: clients need a password and TLS, and peers need mutual TLS.
 pub(crate) const ALL_CLOSED: &str = "AllClosed";
 /// `Closed`: the ring demands passwords or TLS, but not everywhere.

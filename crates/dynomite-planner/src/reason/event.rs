@@ -46,8 +46,6 @@ pub(crate) const FRESHEST_SERVES: &str = "FreshestServes";
 pub(crate) const NODE_REPLACED: &str = "NodeReplaced";
 /// Warning: a node missed or rejected writes, and copies a replica.
 pub(crate) const NODE_RENEWED: &str = "NodeRenewed";
-/// Warning: writes were given up. Use `DC_QUORUM` for important data.
-pub(crate) const WRITES_DROPPED: &str = "WritesDropped";
 /// Warning: differing keys were made equal.
 pub(crate) const KEYS_REPAIRED: &str = "KeysRepaired";
 /// Warning: new images roll without their check.

@@ -173,6 +173,8 @@ pub(crate) const PODS_LEAVING: &str = "PodsLeaving";
 pub(crate) const POLICY_MISSING: &str = "PolicyMissing";
 /// An object of a deleted cluster of the same name is still being removed.
 pub(crate) const PREVIOUS_OWNER: &str = "PreviousOwner";
+/// Most replicas of a token run on one machine or in one zone.
+pub(crate) const RACKS_TOGETHER: &str = "RacksTogether";
 /// A remote datacenter does not answer at its `describe` URL.
 pub(crate) const REMOTE_UNANSWERED: &str = "RemoteUnanswered";
 /// The engines do not reach nodes of a remote datacenter, which miss writes meanwhile.
@@ -250,7 +252,7 @@ pub(crate) const WARMING_UP: &str = "WarmingUp";
 pub(crate) const WINDOW_INVALID: &str = "WindowInvalid";
 /// A node may not restart, because it has no replica and its data would not survive.
 pub(crate) const WOULD_LOSE_DATA: &str = "WouldLoseData";
-/// Both sides of a partition wrote the same keys at `DC_ONE`, and the values of one side stayed.
+/// An engine of an earlier release has kept its own values of keys that both sides of a partition wrote.
 pub(crate) const WRITES_CONFLICTED: &str = "WritesConflicted";
 /// The zone of a rack has no Kubernetes nodes.
 pub(crate) const ZONE_WITHOUT_NODES: &str = "ZoneWithoutNodes";

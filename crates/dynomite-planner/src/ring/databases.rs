@@ -8,7 +8,7 @@
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_FIRST_GROUP;
-use dynomite_api::contract::{DatacenterId, DesiredLog, RemoteFacts};
+use dynomite_api::contract::{DatacenterId, DesiredLog, OrderRole, RemoteFacts};
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
@@ -57,7 +57,7 @@ impl Databases {
                 earlier.filter(|_| !home_has_none && linked.any(|it| it.first_group.is_some()));
         }
         let obstacle = unsupported(cluster, ring).or_else(|| match earlier {
-            Some(_) => None,
+            Some(_) => awaited_order(ring),
             None => unable_node(ring).or_else(|| awaited(cluster, ring)),
         });
         let chosen = || {
@@ -163,6 +163,15 @@ fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
     })
 }
 
+/// After a time as a classical ring, `SELECT` must not succeed before the requests after it do.
+fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
+    let is_classical = |node: &Node<'_>| {
+        node.proven() && facts(node).is_some_and(|it| it.role == OrderRole::Classical)
+    };
+    let is_off = logs(ring).next().is_some() && logs(ring).all(|it| it.first_group.is_none());
+    (is_off && ring.all().any(is_classical)).then(|| until("one order has begun"))
+}
+
 /// What a ring of able nodes still waits for.
 fn awaited(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     if let Some(home) = ring.home.followed() {
@@ -192,12 +201,27 @@ fn until(event: &str) -> Obstacle {
     (reason::DATABASES_PENDING, message)
 }
 
+/// Says how many keys the spec puts out of reach, and how they return.
+pub(crate) fn hidden_keys(ring: &Ring<'_>) -> Option<String> {
+    let (why, need) = ring.databases.obstacle.as_ref()?;
+    let holders = ring.holders(ring.databases.group?);
+    let keys = holders
+        .filter_map(|it| Some(it.store()?.other_keys))
+        .max()?;
+    (keys > 0 && *why == reason::ONE_DATABASE).then(|| {
+        format!("{keys} keys stay in the stores, where no client reaches them, because {need}")
+    })
+}
+
 /// Status, reason and message of the condition `Databases`, once the ring has served.
 pub(crate) fn condition(ring: &Ring<'_>) -> Option<(Option<bool>, &'static str, String)> {
     if is_new(ring) {
         return None;
     }
     let Databases { group, obstacle } = &ring.databases;
+    if let Some(message) = hidden_keys(ring) {
+        return Some((Some(false), reason::KEYS_HIDDEN, message));
+    }
     if let Some((why, mut message)) = obstacle.clone().or_else(|| unaware_node(ring)) {
         if group.is_some() && obstacle.is_some() {
             message.push_str(". Their keys stay in the stores, where no client reaches them");

@@ -15,6 +15,7 @@ pub(crate) mod durability;
 pub(crate) mod handover;
 pub(crate) mod hash_tag;
 pub(crate) mod home;
+mod lone_writes;
 mod machine;
 pub(crate) mod missed_writes;
 pub(crate) mod quorum_racks;

@@ -63,6 +63,8 @@ impl Node<'_> {
             return "it waits for a replica that it can copy".to_owned();
         }
         match &self.report {
+            // A pod without an address was not asked.
+            Err(why) if self.address().is_none() => why.clone(),
             Err(why) => format!("its sidecar does not answer the operator: {why}"),
             Ok(report) if !report.message.is_empty() => {
                 without_hasty_advice(&report.message).to_owned()

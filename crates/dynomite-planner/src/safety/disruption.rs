@@ -32,6 +32,8 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
+    ring.holders(node.token)
+        .try_for_each(|it| has_merged(cluster, it))?;
     keeps_journal(cluster, node)?;
     // The node itself copies a replica when it returns, if it has one.
     let is_relied_on = |it: &&Node<'_>| it.name != node.name || cluster.racks.len() == 1;
@@ -44,6 +46,15 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return survives_restart(cluster, node);
     }
     has_headroom(cluster, ring, node)
+}
+
+/// A restart ends the node's own lone writes, and the log that can merge those of its replicas.
+fn has_merged(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    if node.awaits_merge(cluster) {
+        let holder = node.name.clone();
+        return Err(LeaveRefusal::WritesUnmerged { holder });
+    }
+    Ok(())
 }
 
 /// Without persistence, a restart drops the node's journal.
@@ -110,6 +121,7 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
     }
     have_all(cluster, ring).map_err(|gap| of_gap(&gap))?;
     ring.leaving.iter().try_for_each(has_delivered)?;
+    ring.all().try_for_each(|it| has_merged(cluster, it))?;
     let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
     match racks.find(|rack| ring.counted.counts(rack)) {
         Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),

@@ -4,6 +4,7 @@ mod backups;
 mod conditions;
 mod forwarding;
 pub(crate) mod grace;
+mod losses;
 mod nodes;
 mod outage_cause;
 mod phase;
@@ -15,6 +16,7 @@ mod token_availability;
 use dynomite_api::contract::PORT_CLIENT;
 use dynomite_api::crd::{
     ClusterPhase, ConditionType, DynomiteCluster, DynomiteClusterStatus, PlanStatus, RackStatus,
+    SharedPlace,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -25,6 +27,7 @@ use crate::observed::Observed;
 use crate::plan::{Plan, StepName, Waiting};
 use crate::ring::{Node, Ring, home, remotes};
 use crate::spec::{Cluster, DeclaredRack, Violations};
+use crate::wait::Notice;
 use crate::{objects, reason};
 use conditions::ConditionValue;
 use grace::{Calm, GracePeriods};
@@ -61,6 +64,7 @@ pub fn status(
     if let Some(previous) = previous {
         keep_remedies(&ring, previous, &mut racks);
     }
+    view.tell_of_shared_place(&racks);
     let complete = |rack: &&DeclaredRack| ring.of_rack(&rack.name).all(|node| view.serves(node));
     let racks_ready = cluster.racks.iter().filter(complete).count();
     let mut conditions = previous.map(|p| p.conditions.clone()).unwrap_or_default();
@@ -120,6 +124,7 @@ pub fn status(
         remote_datacenters: remotes::statuses(cluster, observed),
         backup: view.backups(),
         missed_writes,
+        lost_writes: view.lost_writes(),
         refresh: restore::refresh_status(cluster, observed, now),
         plan: view.plan_entries(),
     }
@@ -197,6 +202,21 @@ impl StatusInput<'_> {
             waits.insert(0, Waiting { step, wait });
         }
         self.waits = waits;
+    }
+
+    /// Only the status knows the zones. A cluster may have a single zone, so that needs no notice unless racks name it.
+    fn tell_of_shared_place(&mut self, racks: &[RackStatus]) {
+        let names_zones = self.cluster.racks.iter().any(|it| it.zone.is_some());
+        if let Some(shared) = SharedPlace::find(racks).filter(|it| it.is_machine || names_zones) {
+            let message = format!(
+                "racks {} run replicas of one token in {}, whose loss can stop the token and lose writes: give each rack a zone of its own",
+                shared.racks.join(", "),
+                shared.place
+            );
+            let wait = Notice::informs(reason::RACKS_TOGETHER, message).into();
+            let step = StepName::Provision;
+            self.waits.push(Waiting { step, wait });
+        }
     }
 
     /// Whether a node is ready, or was ready before a short silence.

@@ -138,6 +138,7 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
         .extend(decided.waits.into_iter().map(|wait| Waiting { step, wait }));
     plan.held_racks.extend(decided.held_racks);
     plan.bucket_tasks.extend(decided.bucket_tasks);
+    plan.losses.extend(decided.losses);
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
             );
             notices.push(Notice::informs(reason::CLOCK_DIFFERS, message).about(name));
         }
-        if facts.conflicts > 0 {
+        if facts.conflicts > 0 && facts.losses.is_none() {
             // No finding: nothing is wrong with the node.
             let message = format!(
                 "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",

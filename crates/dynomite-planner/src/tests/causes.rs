@@ -132,7 +132,7 @@ fn the_cause_in_the_status_of_a_pod_is_shown() {
         "lastState": {"terminated": {"reason": "OOMKilled"}},
     });
     for (status, words) in [
-        (json!({}), "knows no cause"),
+        (json!({}), "its pod is starting"),
         (
             json!({"phase": "Failed", "message": "low on memory"}),
             "low on memory",

@@ -5,4 +5,5 @@ mod change_chains;
 mod durability;
 mod every_field;
 mod invariants;
+mod losses;
 mod platforms;

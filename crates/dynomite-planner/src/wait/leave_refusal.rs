@@ -35,6 +35,8 @@ pub enum LeaveRefusal {
     WouldLoseData,
     /// A node would lose local writes that the home has not confirmed.
     WritesPending { holder: String },
+    /// A node has writes at `DC_ONE` that no other replica has.
+    WritesUnmerged { holder: String },
     /// A node's copied data is not on its disk yet.
     NotOnDisk { other: String },
     /// The ring would rely on a node's files, which are not whole or whose volume fails.
@@ -56,7 +58,7 @@ impl LeaveRefusal {
             Self::OtherNodeDown { .. } => reason::OTHER_NODE_DOWN,
             Self::PeerWarmingUp { .. } => reason::PEER_WARMING_UP,
             Self::OtherBehind { .. } => reason::OTHER_NODE_BEHIND,
-            Self::OtherCutOff { .. } => reason::OTHER_NODE_CUT_OFF,
+            Self::OtherCutOff { .. } | Self::WritesUnmerged { .. } => reason::OTHER_NODE_CUT_OFF,
             Self::StoreFull { .. } => FINDING_STORE_FULL,
             Self::ComparedFirst => reason::COMPARED_FIRST,
             Self::UpgradedFirst => reason::UPGRADED_FIRST,
@@ -128,6 +130,10 @@ impl fmt::Display for LeaveRefusal {
             Self::WritesPending { holder } => write!(
                 f,
                 "node {holder} has local writes that the home has not confirmed: repair the link. If the home is lost, see docs/runbooks/datacenters.md"
+            ),
+            Self::WritesUnmerged { holder } => write!(
+                f,
+                "node {holder} has acknowledged writes that no other replica has: repair its network. After spec.recovery.waitSeconds without its replicas, those writes are given up"
             ),
             Self::OnlyCopy => f.write_str("no other node is known to hold its data"),
             Self::WouldLoseData => f.write_str(

@@ -1,10 +1,12 @@
 //! No acknowledged write is lost or repeated, and replicas end equal.
 //!
 //! A write that a quorum has acknowledged is *owed*. A failure may lose a write at `DC_ONE`, so that
-//! write is owed once all proven replicas have it, or at once in a scenario without failures.
+//! write is owed once all proven replicas have it, or at once in a scenario without failures. In a ring with
+//! leaders, `tentative` judges it until then.
 //!
 //! A write is no longer owed when a person accepts its loss, when a single rack loses its store, or
-//! when all replicas of the token are lost. If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
+//! when all replicas of the token are lost: see "After all replicas were down" in `docs/reference/recovery.md`.
+//! If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -64,6 +66,10 @@ impl Ledger {
         ))
     }
 
+    pub(super) fn owe(&mut self, token: Token, key: String, at: u64) {
+        self.owed.entry(token).or_default().push(Write { key, at });
+    }
+
     /// After a move, the new owner of each key owes its write.
     pub(crate) fn follow_map(&mut self, ring: &Ring) {
         let changed_at = ring.map().map_or(0, |it| it.changed_at);
@@ -114,27 +120,40 @@ impl Ledger {
 
 impl World {
     pub(crate) fn note_acknowledged(&mut self, token: Token, key: String, is_quorum: bool) {
+        let is_failure_free = self.config.calm || self.config.in_order;
+        let has_leaders = !self.config.classical && self.server.resource.spec.racks.len() > 1;
+        if !is_quorum && !is_failure_free && has_leaders && !self.is_linked() {
+            return self.oracle.tentative.add(key, self.now);
+        }
         let (ledger, write) = (&mut self.oracle.ledger, Write { key, at: self.now });
         // Links come back one by one, so classical quorums differ from write to write. Only a
         // comparison of keys gathers such writes, and the simulation has none.
         let scatters = self.config.classical
             && !self.ring.is_partitioned()
             && self.now < ledger.reconnected_at;
-        if (is_quorum && !scatters) || self.config.calm || self.config.in_order {
+        if (is_quorum && !scatters) || is_failure_free {
             ledger.owed.entry(token).or_default().push(write);
         } else {
             ledger.spreading.push_back((token, write));
         }
     }
 
-    /// Excuses the loss of all writes so far, unless one order at a quorum promises to keep them.
+    /// The scenarios with several datacenters judge the writes of all rings together.
+    fn is_linked(&self) -> bool {
+        self.own().len() < self.ring.nodes.len()
+            || !self.server.resource.spec.remote_datacenters.is_empty()
+    }
+
+    /// Excuses the loss of all writes so far in a classical ring, whose replicas may each lack other writes: see
+    /// "In a classical ring" in `docs/reference/recovery.md`.
     pub(crate) fn excuse_scattered_writes(&mut self) {
-        if self.config.classical || !self.config.quorum {
+        if self.config.classical {
             self.oracle.ledger.owed.clear();
         }
     }
 
-    /// Where all replicas but one have crashed, that one goes on without the writes that it lacks.
+    /// Where all replicas but one have crashed, that one goes on without the writes that it lacks: see "Two
+    /// replicas that fail together" in `docs/reference/consistency.md`.
     pub(crate) fn excuse_what_survivors_lack(&mut self) {
         if self.config.durable {
             return;
@@ -187,6 +206,7 @@ impl World {
             self.oracle.ledger.reconnected_at = self.now + RECONNECTS_MS;
         }
         self.promise_spread_writes();
+        self.follow_tentative_writes();
         for node in self.own() {
             self.check_acceptance(node);
             self.check_reader(node);
@@ -303,6 +323,7 @@ impl World {
         if let Some(difference) = self.ring.difference(false) {
             return Err(format!("replicas have different writes: {difference}"));
         }
+        self.check_tentative_writes()?;
         self.ring.check_no_foreign_key()?;
         check(self.ring.complaints.is_empty(), || {
             self.ring.complaints.join("; ")

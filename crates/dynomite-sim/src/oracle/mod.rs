@@ -1,12 +1,13 @@
 //! The invariants after every step, judged by the world's true state and not by any component's
 //! belief.
 //!
-//! This file judges nodes, plans and documents. `data` judges acknowledged writes, `status`
-//! judges what the operator publishes, and `rescale` judges a change of size.
+//! This file judges nodes, plans and documents. `data` and `tentative` judge acknowledged writes,
+//! `status` judges what the operator publishes, and `rescale` judges a change of size.
 
 mod data;
 mod rescale;
 mod status;
+mod tentative;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ use jiff::Timestamp;
 pub(crate) use self::data::{ARRIVES_MS, Ledger};
 use self::status::Experience;
 pub(crate) use self::status::untold_wait;
+use self::tentative::Tentative;
 use crate::ring::Node;
 use crate::world::World;
 
@@ -29,6 +31,7 @@ use crate::world::World;
 pub(crate) struct Oracle {
     pub violation: Option<String>,
     pub ledger: Ledger,
+    tentative: Tentative,
     pub experience: Experience,
     tokens: BTreeMap<String, Token>,
     /// Newest document of each node: the resource's generation, the pod, the document's own.

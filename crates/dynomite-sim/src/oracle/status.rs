@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::crd::DynomiteClusterStatus;
+use dynomite_api::crd::{DynomiteClusterStatus, Headline, Health, NodeHints};
 use dynomite_planner::{Outcome, Plan, Wait};
 
 use crate::ring::Node;
@@ -56,7 +56,7 @@ impl Experience {
         self.streaks.values().all(|it| it.succeeds)
     }
 
-    /// How the condition `Available` contradicts the clients, if it does.
+    /// How the plugin's first line or the condition `Available` contradicts the clients, if it does.
     fn contradicts(&self, status: &DynomiteClusterStatus, now: u64) -> Option<String> {
         let available = status
             .conditions
@@ -75,6 +75,11 @@ impl Experience {
             .home
             .as_ref()
             .is_some_and(|it| it.local_writes.is_some());
+        let is_healthy =
+            || Headline::of(Some(status), &NodeHints::default()).health == Health::Healthy;
+        if served.clone().any(|it| it == Some(false)) && is_healthy() {
+            return Some("the first line is Healthy while every write of a token fails".to_owned());
+        }
         match available.status.as_str() {
             "True" if served.any(|it| it == Some(false)) => {
                 Some("Available is True while every write of a token fails".to_owned())

@@ -79,6 +79,7 @@ impl Ring {
         let mut pod = std::mem::replace(&mut self.nodes[node], Node::new(name));
         pod.name.push_str("-orphan");
         pod.address.clone_from(&pod.name);
+        self.nodes[node].failures = pod.failures + 1;
         self.nodes.push(pod);
         self.network.renumber(node, orphan);
         self.move_clients(node, orphan);

@@ -45,6 +45,8 @@ pub struct Node {
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has ended after the other containers.
     pub exited: bool,
+    /// How often a process has ended against its will.
+    pub(crate) failures: u64,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,

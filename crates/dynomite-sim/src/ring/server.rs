@@ -306,6 +306,10 @@ impl Ring {
     pub(super) fn engine_sight(&self, node: usize, ping: PingAnswer) -> Option<EngineInfo> {
         let (engine, now) = (self.nodes[node].engine()?, self.clock(node));
         let report = engine.report();
+        let mut order = report.order;
+        if self.without == Without::Drain {
+            (order.lone_writes, order.awaits_writes) = (None, false);
+        }
         let connected = || report.links.iter().filter(|link| link.connected);
         let peers = connected().filter(|link| link.peer.is_some());
         Some(EngineInfo {
@@ -318,7 +322,7 @@ impl Ring {
                 received: engine.received(now).ok(),
                 quorum_racks: Some(report.quorum_racks.to_vec()),
                 store_connected: Some(connected().any(|link| link.id == LinkId::STORE)),
-                order: Some(report.order),
+                order: Some(order),
                 unreached: Vec::new(),
                 forwarding: None,
                 access: None,

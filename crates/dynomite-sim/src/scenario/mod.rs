@@ -132,6 +132,8 @@ pub enum Scenario {
     OnlyDatabase3,
     /// A ring of an earlier release gets its databases when its last pod is upgraded.
     DatabasesAfterUpgrade,
+    /// The pods roll or hibernate at `DC_ONE`, while packets are lost and racks are cut off.
+    RoughRoll,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -188,6 +190,7 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("databases", Scenario::Databases),
     ("only_database_3", Scenario::OnlyDatabase3),
     ("databases_after_upgrade", Scenario::DatabasesAfterUpgrade),
+    ("rough_roll", Scenario::RoughRoll),
 ];
 
 impl Scenario {
@@ -406,6 +409,11 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
             config.misses_writes = true;
             config.write_every = 2;
         }
+        Scenario::RoughRoll => {
+            (config.classical, config.quorum, config.misses_writes) = (false, false, true);
+            (config.nodes, config.write_every) = (1, 1);
+            config.racks = if chance.one_in(4) { 2 } else { 3 };
+        }
         Scenario::VolumesFill => {
             (config.misses_writes, config.quorum, config.calm) = (true, true, true);
         }
@@ -452,6 +460,7 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
         Scenario::HeldRing => changes::held_ring(world),
         Scenario::StoppedByHand => changes::stopped_by_hand(world),
         Scenario::LossyLinks => network_faults::lossy_links(world),
+        Scenario::RoughRoll => network_faults::rough_roll(world),
         Scenario::ClockJumps => node_faults::clock_jumps(world),
         Scenario::RacksChange => changes::racks_change(world),
         Scenario::VolumesFill => node_faults::volumes_fill(world),

@@ -1,6 +1,8 @@
 //! Scenarios in which the network fails, or the operator is absent or sees stale objects.
 
-use crate::world::World;
+use dynomite_api::crd::StorageMedium;
+
+use crate::world::{RACKS, World};
 
 pub(super) fn mute_node(world: &mut World) -> Result<(), String> {
     for _ in 0..6 {
@@ -130,12 +132,50 @@ pub(super) fn lossy_links(world: &mut World) -> Result<(), String> {
     world.steps(5000)?;
     world.ring.network.loss_percent = 0;
     world.say("nothing is lost any more");
-    // A restarted leader cannot merge the writes that a lagging replica took at `DC_ONE`. The operator must say so.
-    let reports_loss = |line: &String| line.contains("Event WritesDropped");
-    let were_apart = !world.config.classical && world.ring.log.iter().any(reports_loss);
-    if breaks || were_apart {
+    if breaks {
         // Each replica may lack different writes that were in flight when a connection broke.
         world.excuse_scattered_writes();
     }
+    Ok(())
+}
+
+/// All pods roll on a bad network, on which racks are cut off at the worst moments. Nothing fails.
+pub(super) fn rough_roll(world: &mut World) -> Result<(), String> {
+    world.settle()?;
+    world.ring.network.loss_percent = *world.random.pick(&[0, 10, 30]).unwrap_or(&0);
+    for round in 0..world.random.between(3, 6) {
+        let letter = *world.random.pick(&RACKS).unwrap_or(&"a");
+        // A pod that leaves already waits only for so long, so a long cut must come before the change.
+        let is_long = world.random.one_in(4);
+        if is_long {
+            let loss = std::mem::take(&mut world.ring.network.loss_percent);
+            world.settle()?;
+            world.ring.network.loss_percent = loss;
+            world.cut_rack(letter);
+            world.steps(6000)?;
+        }
+        if world.random.one_in(4) {
+            world.edit(|spec| spec.hibernated = spec.storage.medium != StorageMedium::None);
+        } else {
+            world.change_settings(round);
+        }
+        let limit = world.now + 20_000;
+        let leaves = |world: &World| world.nodes().any(|it| it.terminating.is_some());
+        world.until("a pod leaves", 30_000, |it| leaves(it) || it.now >= limit)?;
+        if is_long {
+            world.steps(35_000)?;
+        } else {
+            world.pause(0, 1500)?;
+            world.cut_rack(letter);
+        }
+        if world.random.one_in(2) {
+            world.ring.break_blocked_connections();
+        }
+        world.pause(2000, 10_000)?;
+        world.ring.heal_network();
+        world.pause(1000, 15_000)?;
+        world.edit(|spec| spec.hibernated = false);
+    }
+    world.ring.network.loss_percent = 0;
     Ok(())
 }

@@ -253,6 +253,49 @@ fn both_sides_of_a_partition_write_at_dc_one_and_merge() {
     }
 }
 
+fn lost_writes(world: &Testbed, node: usize) -> u64 {
+    world
+        .facts(node)
+        .losses
+        .iter()
+        .flatten()
+        .map(|it| it.writes)
+        .sum()
+}
+
+#[test]
+fn a_request_in_flight_is_no_conflict_with_its_later_writes() {
+    for (has_rival, expected, lost) in [(false, "301", 0), (true, "2", 300)] {
+        let mut world = Testbed::new(Plan {
+            level: Consistency::DcOne,
+            ..Plan::racks(3)
+        });
+        let (alone, leader) = (victim(&world, false), victim(&world, true));
+        let other = 3 - alone - leader;
+        // The request reaches the leader, but its answer never arrives.
+        world.block(leader, alone);
+        world.block(other, alone);
+        let client = world.client(alone);
+        let first = world.call(client, "INCR n");
+        world.run(ms(100));
+        world.isolate(alone);
+        world.run(ms(2500));
+        assert_eq!(world.operations[first].reply, Some(Reply::of("1")));
+        for _ in 0..300 {
+            world.ask(alone, "INCR n");
+        }
+        if has_rival {
+            world.ask(leader, "INCR n");
+        }
+        world.heal_network();
+        world.settle(ms(4000));
+        for node in world.all() {
+            assert_eq!(world.ask(node, "GET n"), Reply::of(expected));
+            assert_eq!(lost_writes(&world, node), lost, "at n{node}");
+        }
+    }
+}
+
 #[test]
 fn the_minority_refuses_dc_quorum() {
     for leads in [false, true] {

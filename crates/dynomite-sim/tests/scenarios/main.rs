@@ -105,6 +105,13 @@ fn durable_rings_roll_change_their_size_and_move_their_home() {
 }
 
 #[test]
+fn durable_rings_keep_every_write_through_partitions() {
+    if let Err(broken) = run(Scenario::Partition, 7, Without::Nothing) {
+        panic!("{broken}");
+    }
+}
+
+#[test]
 fn provision() {
     seeds(Scenario::Provision, &[1, 2, 3, 4, 5, 6, 7, 8]);
 }
@@ -192,6 +199,11 @@ fn held_ring() {
 #[test]
 fn stopped_by_hand() {
     seeds(Scenario::StoppedByHand, &[1, 2, 3]);
+}
+
+#[test]
+fn rough_roll() {
+    seeds(Scenario::RoughRoll, &[1, 58, 74, 101]);
 }
 
 #[test]
@@ -291,7 +303,7 @@ fn emptied_home() {
 
 #[test]
 fn local_writes() {
-    seeds(Scenario::LocalWrites, &[1, 2, 3]);
+    seeds(Scenario::LocalWrites, &[1, 2, 4]);
 }
 
 #[test]

@@ -12,12 +12,12 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::headline::Health;
 use crate::output::{self, Format};
 use crate::ring::Ring;
 use crate::scrape;
 use crate::store::{StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
+use dynomite_api::crd::Health;
 
 /// The replicas are not read at one instant, so a write can make them seem to differ.
 const ATTEMPTS: usize = 3;

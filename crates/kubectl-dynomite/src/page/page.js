@@ -180,6 +180,8 @@ function details(view) {
     'Local writes': view.localWrites,
     Datacenters: view.datacenters.map(({ name, nodes, state }) => `${name}${nodes === null ? '' : ` (${nodes} nodes)`}: ${state}`),
     Writes: [view.writes],
+    'Lost writes': view.lostWrites,
+    Access: [view.access],
     Backups: [view.backups],
     Operator: view.troubles.operator,
     'Gaps (?)': view.gaps,

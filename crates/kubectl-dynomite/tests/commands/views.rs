@@ -64,6 +64,35 @@ fn status_shows_leader_lag_memory_and_disk() {
 }
 
 #[test]
+fn status_says_where_the_pods_run_who_can_connect_and_what_is_lost() {
+    let server = Server::healthy();
+    let mut ring = server.get(RING);
+    for rack in ring["status"]["racks"].as_array_mut().unwrap() {
+        rack["nodes"][0]["kubernetesNode"] = json!("one");
+    }
+    ring["status"]["access"] = Value::Null;
+    ring["status"]["lostWrites"] = json!({"writes": 3, "last": [{
+        "id": "1", "at": "2027-01-02T03:04:05Z", "node": "ring-dc1-a-0",
+        "reason": "WritesConflicted", "writes": 3, "message": "3 writes are lost",
+    }]});
+    server.put(RING, &ring);
+    for words in [
+        "the loss of one pod, but not of Kubernetes node one",
+        "anyone who reaches the pods can connect, and no traffic is encrypted",
+        "at 2027-01-02T03:04:05Z: 3 writes are lost",
+    ] {
+        server.expect("status", 0, words);
+    }
+    let access = json!({"passwordRequired": true, "clientTls": "required", "peerTls": "required"});
+    server.put(RING, &json!({"status": {"access": access}}));
+    server.expect(
+        "status",
+        0,
+        "must authenticate, and all traffic is encrypted",
+    );
+}
+
+#[test]
 fn status_says_what_acknowledged_writes_survive() {
     let server = Server::healthy();
     server.expect(

@@ -10,12 +10,14 @@
 //! `node_documents` sends the document and writes the Event; this step reports the waits.
 
 use dynomite_api::contract::{Distrust, NodeReport};
+use dynomite_api::crd::LossReason;
 
 use super::schedule;
 use crate::capabilities::warm_up::queue::is_to_copy;
 use crate::plan::{Action, Pass, Step};
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
+use crate::ring::write_order::facts;
 use crate::wait::{LeaveRefusal, Notice, Wait};
 use crate::{reason, safety};
 
@@ -152,7 +154,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if behind.rejection.is_some() {
         let event = Action::warning(reason::NODE_RENEWED, behind.describe(&node.name));
         step.act(event, "its store has rejected a write");
-        return tell_dropped(pass, node, behind, step);
+        return give_up_writes(pass, node, behind, step);
     }
     let (name, reference) = (&node.name, &behind.reference);
     let why = match behind.lacks {
@@ -163,10 +165,17 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let message = format!("node {name} {why}: it copies node {reference} before it serves again");
     let event = Action::warning(reason::NODE_RENEWED, message);
     step.act(event, "it has missed writes");
-    tell_dropped(pass, node, behind, step);
+    give_up_writes(pass, node, behind, step);
 }
 
-/// The Event about writes that are lost with a node's data, unless the keys were compared before.
+/// An engine that records its losses does so when it gives its data up, and knows the last number.
+fn give_up_writes(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
+    if !pass.ring.sync.is_ordered(&node.name) || facts(node).is_none_or(|it| it.losses.is_none()) {
+        tell_dropped(pass, node, behind, step);
+    }
+}
+
+/// The record of writes that are lost with a node's data, unless the keys were compared before.
 pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
     if behind.drops == 0 || schedule::has_gone_first(pass.ring, node.token) {
         return;
@@ -176,8 +185,12 @@ pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, st
         "no replica of the token of node {name} has all writes: what node {reference} has counts, and {} writes of node {name} that {reference} lacks are given up",
         behind.drops
     );
-    let event = Action::warning(reason::WRITES_DROPPED, message);
-    step.act(event, "its replicas contradict each other");
+    step.lose(
+        pass,
+        node,
+        (LossReason::WritesDropped, behind.drops),
+        message,
+    );
 }
 
 #[cfg(test)]
@@ -404,9 +417,9 @@ mod tests {
                 ("ring-c-0", (2, 2)),
             ],
         );
-        let told = told(&world.plan());
-        assert_eq!(told[1..3], ["Event NodeRenewed", "Event WritesDropped"]);
+        assert_eq!(told(&world.plan())[1], "Event NodeRenewed");
         world.settle();
+        assert_eq!(world.losses(), [(LossReason::WritesDropped, 1); 2]);
         let level = world.lives.values().map(|life| life.received.clone());
         let level: Vec<_> = level.collect();
         assert!(level.windows(2).all(|pair| pair[0] == pair[1]));
@@ -444,8 +457,7 @@ mod tests {
         for _ in 0..20 {
             let plan = world.pass();
             order.extend(distrusted(&plan));
-            let mut told = plan.actions.iter().map(|p| p.action.target());
-            dropped |= told.any(|target| target == "Event WritesDropped");
+            dropped |= !plan.losses.is_empty();
         }
         let received = world.lives.values().map(|life| life.received.clone());
         let received: Vec<_> = received.collect();

@@ -4,6 +4,7 @@
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::{Awaiting, Grant, ProofKind};
+use dynomite_api::crd::LossReason;
 use dynomite_api::freshness::ended_empty;
 
 use super::{gate_is_open, recovery, serve_gate};
@@ -114,6 +115,16 @@ pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     for node in pass.ring.all() {
         let is_answered = node.proven() || has_proven_peer(pass.ring, node);
         if accepted_by_person(node) && is_answered && !node.terminating() {
+            if node
+                .heard()
+                .is_some_and(|it| it.proof.kind == ProofKind::AcceptedLocal)
+            {
+                let message = format!(
+                    "a person has accepted the data of node {}, so writes that only other replicas had are lost",
+                    node.name
+                );
+                step.lose(pass, node, (LossReason::WritesPossiblyLost, 0), message);
+            }
             let take = Action::TakePodAnnotation {
                 pod: node.name.clone(),
                 uid: node.pod_uid().to_owned(),

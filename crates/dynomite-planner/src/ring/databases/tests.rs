@@ -1,7 +1,7 @@
 //! When a ring gets its databases, and that it keeps them on the same group.
 
 use dynomite_api::contract::{NodeReport, StoreKind};
-use dynomite_api::crd::{self, ConditionType};
+use dynomite_api::crd::{self, ConditionType, Headline, NodeHints};
 use serde_json::{from_value, json};
 
 use super::*;
@@ -146,7 +146,17 @@ fn a_ring_with_one_database_says_what_it_needs() {
     assert_reaches(&mut world, Some(FIRST), "0 to 15");
     world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
     assert_reaches(&mut world, None, "order to One. Their keys stay");
+    let store = report_of(&mut world, "ring-a-0").store.as_mut();
+    store.expect("it answers").other_keys = 7000;
+    world.publish(&world.plan());
+    let headline = Headline::of(world.resource.status.as_ref(), &NodeHints::default());
+    assert_eq!(headline.reason, "KeysHidden");
+    assert!(headline.message.starts_with("7000 keys") && headline.message.ends_with("to One"));
     world.edit(|spec| spec.consistency.order = None);
+    assert_reaches(&mut world, None, "when one order has begun");
+    for life in world.lives.values_mut() {
+        life.order.role = OrderRole::Waiting;
+    }
     assert_reaches(&mut world, Some(FIRST), "0 to 15");
     let remotes = json!([{"name": "far", "seeds": ["h:1:r:far:1"]}]);
     world.edit(|spec| spec.remote_datacenters = from_value(remotes).expect("a datacenter"));

@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::{Bookmark, CompareOrder, Grant, NodePhase, NodeReport, Permission};
+use dynomite_api::crd::LossReason;
 use dynomite_api::freshness::{
     Basis, Freshest, Volume, clock_lag, ended_empty, freshest, missing_from, was_emptied,
 };
@@ -65,6 +66,13 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
     for token in &pass.ring.tokens.by_ordinal {
         match outcome(pass, *token) {
             Some(Decision::Serves(node, (kind, reason, message))) if is_given(pass, node) => {
+                let has_lost = kind == EventKind::Warning && !pass.cluster.is_durable()
+                    || reason == reason::BEGAN_EMPTY && had_keys(pass, *token)
+                    || node.has_unreliable_files();
+                if has_lost {
+                    let words = format!("the last writes may be lost, because {message}");
+                    step.lose(pass, node, (LossReason::WritesPossiblyLost, 0), words);
+                }
                 let event = Action::event(kind, reason, message);
                 step.act_once(event, "no replica of a token had proven data");
             }
@@ -83,6 +91,11 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
             Some(Decision::Serves(..)) | None => {}
         }
     }
+}
+
+/// A cache promises nothing, and a vacant group has no keys.
+fn had_keys(pass: &Pass<'_>, token: Token) -> bool {
+    !pass.cluster.store.kind.is_cache() && !pass.ring.rescale.is_vacant(token)
 }
 
 /// The grant that lets the freshest replica serve its data.

@@ -1,12 +1,10 @@
-//! The first line of the status: the ring's worst problem, its cause, and the runbook for it.
+//! The first line of the plugin's status: the ring's worst problem, its cause, and the runbook for it.
 
 use std::process::ExitCode;
 
-use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, condition};
 use serde::Serialize;
 
-use crate::ring::Ring;
-use crate::scrape::Scrapes;
+use super::{ClusterPhase, ConditionType, DynomiteClusterStatus, condition};
 
 /// An operator asks each node every few seconds, and about once a minute if it has 600 rings.
 const OPERATOR_SILENCE_SECONDS: u64 = 120;
@@ -49,11 +47,16 @@ const LESSER: [(ConditionType, &str); 7] = [
     (ConditionType::Rescaled, "rescale"),
 ];
 
+/// How bad a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) enum Health {
+pub enum Health {
+    /// Every request that the spec promises is served.
     Healthy,
+    /// The ring hibernates.
     Stopped,
+    /// Something needs attention.
     Warning,
+    /// Requests fail, or the operator needs a person.
     Critical,
 }
 
@@ -67,30 +70,40 @@ impl From<Health> for ExitCode {
     }
 }
 
+/// What the nodes say themselves. It shows where the status may be outdated.
+#[derive(Default)]
+pub struct NodeHints<'a> {
+    /// The seconds since any node has heard the operator.
+    pub operator_silence: Option<u64>,
+    /// Whether a node is silent that the status calls ready.
+    pub has_silent_node: bool,
+    /// A node that says that it is not ready.
+    pub unready: Option<&'a str>,
+}
+
+/// The worst problem of a ring.
 #[derive(Serialize)]
-pub(crate) struct Headline {
+pub struct Headline {
+    /// How bad it is.
     pub health: Health,
+    /// The problem in one `CamelCase` word.
     pub reason: String,
+    /// The problem and its cause.
     pub message: String,
+    /// The page of the manual that helps.
     pub runbook: Option<String>,
 }
 
 impl Headline {
-    pub(crate) fn of(ring: &Ring, scrapes: &Scrapes) -> Self {
-        let silences = scrapes
-            .values()
-            .flatten()
-            .filter_map(|it| it.gauge("dynomite_operator_silence_seconds"));
-        let is_unnoticed = ring
-            .nodes()
-            .any(|node| node.ready && scrapes.get(&node.name).is_some_and(Result::is_err));
-        let limit = if is_unnoticed {
+    /// `status` is `None` unless it describes the newest spec.
+    pub fn of(status: Option<&DynomiteClusterStatus>, hints: &NodeHints<'_>) -> Self {
+        let limit = if hints.has_silent_node {
             SHARED_SILENCE_SECONDS
         } else {
             OPERATOR_SILENCE_SECONDS
         };
-        let silence = silences.min().filter(|it| *it > limit);
-        let Some(status) = ring.current_status() else {
+        let silence = hints.operator_silence.filter(|it| *it > limit);
+        let Some(status) = status else {
             let message = "the operator has not seen the newest spec: if this lasts, check that the operator runs and watches this namespace";
             return Self::warning("StatusOutdated", message, "unreachable");
         };
@@ -100,7 +113,7 @@ impl Headline {
                 ..change_of_size(status, &stalled)
                     .or_else(|| {
                         finding(
-                            ring,
+                            status,
                             |it| it == "VolumeFull" && it == stalled.reason,
                             "full",
                         )
@@ -114,8 +127,8 @@ impl Headline {
             );
             return Self::warning("OperatorSilent", &message, "unreachable");
         }
-        outage(ring, status)
-            .or_else(|| problem(ring, status, scrapes))
+        outage(status)
+            .or_else(|| problem(status, hints))
             .unwrap_or_else(|| Self {
                 health: Health::Healthy,
                 reason: "Healthy".to_owned(),
@@ -147,7 +160,7 @@ fn with_status(
     Some(Headline::warning(&found.reason, &found.message, runbook))
 }
 
-fn outage(ring: &Ring, status: &DynomiteClusterStatus) -> Option<Headline> {
+fn outage(status: &DynomiteClusterStatus) -> Option<Headline> {
     let mut outage = with_status(status, ConditionType::Available, "False", "unavailable")?;
     if status.hibernates() {
         return Some(Headline {
@@ -162,11 +175,11 @@ fn outage(ring: &Ring, status: &DynomiteClusterStatus) -> Option<Headline> {
         outage = apart;
     }
     let refuses = |reason: &str| ["VolumeFull", "StoreCannotSave", "StoreFull"].contains(&reason);
-    let refusal = finding(ring, refuses, "full").filter(|_| outage.reason == "WritesRefused");
+    let refusal = finding(status, refuses, "full").filter(|_| outage.reason == "WritesRefused");
     if let Some(refusal) = refusal {
         // The condition only points to this finding.
         (outage.message, outage.runbook) = (refusal.message, refusal.runbook);
-    } else if let Some(cause) = deepest_cause(ring) {
+    } else if let Some(cause) = deepest_cause(status) {
         outage.message = format!("{}. Meanwhile {}", cause.message, outage.message);
     }
     Some(Headline {
@@ -175,20 +188,35 @@ fn outage(ring: &Ring, status: &DynomiteClusterStatus) -> Option<Headline> {
     })
 }
 
-fn problem(ring: &Ring, status: &DynomiteClusterStatus, scrapes: &Scrapes) -> Option<Headline> {
+fn problem(status: &DynomiteClusterStatus, hints: &NodeHints<'_>) -> Option<Headline> {
     let unready = |value| with_status(status, ConditionType::Ready, value, "not-ready");
-    deepest_cause(ring)
+    let databases = with_status(status, ConditionType::Databases, "False", "change-waits");
+    deepest_cause(status)
+        .or(databases.filter(|it| it.reason == "KeysHidden"))
         .or_else(|| datacenters_apart(status))
-        .or_else(|| unready("False").map(|it| change_of_size(status, &it).unwrap_or(it)))
+        .or_else(|| {
+            unready("False")
+                .map(|it| change_of_size(status, &it).unwrap_or_else(|| as_planned(status, it)))
+        })
         .or_else(|| unready("Unknown"))
-        .or_else(|| finding(ring, |_| true, "index"))
-        .or_else(|| unnoticed_failure(scrapes))
+        .or_else(|| with_status(status, ConditionType::Available, "Unknown", "unreachable"))
+        .or_else(|| finding(status, |_| true, "index"))
+        .or_else(|| hints.unready.map(unnoticed_failure))
         .or_else(|| {
             LESSER
                 .iter()
                 .find_map(|(of, runbook)| with_status(status, *of, "False", runbook))
         })
         .or_else(|| with_status(status, ConditionType::Paused, "True", "not-ready"))
+}
+
+fn as_planned(status: &DynomiteClusterStatus, mut headline: Headline) -> Headline {
+    if status.phase == Some(ClusterPhase::Updating) {
+        headline
+            .message
+            .insert_str(0, "a planned change is under way: ");
+    }
+    headline
 }
 
 /// The same headline with the runbook for changes of size, if such a change is its cause.
@@ -206,14 +234,18 @@ fn datacenters_apart(status: &DynomiteClusterStatus) -> Option<Headline> {
     )
 }
 
-fn deepest_cause(ring: &Ring) -> Option<Headline> {
+fn deepest_cause(status: &DynomiteClusterStatus) -> Option<Headline> {
     CAUSES
         .iter()
-        .find_map(|(cause, runbook)| finding(ring, |reason| reason == *cause, runbook))
+        .find_map(|(cause, runbook)| finding(status, |reason| reason == *cause, runbook))
 }
 
-fn finding(ring: &Ring, is_wanted: impl Fn(&str) -> bool, runbook: &str) -> Option<Headline> {
-    ring.nodes().find_map(|node| {
+fn finding(
+    status: &DynomiteClusterStatus,
+    is_wanted: impl Fn(&str) -> bool,
+    runbook: &str,
+) -> Option<Headline> {
+    status.all_nodes().find_map(|node| {
         let found = node.findings.iter().find(|it| is_wanted(&it.reason))?;
         let mut headline = Headline::warning(&found.reason, &found.message, runbook);
         if !found.message.contains(&node.name) {
@@ -223,13 +255,11 @@ fn finding(ring: &Ring, is_wanted: impl Fn(&str) -> bool, runbook: &str) -> Opti
     })
 }
 
-fn unnoticed_failure(scrapes: &Scrapes) -> Option<Headline> {
-    scrapes.iter().find_map(|(node, scrape)| {
-        (scrape.as_ref().ok()?.gauge("dynomite_node_ready")? == 0).then(|| {
-            let message = format!("node {node} is not ready, and the operator has not reported why: if this lasts, check the operator's pod");
-            Headline::warning("NodesNotReady", &message, "not-ready")
-        })
-    })
+fn unnoticed_failure(node: &str) -> Headline {
+    let message = format!(
+        "node {node} is not ready, and the operator has not reported why: if this lasts, check the operator's pod"
+    );
+    Headline::warning("NodesNotReady", &message, "not-ready")
 }
 
 #[cfg(test)]
@@ -238,7 +268,7 @@ mod tests {
 
     #[test]
     fn each_cause_has_the_runbook_that_the_manual_names() {
-        let index = include_str!("../../../docs/runbooks/index.md");
+        let index = include_str!("../../../../docs/runbooks/index.md");
         for (reason, runbook) in CAUSES {
             let row = index
                 .lines()
