@@ -96,6 +96,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             }
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
             if self.keeps_confirmed_entries() {
+                // A damaged store joins no leader, and any leader that it may follow has those entries.
+                if self.role.follower().is_some_and(|it| !it.has_joined()) {
+                    return self.give_up_repair("the leader has changed before the repair");
+                }
                 if !self.is_beyond_repair() {
                     return;
                 }

@@ -4,6 +4,7 @@ mod datacenters;
 mod disk;
 mod extension;
 mod judge;
+mod merging;
 mod receipts;
 mod rejections;
 mod slowness;

@@ -85,7 +85,6 @@ fn a_salvage_would_drop_an_answered_write() {
 fn a_rejection_and_a_crash_cost_one_key_and_leave_a_record() -> Result<(), Violation> {
     let mut world = World::new(3, None).with_receipts();
     let history = world.facts(0).position.map(|it| it.history);
-    world.write(1)?;
     world.inject(Fault::FreezeStore(1));
     world.inject(Fault::FreezeStore(2));
     world.write(1)?;

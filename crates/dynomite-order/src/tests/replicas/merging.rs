@@ -1,0 +1,64 @@
+//! Writes at `DC_ONE` that only their replica has. Replica 0 leads at first.
+
+use super::judge::Violation;
+use super::world::{FAILOVER, Fault, World};
+use crate::Protection;
+
+/// Whether a write of the cut-off replica 2 survives, if the leader's log begins after the partition.
+fn survives_new_leader(without: Option<Protection>) -> Result<bool, Violation> {
+    let mut world = World::new(3, without);
+    world.inject(Fault::Isolate(2));
+    world.run(FAILOVER)?;
+    let item = world.submit(2, true, false);
+    world.write(1)?;
+    for fault in [Fault::Restart(0), Fault::Standby(1), Fault::Mend(0, 1)] {
+        world.inject(fault);
+        world.run(2 * FAILOVER)?;
+    }
+    assert!(world.is_leader(0));
+    assert!(has_item(&mut world, 2, item));
+    world.recover()?;
+    Ok((0..3).all(|it| has_item(&mut world, it, item)))
+}
+
+fn has_item(world: &mut World, index: usize, item: u64) -> bool {
+    let mut items = world.replica(index).store().lists.iter().flatten();
+    items.any(|it| u64::from(*it) == item)
+}
+
+#[test]
+fn the_lead_goes_to_a_replica_whose_log_can_merge() {
+    assert_eq!(survives_new_leader(None), Ok(true));
+    assert_eq!(
+        survives_new_leader(Some(Protection::MergingLeader)),
+        Ok(false)
+    );
+}
+
+/// Whether a write of replica 2 reaches replica 0, if only a copy of replica 2 can pass it on.
+fn passes_through_copy(without: Option<Protection>) -> Result<bool, Violation> {
+    let mut world = World::new(3, without);
+    world.inject(Fault::Isolate(2));
+    world.write(1)?;
+    world.inject(Fault::Isolate(1));
+    world.run(FAILOVER)?;
+    let item = world.submit(2, true, false);
+    world.run(FAILOVER)?;
+    for fault in [Fault::Restart(1), Fault::Mend(1, 2), Fault::Isolate(2)] {
+        world.inject(fault);
+        world.run(FAILOVER)?;
+    }
+    assert!(has_item(&mut world, 1, item));
+    world.inject(Fault::Mend(0, 1));
+    world.run(4 * FAILOVER)?;
+    Ok(has_item(&mut world, 0, item))
+}
+
+#[test]
+fn a_copy_gets_the_entries_that_a_merge_needs() {
+    assert_eq!(passes_through_copy(None), Ok(true));
+    assert_eq!(
+        passes_through_copy(Some(Protection::EarlierEntries)),
+        Ok(false)
+    );
+}
