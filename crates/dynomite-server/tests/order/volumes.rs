@@ -115,9 +115,12 @@ fn holes_in_all_files_wait_for_room_and_cost_no_write_as_root() {
         for node in ALL {
             make_hole(&trial, node, false);
         }
-        // The ballast would make room.
         for volume in trial.ring.volumes() {
-            fs::remove_file(volume.path().join(".dynomite/ballast")).unwrap();
+            // The ballast would make room. A node that has run only briefly has none.
+            let ballast = volume.path().join(".dynomite/ballast");
+            if ballast.exists() {
+                fs::remove_file(ballast).unwrap();
+            }
             volume.fill(0);
         }
         trial.ring.switch(&ALL, true);

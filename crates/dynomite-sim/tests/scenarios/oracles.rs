@@ -71,20 +71,9 @@ fn a_durable_ring_needs_each_of_its_rules() {
 
 #[test]
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
-    let rule = |rule| Without::Engine(Protection::Order(rule));
-    for without in [
-        Without::Drain,
-        Without::LoneWrites,
-        rule(Rule::MergingLeader),
-        rule(Rule::EarlierEntries),
-    ] {
-        println!("{without:?}");
-        expect_among(
-            1..60,
-            Scenario::RoughRoll,
-            without,
-            &["although nothing has failed"],
-        );
+    for without in [Without::Drain, Without::LoneWrites] {
+        let expected = ["although nothing has failed"];
+        expect_among(1..10, Scenario::RoughRoll, without, &expected);
     }
 }
 

@@ -506,7 +506,7 @@ fn each_dead_machine_is_named_once() {
     server.put(&metrics_path("ring-a-0"), &json!(503));
     let screen = server.expect("status", 3, "FloatingTag");
     for words in [
-        "node1",
+        "node1 is NotReady",
         "node7",
         "ring-a-0",
         "ring-a-1",

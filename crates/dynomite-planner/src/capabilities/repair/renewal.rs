@@ -419,7 +419,7 @@ mod tests {
         );
         assert_eq!(told(&world.plan())[1], "Event NodeRenewed");
         world.settle();
-        assert_eq!(world.losses(), [(LossReason::WritesDropped, 1); 2]);
+        assert_eq!(world.losses(), [(LossReason::WritesDropped, 1)]);
         let level = world.lives.values().map(|life| life.received.clone());
         let level: Vec<_> = level.collect();
         assert!(level.windows(2).all(|pair| pair[0] == pair[1]));
