@@ -151,6 +151,19 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteArchiveLags",cluster="ring"}', value: 1}]
+  - name: DynomiteReplayFails
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_cluster_archive_replayed{cluster="ring"}', values: 1x9 0x299 1x120}
+      - {series: 'dynomite_cluster_archive_replayed{cluster="hibernated"}', values: 1x9 0x299 1x120}
+      - {series: 'dynomite_cluster_hibernated{cluster="hibernated"}', values: 1x430}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DynomiteReplayFails, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteReplayFails, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteReplayFails",cluster="ring"}', value: 1}]
   - name: DynomiteBackupFails
     interval: 1m
     input_series:

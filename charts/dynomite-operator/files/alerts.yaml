@@ -128,6 +128,13 @@ groups:
         annotations:
           summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} cannot be restored to a recent time.
           runbook_url: archive-lags.md
+      - alert: DynomiteReplayFails
+        expr: dynomite_cluster_archive_replayed == 0 unless dynomite_cluster_hibernated == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has failed to replay its archive, so a restore to a time may fail.
+          runbook_url: archive-lags.md
       - alert: DynomiteBackupFails
         expr: dynomite_cluster_backup_healthy == 0 unless dynomite_cluster_hibernated == 1
         for: 1h

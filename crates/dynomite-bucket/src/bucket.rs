@@ -277,6 +277,13 @@ impl Bucket {
         let mut found = BTreeMap::new();
         while let Some(object) = listed.next().await {
             let object = object.map_err(|error| self.explain("list", under, &error))?;
+            // Some services begin at the first key whatever they are asked.
+            if after
+                .as_ref()
+                .is_some_and(|it| object.location.as_ref() <= it.as_ref())
+            {
+                continue;
+            }
             found.insert(object.location.as_ref().to_owned(), facts(&object));
             if found.len() > limit {
                 if self.sorted {

@@ -53,7 +53,7 @@ impl FailureReason {
             Self::CertificateRefused => "CertificateRefused",
             Self::ProxyRefused => "ProxyRefused",
             Self::ObjectLocked => "ObjectLocked",
-            Self::ObjectArchived => "ObjectArchived",
+            Self::ObjectArchived => dynomite_api::contract::FAILURE_OBJECT_ARCHIVED,
             Self::RequestRejected => "RequestRejected",
         }
     }

@@ -1,6 +1,7 @@
 //! Round trips and errors, with a bucket over HTTP and with a directory.
 
 mod fake;
+mod pages;
 
 use std::time::Duration;
 
@@ -505,4 +506,13 @@ async fn invalid_places_are_refused_before_anything_is_sent() {
         .await
         .expect_err("speaks no TLS");
     assert_eq!(error.reason, FailureReason::Unavailable, "{error}");
+}
+
+#[tokio::test]
+async fn listings_cross_pages_even_if_the_service_ignores_their_start() {
+    for is_careless in [false, true] {
+        let server = S3::start().await;
+        server.inside().careless = is_careless;
+        pages::lists_beyond_a_page(&open(&server)).await;
+    }
 }

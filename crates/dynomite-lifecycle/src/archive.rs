@@ -3,6 +3,9 @@
 //! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new chain
 //! costs a backup and leaves a time that cannot be restored, so it is the last resort.
 //!
+//! A ring's last restorable time is the earliest among its heads. So a leader *rests*, and leaves its head as it
+//! is, only while no group gets writes.
+//!
 //! Times are durations since any fixed moment, so that no step of the wall clock ends a chain.
 
 use std::time::Duration;
@@ -16,6 +19,8 @@ const RETRY: Duration = Duration::from_secs(2);
 const UPLOAD: Duration = Duration::from_secs(20);
 /// An engine's time to write its last entries to the backlog.
 const FLUSH: Duration = Duration::from_millis(500);
+/// The longest time between two writes of a head in an idle ring.
+const REST: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveRole {
@@ -91,7 +96,7 @@ impl ArchiveDuty {
     }
 
     /// The pause of a follower. A working leader writes the head within this time.
-    fn watch(&self) -> Duration {
+    pub fn watch(&self) -> Duration {
         self.interval * 3 / 2 + RETRY
     }
 
@@ -102,6 +107,23 @@ impl ArchiveDuty {
 
     pub fn uploads(&self, now: Duration) -> bool {
         self.role != ArchiveRole::Follower || now >= self.moved_at + self.watch()
+    }
+
+    /// The pause between two looks of an idle leader at its backlog and at the other groups. News of a write
+    /// needs three looks to reach all leaders, which takes little longer than an interval.
+    pub fn idle_look(&self) -> Duration {
+        self.interval * 2 / 5
+    }
+
+    /// Whether a leader counts as idle, whose last segment was so long ago. Until then the others write their
+    /// heads, which so pass that segment.
+    pub fn is_idle(&self, since_segment: Duration) -> bool {
+        self.role == ArchiveRole::Leader && since_segment >= 2 * self.interval
+    }
+
+    /// Whether an idle leader may go on resting, whose last round was so long ago.
+    pub fn may_rest(&self, since_round: Duration) -> bool {
+        since_round + self.idle_look() < REST
     }
 
     /// The step after a round from `began` until `now`.

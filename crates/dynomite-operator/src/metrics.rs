@@ -362,7 +362,7 @@ impl Metrics {
     }
 
     /// The families with one series for each cluster.
-    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 20] {
+    fn of_clusters(&self) -> [&Family<ClusterLabels, Gauge>; 21] {
         [
             &self.ready,
             &self.available,
@@ -384,6 +384,7 @@ impl Metrics {
             &self.archive.healthy,
             &self.archive.window_open,
             &self.archive.until,
+            &self.archive.replayed,
         ]
     }
 
@@ -607,6 +608,9 @@ mod tests {
         let status = serde_json::json!({
             "conditions": [{
                 "type": "LogArchived", "status": "True", "reason": "r", "message": "m",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }, {
+                "type": "LogReplayed", "status": "True", "reason": "r", "message": "m",
                 "lastTransitionTime": "2026-01-01T00:00:00Z",
             }, {
                 "type": "RemotesKnown", "status": "True", "reason": "r", "message": "m",

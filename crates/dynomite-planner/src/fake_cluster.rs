@@ -1,14 +1,15 @@
-//! A small fake cluster for tests. It applies actions as Kubernetes and the sidecars would, and advances by ticks.
+//! A small fake cluster for tests, which advances by ticks: the [imitation](crate::imitation) of Kubernetes, and
+//! nodes whose reports a test can set. The simulation has the real lifecycle instead.
 
 mod access;
 mod actions;
 mod advice;
 mod archive;
-mod controllers;
 mod datacenters;
 mod engines;
 mod incidents;
 mod invariants;
+mod kubelet;
 mod person;
 mod sidecars;
 mod stores;
@@ -21,7 +22,6 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::DynomiteCluster;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
@@ -308,10 +308,9 @@ impl FakeCluster {
             .now
             .checked_add(SignedDuration::from_secs(5))
             .expect("in range");
-        let sets: Vec<StatefulSet> = self.observed.stateful_sets.values().cloned().collect();
-        for set in sets {
-            self.controller(set);
-        }
+        self.kubernetes(|it| {
+            it.run_controllers();
+        });
         let before = self.lives.clone();
         let names: Vec<String> = self.observed.pods.keys().cloned().collect();
         for name in &names {

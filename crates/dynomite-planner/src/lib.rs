@@ -26,6 +26,7 @@
 //!
 //! | module | main types | contents |
 //! |---|---|---|
+//! | `imitation` | | Kubernetes as tests and the simulation have it; not in the operator |
 //! | `status` | [`Outcome`] | the status after a pass |
 //! | `steps` | | the order of the steps, and the steps that join several capabilities |
 //! | `capabilities` | | what the operator can do, such as a roll, a backup or a change of size |
@@ -59,6 +60,8 @@ mod capabilities;
 #[cfg(test)]
 mod fake_cluster;
 mod helpers;
+#[cfg(any(test, feature = "imitation"))]
+pub mod imitation;
 mod objects;
 mod observed;
 mod plan;

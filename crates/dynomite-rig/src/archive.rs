@@ -31,7 +31,7 @@ pub struct Base {
 impl Archive {
     pub const KEY: [u8; 32] = [0; 32];
 
-    /// Returns when each group has a chain.
+    /// Returns when each group has a chain. Its heads stay recent, unless [`let_rest`](Self::let_rest) follows.
     pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
         Self::start_in(Dir::fresh(), ring, interval_seconds)
     }
@@ -45,12 +45,19 @@ impl Archive {
             interval_seconds,
             compress: true,
             encryption_key: Some(KEY_ID.to_owned()),
+            may_rest: false,
         };
         for node in ring.nodes() {
             ring.change(node, |it| it.archive = Some(order.clone()));
         }
         Self::wait_for(ring, Timestamp::now());
         archive
+    }
+
+    pub fn let_rest(ring: &mut SidecarRing) {
+        for node in ring.nodes() {
+            ring.change(node, |it| it.archive.as_mut().unwrap().may_rest = true);
+        }
     }
 
     fn place(&self) -> BackupPlace {
@@ -91,7 +98,7 @@ impl Archive {
         let ends = ring
             .replicas(group)
             .filter_map(|it| ring.report(it)?.archive.as_ref()?.chain.as_ref());
-        ends.max_by_key(|it| (&it.name, it.until))
+        ends.max_by_key(|it| (&it.name, it.reach()))
     }
 
     /// Waits until all groups are archived up to a time. Meanwhile, restarted sidecars get the key.

@@ -1,17 +1,14 @@
-//! The controllers, scheduler and kubelet: they create, place and probe the pods and claims of
-//! `StatefulSet`s.
+//! The scheduler and the kubelet: they place, run and probe the pods that the controllers create.
 
 use dynomite_lifecycle::Event;
+use dynomite_planner::imitation::{Change, Kubernetes};
 use dynomite_planner::{Cluster, KubernetesNode, Seen, VolumeFacts};
-use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{
-    ContainerState, ContainerStateRunning, ContainerStatus, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Pod, PodCondition, PodStatus,
+    ContainerState, ContainerStateRunning, ContainerStatus, Pod, PodCondition, PodStatus,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 
+use crate::api_server::Server;
 use crate::mutation::Without;
-use crate::random::Random;
 use crate::ring::{Disk, Freeze};
 use crate::store::NEWER_IMAGE;
 use crate::time::{moment, ms};
@@ -62,6 +59,7 @@ impl World {
         for name in names {
             self.attend(&name);
         }
+        self.attend_scratch();
     }
 
     fn run_controller(&mut self) {
@@ -70,28 +68,44 @@ impl World {
             return;
         }
         self.controller_saw = self.server.version;
-        let sets = self.server.objects.stateful_sets.clone();
-        let uids: Vec<String> = sets
-            .values()
-            .filter_map(|it| it.metadata.uid.clone())
-            .collect();
-        for node in self.own() {
-            self.collect_claim(&self.ring.nodes[node].name.clone());
+        self.call_kubernetes(|it| {
+            it.run_controllers();
+        });
+    }
+
+    /// Calls the API server, and lets the machines follow.
+    pub(crate) fn call_kubernetes<T>(&mut self, call: impl FnOnce(&mut Kubernetes<'_>) -> T) -> T {
+        let Server {
+            objects,
+            resource,
+            version,
+        } = &mut self.server;
+        let mut kubernetes = Kubernetes::new(objects, resource, version, moment(self.now));
+        let result = call(&mut kubernetes);
+        for change in kubernetes.into_changes() {
+            match change {
+                Change::ClaimMade(pod) => {
+                    self.node_mut(&pod).disk = Disk::default();
+                    self.homes.remove(&pod);
+                }
+                Change::PodMade(pod, ordinal) => {
+                    self.check_new_pod(&pod, ordinal);
+                    self.say(format!("pod {pod} is created"));
+                    let starts_at = self.now + self.random.between(200, 1200);
+                    self.runtimes.insert(
+                        pod,
+                        PodRuntime {
+                            starts_at,
+                            ..PodRuntime::default()
+                        },
+                    );
+                }
+                Change::ScaledAway(pod) => self.check_scaled_away(&pod),
+                Change::PodDeleted(pod) => self.say(format!("pod {pod} is deleted")),
+                Change::PodGone(_) | Change::ClaimGone(_) => {}
+            }
         }
-        for set in sets.values() {
-            self.run_set(set);
-        }
-        // Pods of a set that is gone are collected.
-        let is_orphan = |pod: &Pod| {
-            let owners = pod.metadata.owner_references.as_deref().unwrap_or_default();
-            !owners.is_empty()
-                && !owners.iter().any(|owner| uids.contains(&owner.uid))
-                && pod.metadata.deletion_timestamp.is_none()
-        };
-        let orphans = self.pods_where(is_orphan);
-        for name in orphans {
-            self.begin_deletion(&name);
-        }
+        result
     }
 
     fn pods_where(&self, wanted: impl Fn(&Pod) -> bool) -> Vec<String> {
@@ -102,144 +116,7 @@ impl World {
 
     /// Somebody deletes a pod, gracefully.
     pub(crate) fn begin_deletion(&mut self, name: &str) {
-        let version = self.server.bump();
-        let now = moment(self.now);
-        if let Some(pod) = self.server.objects.pods.get_mut(name)
-            && pod.metadata.deletion_timestamp.is_none()
-        {
-            pod.metadata.deletion_timestamp = Some(Time(now));
-            pod.metadata.resource_version = Some(version);
-            self.say(format!("pod {name} is deleted"));
-        }
-    }
-
-    fn run_set(&mut self, set: &StatefulSet) {
-        let name = set.metadata.name.clone().unwrap_or_default();
-        let Some(spec) = &set.spec else { return };
-        let replicas = spec.replicas.unwrap_or(0);
-        let observed = set.status.as_ref().and_then(|s| s.observed_generation);
-        let revision = if observed == set.metadata.generation {
-            let status = set.status.as_ref();
-            status
-                .and_then(|s| s.update_revision.clone())
-                .unwrap_or_default()
-        } else {
-            let revision = revision_of(set);
-            let version = self.server.bump();
-            if let Some(live) = self.server.objects.stateful_sets.get_mut(&name) {
-                live.metadata.resource_version = Some(version);
-                live.status = Some(StatefulSetStatus {
-                    observed_generation: set.metadata.generation,
-                    update_revision: Some(revision.clone()),
-                    replicas,
-                    ..StatefulSetStatus::default()
-                });
-            }
-            revision
-        };
-        for ordinal in 0..replicas {
-            let pod = format!("{name}-{ordinal}");
-            let has_claim = spec.volume_claim_templates.is_some();
-            if self.server.objects.pods.contains_key(&pod) {
-                if has_claim && !self.server.is_placed(&pod) {
-                    self.make_claim(&pod);
-                }
-                continue;
-            }
-            if has_claim {
-                self.make_claim(&pod);
-            }
-            if self.claim_leaves(&pod) {
-                continue;
-            }
-            self.check_new_pod(&pod, ordinal.cast_unsigned());
-            self.make_pod(&pod, set, &revision);
-        }
-        for ordinal in replicas.cast_unsigned()..self.config.most_nodes() {
-            let pod = format!("{name}-{ordinal}");
-            let found = self.server.objects.pods.get(&pod);
-            if found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()) {
-                // A hibernated ring keeps its nodes.
-                if replicas > 0 {
-                    self.check_scaled_away(&pod);
-                }
-                self.begin_deletion(&pod);
-            }
-        }
-    }
-
-    /// A claim that was deleted goes once no pod uses it.
-    fn collect_claim(&mut self, pod: &str) {
-        if self.claim_leaves(pod) && !self.server.is_placed(pod) {
-            self.server.bump();
-            let name = Cluster::claim_name(pod);
-            self.server.objects.claims.remove(&name);
-        }
-    }
-
-    fn claim_leaves(&self, pod: &str) -> bool {
-        let claim = self.server.claim_of(pod);
-        claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
-    }
-
-    fn make_claim(&mut self, pod: &str) {
-        let name = Cluster::claim_name(pod);
-        if self.server.objects.claims.contains_key(&name) {
-            return;
-        }
-        // A fresh claim, a fresh volume.
-        self.node_mut(pod).disk = Disk::default();
-        self.homes.remove(pod);
-        self.server.objects.volumes.remove(&name);
-        let claim = PersistentVolumeClaim {
-            metadata: ObjectMeta {
-                name: Some(name.clone()),
-                namespace: Some("data".to_owned()),
-                uid: Some(self.server.fresh("claim")),
-                resource_version: Some(self.server.bump()),
-                creation_timestamp: Some(Time(moment(self.now))),
-                ..ObjectMeta::default()
-            },
-            status: Some(PersistentVolumeClaimStatus {
-                phase: Some("Bound".to_owned()),
-                ..PersistentVolumeClaimStatus::default()
-            }),
-            ..PersistentVolumeClaim::default()
-        };
-        self.server.objects.claims.insert(name, claim);
-    }
-
-    fn make_pod(&mut self, name: &str, set: &StatefulSet, revision: &str) {
-        let Some(spec) = &set.spec else { return };
-        let mut metadata = spec.template.metadata.clone().unwrap_or_default();
-        metadata.name = Some(name.to_owned());
-        metadata.namespace = Some("data".to_owned());
-        metadata.uid = Some(self.server.fresh("pod"));
-        metadata.resource_version = Some(self.server.bump());
-        metadata.creation_timestamp = Some(Time(moment(self.now)));
-        metadata.owner_references = Some(vec![OwnerReference {
-            uid: set.metadata.uid.clone().unwrap_or_default(),
-            kind: "StatefulSet".to_owned(),
-            controller: Some(true),
-            ..OwnerReference::default()
-        }]);
-        let label = ("controller-revision-hash".to_owned(), revision.to_owned());
-        metadata.labels.get_or_insert_default().extend([label]);
-        let pod = Pod {
-            metadata,
-            spec: spec.template.spec.clone(),
-            status: Some(PodStatus {
-                phase: Some("Pending".to_owned()),
-                ..PodStatus::default()
-            }),
-        };
-        self.say(format!("pod {name} is created"));
-        self.server.objects.pods.insert(name.to_owned(), pod);
-        let place = PodRuntime {
-            starts_at: self.now + self.random.between(200, 1200),
-            ..PodRuntime::default()
-        };
-        self.runtimes.insert(name.to_owned(), place);
+        self.call_kubernetes(|it| it.delete_pod(name));
     }
 
     /// Scheduler and kubelet for one pod.
@@ -520,17 +397,4 @@ fn container(name: &str, runs: bool) -> ContainerStatus {
         }),
         ..ContainerStatus::default()
     }
-}
-
-fn revision_of(set: &StatefulSet) -> String {
-    let text = set
-        .spec
-        .as_ref()
-        .and_then(|spec| serde_json::to_string(&spec.template).ok());
-    // A checksum of the text, mixed by the same generator as other seeds.
-    let sum = text.unwrap_or_default().bytes().fold(0_u64, |sum, byte| {
-        sum.wrapping_mul(1_099_511_628_211)
-            .wrapping_add(u64::from(byte))
-    });
-    format!("{:x}", Random::new(sum).between(0, u64::MAX - 1))
 }

@@ -8,7 +8,8 @@
 //! - `scenario/`: the scenarios, their faults, and how one is run
 //! - `oracle/`, `end_state`: the invariants, and the comparison of two runs
 //! - `operator`: the passes of the operator
-//! - `api_server`, `kubernetes`: objects; controllers, scheduler and kubelet
+//! - `bucket_tasks`: its tasks in the bucket, and the scratch pod
+//! - `api_server`, `kubernetes`: objects; scheduler and kubelet
 //! - `application`: the clients of the Service
 //! - `history/`: racing requests, and the judges of their replies
 //! - `ring/`: pods with their lifecycles and engines, and the network between them
@@ -28,6 +29,7 @@
 
 pub mod api_server;
 mod application;
+mod bucket_tasks;
 mod end_state;
 mod federation;
 pub mod history;

@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynomite_api::contract::NodeReport;
 use dynomite_api::crd::DynomiteCluster;
+use dynomite_planner::imitation::CallRefused;
 use dynomite_planner::{
     Action, Cluster, Failure, GracePeriods, ObjectKind, Observed, Outcome, Plan, Planned, Seen,
     StepName, plan, status,
 };
 use jiff::Timestamp;
 
-use crate::api_server::CallRefused;
+use crate::api_server;
+use crate::bucket_tasks::BucketTasks;
 use crate::mutation::Without;
 use crate::oracle::untold_wait;
-use crate::time::{moment, shown};
+use crate::time::shown;
 use crate::world::{World, defaults};
 
 /// How often the objects are saved for a later stale observation, milliseconds.
@@ -44,6 +46,7 @@ pub struct SimulatedOperator {
     pub passes: u64,
     pub last: Plan,
     patience: GracePeriods,
+    pub(crate) bucket_tasks: BucketTasks,
     history: VecDeque<(u64, Observed, DynomiteCluster)>,
     /// The time and the inputs of the last pass.
     seen: (u64, u64, Vec<Option<NodeReport>>),
@@ -66,6 +69,9 @@ impl SimulatedOperator {
 /// A report without the counters that change constantly  under load.
 fn without_counters(mut report: NodeReport) -> NodeReport {
     report.at = Timestamp::UNIX_EPOCH;
+    if let Some(end) = report.archive.as_mut().and_then(|it| it.chain.as_mut()) {
+        (end.last, end.until) = Default::default();
+    }
     if let Some(store) = &mut report.store {
         store.keys = 0;
         store.replication_offset = 0;
@@ -144,6 +150,7 @@ impl World {
             let again = self.now + self.random.between(1000, 60_000);
             self.late.push((again, plan.actions.clone()));
         }
+        self.operator.bucket_tasks.confirm(&plan);
         let Some(mut outcome) = self.apply(&view.observed, &plan) else {
             return;
         };
@@ -169,8 +176,10 @@ impl World {
         let said: Vec<_> = said.collect();
         let (at, version, before) = &self.operator.seen;
         let same = *version == self.server.version && *before == said;
-        let leaves_out =
-            self.config.stale_ms == 0 && self.operator.quiet != 1 && !self.operator.failed;
+        let leaves_out = self.config.stale_ms == 0
+            && self.operator.quiet != 1
+            && !self.operator.failed
+            && !self.operator.bucket_tasks.has_news();
         if same && leaves_out && now < at + UNCHANGED_MS {
             return false;
         }
@@ -248,6 +257,7 @@ impl World {
         }
         self.shuffle(&mut view.observed);
         self.ask(&mut view.observed);
+        self.operator.bucket_tasks.show(&mut view.observed);
         view
     }
 
@@ -284,7 +294,7 @@ impl World {
         }
     }
 
-    fn at_address(&self, address: &str) -> Option<String> {
+    pub(crate) fn at_address(&self, address: &str) -> Option<String> {
         let mut nodes = self.nodes();
         nodes
             .find(|node| node.address == address)
@@ -294,7 +304,6 @@ impl World {
     /// Carries out the plan; `None` when the operator died on the way.
     fn apply(&mut self, observed: &Observed, plan: &Plan) -> Option<Outcome> {
         let seen = watched(observed);
-        let now = moment(self.now);
         let mut outcome = Outcome::default();
         for planned in &plan.actions {
             let target = planned.action.target();
@@ -306,9 +315,15 @@ impl World {
                 Action::Assign {
                     address, desired, ..
                 } => self.assign(address, desired),
+                Action::RunBucketTask {
+                    id, address, task, ..
+                } => {
+                    self.run_bucket_task(id, address, task);
+                    Ok(())
+                }
                 action => {
                     self.check_disruption(action);
-                    let result = self.server.act(now, action, &seen);
+                    let result = self.call_kubernetes(|it| api_server::act(it, action, &seen));
                     result.map_err(|why| (why == CallRefused::NotFound, "NotFound"))
                 }
             };
@@ -354,8 +369,7 @@ impl World {
                 } => drop(self.assign(address, desired)),
                 action @ (Action::Delete { .. } | Action::DeleteAtOnce { .. }) => {
                     self.check_disruption(action);
-                    let at = moment(now);
-                    let _ = self.server.act(at, action, &BTreeSet::new());
+                    let _ = self.call_kubernetes(|it| it.act(action));
                 }
                 _ => {}
             }
@@ -368,6 +382,7 @@ impl World {
         self.operator.pass_at = self.now + away_ms;
         self.operator.quiet = 0;
         self.operator.patience = GracePeriods::default();
+        self.operator.bucket_tasks = BucketTasks::default();
         self.operator.seen = (0, 0, Vec::new());
     }
 

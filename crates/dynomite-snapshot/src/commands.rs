@@ -16,7 +16,7 @@ use bytes::BytesMut;
 use dynomite_protocol::resp::write;
 
 use crate::rdb::{self, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64_of};
-pub use dumps::{DumpedKey, KeyDumps};
+pub use dumps::{DumpedKey, KeyDumps, LargeDump};
 use value::Value;
 
 /// Maximum elements in one command, so that no command blocks a store for long.
@@ -165,10 +165,9 @@ fn dumped(version: Option<Version>, encoding: u8, bytes: &[u8]) -> Vec<u8> {
     dumped
 }
 
-/// Appends format and checksum. It names the oldest format that has the type, so that every store
-/// that knows the type takes the value.
-fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
-    let version: u16 = match (encoding, version) {
+/// The oldest format that has the type, so that every store that knows the type takes the value.
+fn format_of(version: Option<Version>, encoding: u8) -> u16 {
+    match (encoding, version) {
         (0..=15, _) => 9,
         (16..=19, _) => 10,
         (20 | 21, _) => 11,
@@ -177,8 +176,12 @@ fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
         (26, _) => 13,
         (_, Some(Version::Redis(version))) => version,
         (_, None) => 14,
-    };
-    dumped.extend_from_slice(&version.to_le_bytes());
+    }
+}
+
+/// Appends format and checksum.
+fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
+    dumped.extend_from_slice(&format_of(version, encoding).to_le_bytes());
     let checksum = crc64_of(dumped);
     dumped.extend_from_slice(&checksum.to_le_bytes());
 }

@@ -13,8 +13,8 @@ use jiff::Timestamp;
 use self::orphaned_objects::{ORPHAN_GRACE, window_start};
 use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::layout::{BackupObject, Directory, Found, Place, find};
-use crate::log::LogRetention;
-use crate::log::survey::Survey;
+use crate::log::survey::{Depth, Survey};
+use crate::log::{LogRetention, SegmentIndexes};
 use crate::manifest::Manifest;
 use crate::task::{KEYS_PER_DELETE, TaskBucket, TaskError, list, manifest_text, request};
 
@@ -70,12 +70,13 @@ impl RetentionOrder {
 pub(crate) async fn retain(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
+    known: &SegmentIndexes,
 ) -> Result<RetentionReport, TaskError> {
     let Some(log) = &order.log else {
         return retain_backups(bucket, order, &BTreeMap::new()).await;
     };
     let damaged = order.refuted.iter().map(ToString::to_string).collect();
-    let survey = Survey::read(bucket, &order.ring, &damaged).await?;
+    let survey = Survey::read(bucket, &order.ring, &damaged, (known, Depth::Whole)).await?;
     let mut order = order.clone();
     let needed = log.needed(&survey, order.now);
     order.in_use.extend(

@@ -1,7 +1,8 @@
 //! Bucket tasks: the procedures that list, read, decide and delete in a bucket.
 //!
 //! The planner orders a task, the operator runs it through a node, and a later pass sees the
-//! result. A task keeps no state outside of the bucket: after it was cut off, it begins again.
+//! result. A task keeps no progress outside of the bucket: after it was cut off, it begins again. Only the names
+//! of an archive's segments are cached.
 
 mod search;
 
@@ -13,7 +14,7 @@ use jiff::Timestamp;
 
 use crate::future_times::is_ahead;
 use crate::layout::{BackupObject, Directory, Found, find};
-use crate::log::{Moment, TimeRefusal, TimeSearch, Window, WindowsOrder};
+use crate::log::{Moment, SegmentIndexes, TimeRefusal, TimeSearch, Window, WindowsOrder};
 use crate::manager_files::{Wanted, choose};
 use crate::manifest::Manifest;
 use crate::retention::{RetentionOrder, RetentionReport, retain};
@@ -150,7 +151,11 @@ impl TaskError {
 
 impl BucketTask {
     /// Runs the task up to its first failure.
-    pub async fn run(&self, bucket: &mut impl TaskBucket) -> Result<TaskOutput, TaskError> {
+    pub async fn run(
+        &self,
+        bucket: &mut impl TaskBucket,
+        known: &SegmentIndexes,
+    ) -> Result<TaskOutput, TaskError> {
         Ok(match self {
             Self::Request(action) => TaskOutput::Answer(request(bucket, action.clone()).await?),
             Self::Remove { directory, keep } => {
@@ -162,8 +167,10 @@ impl BucketTask {
                 TaskOutput::Backups(backups(prefix, &objects))
             }
             Self::Search(search) => TaskOutput::Chosen(Box::new(search.run(bucket).await?)),
-            Self::SearchTime(search) => TaskOutput::Moment(Box::new(search.run(bucket).await?)),
-            Self::Windows(order) => TaskOutput::Windows(order.run(bucket).await?),
+            Self::SearchTime(search) => {
+                TaskOutput::Moment(Box::new(search.run(bucket, known).await?))
+            }
+            Self::Windows(order) => TaskOutput::Windows(order.run(bucket, known).await?),
             Self::InspectFiles(keys) => {
                 let files = keys.iter().map(|key| (key.clone(), None)).collect();
                 TaskOutput::Files(inspect(bucket, files).await?)
@@ -172,7 +179,7 @@ impl BucketTask {
                 let files = manager_files(bucket, base, wanted).await?;
                 TaskOutput::Files(inspect(bucket, files).await?)
             }
-            Self::Retain(order) => TaskOutput::Retained(retain(bucket, order).await?),
+            Self::Retain(order) => TaskOutput::Retained(retain(bucket, order, known).await?),
         })
     }
 }

@@ -137,6 +137,7 @@ pub(crate) struct WritesArguments {
 }
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct RestoreArguments {
     /// A name that `backups` lists; leave it out with --time
     #[arg(value_parser = name, required_unless_present = "time")]
@@ -161,6 +162,15 @@ pub(crate) struct RestoreArguments {
     /// With --keys: only the keys that were written after --time, up to this time
     #[arg(long, requires_all = ["keys", "time"], value_name = "TIME")]
     pub damaged_until: Option<String>,
+    /// Take back those writes: also overwrite and remove keys, but leave each key that has had another write
+    #[arg(long, requires = "damaged_until")]
+    pub undo: bool,
+    /// With --undo: only the writes with this command; can be repeated
+    #[arg(long, requires = "undo")]
+    pub command: Vec<String>,
+    /// With --keys: only show the values, and change nothing
+    #[arg(long, requires = "keys", conflicts_with_all = ["replace", "damaged_until"])]
+    pub show: bool,
     /// With --keys: the node that does the work [default: a ready node]
     #[arg(long, requires = "keys", value_parser = name)]
     pub node: Option<String>,
@@ -275,6 +285,9 @@ pub(crate) enum Command {
         /// A name in spec.backup.stores [default: the first store]
         #[arg(long)]
         store: Option<String>,
+        /// Replay the archive up to this moment, or up to latest, and leave the ring alone
+        #[arg(long)]
+        time: Option<String>,
         #[command(flatten)]
         waiting: Waiting,
     },

@@ -470,7 +470,11 @@ fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
     parts.extend(next.map(|at| format!("next at {}", at.0)));
     let newest = windows(status).pop();
     parts.extend(newest.map(|it| format!("restorable from {}", period(&it))));
-    for kind in [ConditionType::BackupHealthy, ConditionType::LogArchived] {
+    for kind in [
+        ConditionType::BackupHealthy,
+        ConditionType::LogArchived,
+        ConditionType::LogReplayed,
+    ] {
         let fault = condition(&status.conditions, kind).filter(|it| it.status == "False");
         parts.extend(fault.map(|it| it.message.clone()));
     }

@@ -293,6 +293,15 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  scratchVolume:
+                    description: 'Gives the pod that verifies and replays a volume claim. Absent: it uses its machine''s disk.'
+                    properties:
+                      className:
+                        description: 'Its StorageClass. Absent: storage.className.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
                   serviceAccountName:
                     description: |-
                       The ServiceAccount of the ring's pods, for clouds that derive a pod's identity from it. The
@@ -565,7 +574,7 @@ spec:
                   verify:
                     description: |-
                       Verifies backups: a temporary pod loads each into a scratch store and compares the result
-                      with the manifest. Absent: only backups with their own spec.verify set to true are verified.
+                      with the manifest. With log, a replay is rehearsed too. Absent: only backups with their own spec.verify set to true are verified.
                     properties:
                       interval:
                         description: |-
@@ -3482,6 +3491,10 @@ spec:
                     type: string
                   lastCompletedAt:
                     description: When that backup was completed.
+                    format: date-time
+                    type: string
+                  lastReplayedAt:
+                    description: When a replay of the archive last succeeded.
                     format: date-time
                     type: string
                   lastVerified:

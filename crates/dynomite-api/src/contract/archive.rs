@@ -20,9 +20,15 @@ pub struct ArchiveOrder {
     /// The key of encryption, if any, by its id in [`Credentials`](super::Credentials).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
+    /// Whether heads may be written rarely while no group gets writes. Nobody waits for a recent head then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_rest: bool,
 }
 
 impl ArchiveOrder {
+    /// The feature of a sidecar that knows [`may_rest`](Self::may_rest).
+    pub const FEATURE_REST: &str = "archive-rest";
+
     /// The feature of a sidecar that archives and replays logs.
     pub const FEATURE: &str = "archive";
 }
@@ -31,6 +37,9 @@ impl ArchiveOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ArchiveReport {
+    /// The token of the node's group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<crate::Token>,
     /// The group's newest chain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub chain: Option<ChainEnd>,
@@ -40,6 +49,12 @@ pub struct ArchiveReport {
     /// Why the node's last round has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ArchiveFailure>,
+    /// The group has had no write after this time, and its leader would soon know of the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_since: Option<Timestamp>,
+    /// The same for all groups. Only the leader of the group with the lowest token finds that out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ring_idle_since: Option<Timestamp>,
 }
 
 /// How far a chain reaches. A chain is a part of a group's log that is archived without a gap.
@@ -52,6 +67,16 @@ pub struct ChainEnd {
     pub last: Cursor,
     /// It has all writes up to and including this time.
     pub until: Timestamp,
+    /// A later such time, which the head in the bucket does not show yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_until: Option<Timestamp>,
+}
+
+impl ChainEnd {
+    /// The segments have all writes up to and including this time.
+    pub fn reach(&self) -> Timestamp {
+        self.idle_until.map_or(self.until, |it| it.max(self.until))
+    }
 }
 
 /// Why a node cannot continue the archive.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Writes:  request ─▶ Progress.. Writes
+//! Show:    request ─▶ Progress.. Values
 //! Recover: request ─▶ Progress.. Recovery (a forecast) ─▶ consent ─▶ Progress.. Recovery
 //! ```
 //!
@@ -45,6 +46,8 @@ pub enum KeyTask {
     Writes(WriteSearch),
     /// Copy keys from a backup into the serving ring.
     Recover(KeyRecovery),
+    /// Show the keys of the backup with this name of a directory.
+    Show(String),
 }
 
 /// Which writes to list.
@@ -76,6 +79,10 @@ pub struct KeyRecovery {
     pub replace: bool,
     /// Only keys that were written after a derived backup's time, up to and including this time.
     pub damaged_until: Option<Timestamp>,
+    /// Takes back the writes of that period with these commands, or with any if the list is empty. Changed keys are
+    /// overwritten, and created keys removed. A key with any other write stays, except with `replace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<Vec<String>>,
 }
 
 /// A line of the sidecar.
@@ -88,6 +95,8 @@ pub enum KeyAnswer {
     Writes(WriteList),
     /// The forecast or the result of a recovery.
     Recovery(RecoveryTally),
+    /// The keys of a backup.
+    Values(ShownValues),
     /// For people, with what they can do.
     Failed(String),
 }
@@ -108,6 +117,10 @@ pub struct WriteList {
     pub archived_until: Option<Timestamp>,
     /// The parts of the searched period whose writes may be missing.
     pub gaps: Vec<ArchiveGap>,
+    /// To undo the writes, a recovery goes back to each of these times, in this order. Absent if that is unknown.
+    pub undo_times: Option<Vec<Timestamp>>,
+    /// Keys that had another write in the millisecond of a listed write. No time has their value from between.
+    pub inseparable: u64,
 }
 
 /// A command as the replicas got it.
@@ -151,6 +164,12 @@ pub struct RecoveryTally {
     pub existing: u64,
     /// The first of those keys, if the damaged period is known. A client may have begun them anew.
     pub still_damaged: Vec<String>,
+    /// Keys that an undo removes, because the writes have created them.
+    pub removed: u64,
+    /// Keys that an undo leaves, because they have had other writes.
+    pub overtaken: u64,
+    /// Why an undo cannot tell which keys have had other writes, and so leaves all that exist.
+    pub doubt: Option<String>,
     /// Keys that were not written in the damaged period, whether or not they exist.
     pub undamaged: u64,
     /// Keys that were written in the damaged period, and that the backup does not have.
@@ -161,4 +180,14 @@ pub struct RecoveryTally {
     pub failed: u64,
     /// The first failed keys, each with its reason.
     pub failures: Vec<String>,
+}
+
+/// The matching keys of a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ShownValues {
+    /// The first keys, each as one escaped and shortened line.
+    pub lines: Vec<String>,
+    /// The number of all keys, shown or not.
+    pub total: u64,
 }

@@ -45,14 +45,15 @@ pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, Term};
 pub use dynomite_protocol::received::{Received, Source};
 pub use history::{LastRun, RingHistory, RunStatus};
 pub use key_tools::{
-    ArchiveGap, KeyAnswer, KeyRecovery, KeyRequest, KeyTask, LoggedWrite, RecoveryTally, WriteList,
-    WriteSearch,
+    ArchiveGap, KeyAnswer, KeyRecovery, KeyRequest, KeyTask, LoggedWrite, RecoveryTally,
+    ShownValues, WriteList, WriteSearch,
 };
 pub use link::{DatacenterLink, is_unreachable};
 pub use object_storage::{
     BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,
-    FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE, MAX_LISTED,
-    MAX_SMALL_OBJECT, ObjectFacts, Provider, StoreCredentials, WebIdentity,
+    FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE,
+    FAILURE_OBJECT_ARCHIVED, MAX_LISTED, MAX_SMALL_OBJECT, ObjectFacts, PAGE_OBJECTS, Provider,
+    StoreCredentials, WebIdentity,
 };
 pub use paths::*;
 pub use report::{

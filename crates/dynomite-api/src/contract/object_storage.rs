@@ -272,6 +272,12 @@ impl BucketAction {
 
 /// How many objects one [`BucketAction`] may name.
 pub const MAX_LISTED: usize = 1000;
+
+/// The objects in a page of a listing. With the one that shows that more follow, they fit into one request.
+pub const PAGE_OBJECTS: usize = MAX_LISTED - 1;
+
+/// The bucket has moved the object to cold storage.
+pub const FAILURE_OBJECT_ARCHIVED: &str = "ObjectArchived";
 /// The largest object that [`BucketAction::Get`] and [`BucketAction::Put`] move, bytes.
 pub const MAX_SMALL_OBJECT: usize = 4 << 20;
 

@@ -117,6 +117,7 @@ impl NodeReport {
         let features = [
             crate::settings::FEATURE_CLIENT_LIMITS,
             super::ArchiveOrder::FEATURE,
+            super::ArchiveOrder::FEATURE_REST,
             super::BackupPlace::FEATURE_PROXY,
             super::BucketAction::FEATURE_EXPIRE,
             super::DesiredLog::FEATURE_HOME,

@@ -37,9 +37,12 @@ pub struct BackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<super::BackupLog>,
     /// Verifies backups: a temporary pod loads each into a scratch store and compares the result
-    /// with the manifest. Absent: only backups with their own spec.verify set to true are verified.
+    /// with the manifest. With log, a replay is rehearsed too. Absent: only backups with their own spec.verify set to true are verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<BackupVerify>,
+    /// Gives the pod that verifies and replays a volume claim. Absent: it uses its machine's disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scratch_volume: Option<ScratchVolume>,
     /// The limit in bytes per second for each node that takes, verifies or restores a backup, such
     /// as 50Mi. Absent: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,6 +132,16 @@ pub struct BackupVerify {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub interval: Option<String>,
+}
+
+/// A volume claim that comes and goes with the scratch pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ScratchVolume {
+    /// Its StorageClass. Absent: storage.className.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub class_name: Option<String>,
 }
 
 /// How snapshots are compressed.

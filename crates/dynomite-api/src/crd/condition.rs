@@ -38,6 +38,8 @@ pub enum ConditionType {
     BackupHealthy,
     /// A window of restorable times is open, and its end is recent. Only with `backup.log`.
     LogArchived,
+    /// The last replay of the archive has succeeded, whatever its age. Only with `backup.log`.
+    LogReplayed,
     /// The operator changes nothing, because `spec.paused` says so.
     Paused,
 }
@@ -71,6 +73,7 @@ impl ConditionType {
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",
             Self::LogArchived => "LogArchived",
+            Self::LogReplayed => "LogReplayed",
             Self::Paused => "Paused",
         }
     }

@@ -37,12 +37,13 @@ const CAUSES: [(&str, &str); 20] = [
 ];
 
 /// Conditions that can be false while every node serves, with their runbooks.
-const LESSER: [(ConditionType, &str); 7] = [
+const LESSER: [(ConditionType, &str); 8] = [
     (ConditionType::Durable, "change-waits"),
     (ConditionType::ReplicasLevel, "replicas-differ"),
     (ConditionType::RemotesKnown, "unreachable"),
     (ConditionType::BackupHealthy, "backup-fails"),
     (ConditionType::LogArchived, "archive-lags"),
+    (ConditionType::LogReplayed, "archive-lags"),
     (ConditionType::WritesForwarded, "missed-writes"),
     (ConditionType::Rescaled, "rescale"),
 ];

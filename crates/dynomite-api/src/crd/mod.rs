@@ -50,7 +50,7 @@ pub use backup::{
 pub use backup_log::{BackupLog, RestoreWindow, TIME_LATEST};
 pub use backup_spec::{
     BackupCompression, BackupEncryption, BackupRetention, BackupSchedule, BackupSpec, BackupVerify,
-    BootstrapRestore, BootstrapSpec,
+    BootstrapRestore, BootstrapSpec, ScratchVolume,
 };
 pub use backup_store::{
     AzureStore, BackupStore, GoogleStore, LocalStore, S3Identity, S3Store, StoreProxy,

@@ -171,6 +171,9 @@ pub struct ClusterBackupStatus {
     /// When that backup was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_verified_at: Option<Time>,
+    /// When a replay of the archive last succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_replayed_at: Option<Time>,
     /// The times that can be restored with spec.backup.log, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<super::RestoreWindow>,

@@ -70,7 +70,7 @@ pub struct Inside {
     pub acts: Vec<Act>,
     /// Whether only the lengths of parts are kept.
     pub forgetful: bool,
-    /// Whether the server ignores `If-Match`.
+    /// Whether the server ignores `If-Match`, and the key after which a listing begins.
     pub careless: bool,
     /// The delay before a part is answered.
     pub delay: Duration,
@@ -238,12 +238,13 @@ async fn bucket(
         return spoilt;
     }
     let of = |name: &str| query.get(name).cloned().unwrap_or_default();
-    let (prefix, after) = (
-        of("prefix"),
-        of("continuation-token").max(of("start-after")),
-    );
     let limit = of("max-keys").parse().unwrap_or(1000);
     let inside = server.inside();
+    let start = Some(of("start-after")).filter(|_| !inside.careless);
+    let (prefix, after) = (
+        of("prefix"),
+        of("continuation-token").max(start.unwrap_or_default()),
+    );
     let found = inside.objects.iter();
     let mut found = found.filter(|(key, _)| key.starts_with(&prefix) && **key > after);
     let mut body = String::from("<?xml version=\"1.0\"?><ListBucketResult>");

@@ -98,6 +98,7 @@ async fn google_takes_objects_in_parts() {
         Bucket::open(&place, Some(&keys)).expect("opens")
     };
     keeps_what_it_is_given(&open("of-google")).await;
+    super::pages::lists_beyond_a_page(&open("of-google")).await;
     let error = open("elsewhere").list("ring", None, 1).await;
     let error = error.expect_err("is not there");
     assert_eq!(error.reason, FailureReason::NoSuchBucket, "{error}");

@@ -4,6 +4,8 @@
 
 mod google;
 mod identity;
+#[path = "../pages/mod.rs"]
+mod pages;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -178,6 +180,7 @@ async fn seaweedfs() {
     .await;
     assert_eq!(made, 201);
     keeps_what_it_is_given(&bucket).await;
+    pages::lists_beyond_a_page(&bucket).await;
     ends_what_was_left(&bucket).await;
     survives_cuts(&endpoint).await;
     let wrong = "another-canary-secret";
@@ -290,6 +293,7 @@ async fn azurite() {
     let bucket = open(AZURITE_KEY);
     make_container(&endpoint).await;
     keeps_what_it_is_given(&bucket).await;
+    pages::lists_beyond_a_page(&bucket).await;
     let hidden = bucket.end_uploads("ring", |_, _| true).await;
     assert_eq!(hidden, Ok(0), "Azure shows none");
     let wrong = STANDARD.encode("a canary that opens nothing");

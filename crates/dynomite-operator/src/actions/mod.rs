@@ -363,6 +363,7 @@ async fn carry_out(
             let (watches, key) = (Arc::clone(&ctx.watches), ClusterKey::of(cluster));
             let wake = move || watches.wake(Some(key.clone()));
             let bucket_tasks = &mut memory.bucket_tasks;
+            let bucket = (bucket, bucket_tasks.indexes(place));
             bucket_tasks.start(id, (**task).clone(), bucket, &ctx.leadership, wake);
             Ok(())
         }

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{BackupPlace, BucketAction, BucketAnswer, BucketRequest};
+use dynomite_api::contract::{BackupPlace, BucketAction, BucketAnswer, BucketRequest, Provider};
 use dynomite_planner::TaskState;
+use dynomite_snapshot::log::SegmentIndexes;
 use dynomite_snapshot::task::{BucketTask, NoAnswer, TaskBucket, TaskError, TaskOutput};
 use jiff::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -31,6 +32,8 @@ const CONFIRM_DEADLINE: Duration = Duration::from_mins(2);
 pub struct BucketTasks {
     by_id: BTreeMap<String, (TaskState, Option<Attempt>)>,
     slots: Arc<Semaphore>,
+    /// By the name of each store, with the bucket that they describe.
+    indexes: BTreeMap<String, (Provider, SegmentIndexes)>,
 }
 
 /// The link to a running task. Dropping it stops the task.
@@ -45,6 +48,7 @@ impl Default for BucketTasks {
         Self {
             by_id: BTreeMap::new(),
             slots: Arc::new(Semaphore::new(RUNNING_MAX)),
+            indexes: BTreeMap::new(),
         }
     }
 }
@@ -78,12 +82,21 @@ impl BucketTasks {
         }
     }
 
+    /// What earlier tasks have listed in this place.
+    pub fn indexes(&mut self, place: &BackupPlace) -> SegmentIndexes {
+        self.indexes
+            .retain(|store, (provider, _)| *store != place.store || *provider == place.provider);
+        let known = self.indexes.entry(place.store.clone());
+        let new = || (place.provider.clone(), SegmentIndexes::default());
+        known.or_insert_with(new).1.clone()
+    }
+
     /// Starts an attempt, unless an attempt runs. `wake` asks for a reconcile.
     pub fn start(
         &mut self,
         id: &str,
         task: BucketTask,
-        bucket: impl TaskBucket + 'static,
+        (bucket, known): (impl TaskBucket + 'static, SegmentIndexes),
         leadership: &Leadership,
         wake: impl Fn() + Clone + Send + 'static,
     ) {
@@ -104,7 +117,7 @@ impl BucketTasks {
         tokio::spawn(async move {
             let work = async move {
                 let _slot = slots.acquire().await;
-                timeout(TASK_DEADLINE, task.run(&mut guarded)).await
+                timeout(TASK_DEADLINE, task.run(&mut guarded, &known)).await
             };
             let result = tokio::select! {
                 biased;
@@ -228,7 +241,7 @@ mod tests {
         bucket_tasks.start(
             id,
             BucketTask::Request(action),
-            Recorder { trace, hangs },
+            (Recorder { trace, hangs }, SegmentIndexes::default()),
             leadership,
             wake,
         );

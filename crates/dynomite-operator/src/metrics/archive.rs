@@ -11,6 +11,7 @@ pub(super) struct ArchiveMetrics {
     pub(super) healthy: Family<ClusterLabels, Gauge>,
     pub(super) window_open: Family<ClusterLabels, Gauge>,
     pub(super) until: Family<ClusterLabels, Gauge>,
+    pub(super) replayed: Family<ClusterLabels, Gauge>,
 }
 
 impl ArchiveMetrics {
@@ -20,6 +21,11 @@ impl ArchiveMetrics {
                 registry,
                 "archive_healthy",
                 "0 while the archive lags or has no open window; 1 in a following datacenter",
+            ),
+            replayed: add(
+                registry,
+                "archive_replayed",
+                "1 if the last replay of the archive succeeded, and 0 if it failed; absent before the first",
             ),
             window_open: add(
                 registry,
@@ -36,11 +42,17 @@ impl ArchiveMetrics {
 
     pub(super) fn update(&self, labels: &ClusterLabels, status: &DynomiteClusterStatus) {
         let archived = condition(&status.conditions, ConditionType::LogArchived);
+        let replayed = condition(&status.conditions, ConditionType::LogReplayed);
+        let replayed = replayed.filter(|it| it.status != "Unknown");
         let windows = || status.backup.iter().flat_map(|it| &it.windows);
         for (family, value) in [
             (
                 &self.healthy,
                 archived.map(|it| i64::from(it.status != "False")),
+            ),
+            (
+                &self.replayed,
+                replayed.map(|it| i64::from(it.status == "True")),
             ),
             (
                 &self.window_open,

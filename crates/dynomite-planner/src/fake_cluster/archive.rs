@@ -18,6 +18,8 @@ pub(crate) struct Archive {
     newest: Option<ChainName>,
     /// Whether the engines are too old to archive.
     pub(crate) is_unknown: bool,
+    /// Whether leaders leave their heads as they are, if their order allows that.
+    pub(crate) rests: bool,
 }
 
 impl FakeCluster {
@@ -65,7 +67,11 @@ impl FakeCluster {
         let desired = life.desired.as_ref()?;
         let group = Token(desired.node.token.0);
         let is_stamped = life.order.knows_archive && life.wish().is_none_or(|it| it.task.is_none());
+        let rests = self.archive.rests
+            && desired.archive.as_ref()?.may_rest
+            && self.archive.chains.contains_key(&group);
         if is_stamped
+            && !rests
             && life.order.role == OrderRole::Leader
             && desired.serve
             && desired.hold.is_none()
@@ -93,9 +99,10 @@ impl FakeCluster {
                 name: chain.name.to_string(),
                 last: head.last,
                 until: head.until,
+                idle_until: rests.then_some(self.now),
             }),
             is_drained: desired.hold.is_some(),
-            failure: None,
+            ..ArchiveReport::default()
         })
     }
 

@@ -11,8 +11,9 @@ use dynomite_api::crd::{DynomiteBackup, GROUP};
 use dynomite_protocol::store::Ability;
 use dynomite_snapshot::archive::room_to_load;
 use k8s_openapi::api::core::v1::{
-    Container, EmptyDirVolumeSource, EnvVar, Pod, PodReadinessGate, PodSpec, Probe,
-    TCPSocketAction, Volume,
+    Container, EmptyDirVolumeSource, EnvVar, EphemeralVolumeSource, PersistentVolumeClaimSpec,
+    PersistentVolumeClaimTemplate, Pod, PodReadinessGate, PodSpec, Probe, TCPSocketAction, Volume,
+    VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -21,6 +22,7 @@ use kube::ResourceExt;
 
 use super::pod::{self, identity_of, pod_security, some, store, volumes, words};
 use super::{Images, pairs};
+use crate::helpers::quantity;
 use crate::spec::{CLAIM, Cluster};
 
 /// The longest life of the pod, in seconds. It matters only if the operator is gone.
@@ -31,6 +33,7 @@ const REPLAY_LIFE: i64 = 7 * LIFE;
 const GRACE: i64 = 5;
 /// Bytes of the volume beside the staged object.
 const SPARE: u64 = 128 << 20;
+const DISK: &str = "ephemeral-storage";
 
 /// The scratch pod. `bytes` is the unpacked size of the largest object that it loads.
 pub(crate) fn scratch(
@@ -95,10 +98,18 @@ fn spec(cluster: &Cluster, images: &Images, bytes: u64) -> PodSpec {
     } else {
         room_to_load(bytes)
     };
+    let bytes = bytes.saturating_add(SPARE);
+    let (mut store, mut volumes) = (store(cluster), volumes(cluster));
+    let data = claim(cluster, bytes).unwrap_or_else(|| {
+        request_disk(&mut store, bytes);
+        empty_dir(bytes)
+    });
+    volumes.retain(|volume| volume.name != CLAIM);
+    volumes.push(data);
     PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
-        containers: vec![store(cluster)],
-        volumes: Some(with_scratch(volumes(cluster), bytes)),
+        containers: vec![store],
+        volumes: Some(volumes),
         // Nothing ever sets this condition.
         readiness_gates: Some(vec![PodReadinessGate {
             condition_type: format!("{GROUP}/serves-clients"),
@@ -129,18 +140,69 @@ pub(super) fn placement(cluster: &Cluster) -> PodSpec {
     }
 }
 
-/// The volumes of a node, with an empty data volume that holds one object at a time.
-fn with_scratch(mut list: Vec<Volume>, bytes: u64) -> Vec<Volume> {
-    list.retain(|volume| volume.name != CLAIM);
-    list.push(Volume {
+/// A data volume on the machine's disk, which holds one object at a time.
+fn empty_dir(bytes: u64) -> Volume {
+    Volume {
         name: CLAIM.to_owned(),
         empty_dir: Some(EmptyDirVolumeSource {
-            size_limit: Some(Quantity(bytes.saturating_add(SPARE).to_string())),
+            size_limit: Some(Quantity(bytes.to_string())),
             ..EmptyDirVolumeSource::default()
         }),
         ..Volume::default()
-    });
-    list
+    }
+}
+
+/// Without a request, the pod may land on a full disk, and some platforms evict it at their default.
+fn request_disk(store: &mut Container, bytes: u64) {
+    let resources = store.resources.get_or_insert_default();
+    let given = resources.requests.as_ref().and_then(|it| it.get(DISK));
+    let bytes = bytes.max(
+        given
+            .and_then(|it| quantity::bytes(&it.0))
+            .unwrap_or_default(),
+    );
+    let wanted = Quantity(bytes.to_string());
+    if let Some(limit) = resources.limits.as_mut().and_then(|it| it.get_mut(DISK))
+        && quantity::bytes(&limit.0) < Some(bytes)
+    {
+        *limit = wanted.clone();
+    }
+    resources
+        .requests
+        .get_or_insert_default()
+        .insert(DISK.to_owned(), wanted);
+}
+
+/// The data volume for `backup.scratchVolume`. Kubernetes deletes its claim with the pod.
+fn claim(cluster: &Cluster, bytes: u64) -> Option<Volume> {
+    let wanted = cluster.spec.backup.as_ref()?.scratch_volume.as_ref()?;
+    // A tenth more is for the file system.
+    let size = Quantity(format!(
+        "{}Gi",
+        bytes.saturating_add(bytes / 10).div_ceil(1 << 30)
+    ));
+    let spec = PersistentVolumeClaimSpec {
+        access_modes: Some(words(&["ReadWriteOnce"])),
+        storage_class_name: wanted
+            .class_name
+            .clone()
+            .or_else(|| cluster.storage.class_name.clone()),
+        resources: Some(VolumeResourceRequirements {
+            requests: Some([("storage".to_owned(), size)].into()),
+            limits: None,
+        }),
+        ..PersistentVolumeClaimSpec::default()
+    };
+    Some(Volume {
+        name: CLAIM.to_owned(),
+        ephemeral: Some(EphemeralVolumeSource {
+            volume_claim_template: Some(PersistentVolumeClaimTemplate {
+                metadata: None,
+                spec,
+            }),
+        }),
+        ..Volume::default()
+    })
 }
 
 /// A sidecar that only loads backups. It has no health probes.
@@ -175,6 +237,7 @@ fn sidecar(cluster: &Cluster, images: &Images) -> Container {
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::{DIR_DATA, DIR_RUN};
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
@@ -221,5 +284,35 @@ mod tests {
         let data = volumes.iter().find(|volume| volume.name == CLAIM);
         let limit = data.and_then(|v| v.empty_dir.as_ref()?.size_limit.clone());
         assert_eq!(limit, Some(Quantity((1000 + SPARE).to_string())));
+    }
+
+    #[test]
+    fn it_requests_its_disk_or_gets_a_claim() {
+        let spec_with = |volume: Value| {
+            let mut world = FakeCluster::with_log(3, 1);
+            let mut spec = json!(world.resource.spec);
+            spec["store"]["resources"] = json!({"limits": {DISK: "1Gi"}});
+            spec["backup"]["scratchVolume"] = volume;
+            world.resource.spec = serde_json::from_value(spec).unwrap();
+            let cluster = world.cluster();
+            let images = Images::of_installation(&cluster);
+            json!(super::spec(&cluster, &images, 5 << 30))
+        };
+        let resources = &spec_with(Value::Null)["containers"][0]["resources"];
+        let bytes = json!(((5 << 30) + SPARE).to_string());
+        assert_eq!(
+            [&resources["requests"][DISK], &resources["limits"][DISK]],
+            [&bytes; 2]
+        );
+
+        let spec = spec_with(json!({"className": "fast"}));
+        assert_eq!(
+            spec["containers"][0]["resources"]["requests"][DISK],
+            Value::Null
+        );
+        let data = spec["volumes"].as_array().unwrap().last().unwrap();
+        let claim = &data["ephemeral"]["volumeClaimTemplate"]["spec"];
+        assert_eq!(claim["storageClassName"], "fast");
+        assert_eq!(claim["resources"]["requests"]["storage"], "6Gi");
     }
 }

@@ -102,6 +102,12 @@ pub(crate) const AWAITING_ARCHIVE: &str = "AwaitingArchive";
 pub(crate) const AWAITING_BASE: &str = "AwaitingBase";
 /// `LogArchived`: the operator cannot list the archive, so the windows may be outdated.
 pub(crate) const ARCHIVE_UNREAD: &str = "ArchiveUnread";
+/// `LogReplayed`: the last replay of the archive has succeeded.
+pub(crate) const REPLAY_SUCCEEDED: &str = "ReplaySucceeded";
+/// `LogReplayed`: the last replay has failed, so a restore to a time may fail too.
+pub(crate) const REPLAY_FAILED: &str = "ReplayFailed";
+/// `LogReplayed`: nobody has tried a replay of this ring's archive.
+pub(crate) const NEVER_REPLAYED: &str = "NeverReplayed";
 /// `Paused`: `spec.paused` is not set.
 pub(crate) const NOT_PAUSED: &str = "NotPaused";
 /// `DatacentersLevel`: the following side has the writes of the home.

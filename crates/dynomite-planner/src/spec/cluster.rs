@@ -88,6 +88,8 @@ pub struct Cluster {
     pub status_access: Option<AccessStatus>,
     pub(crate) status_home: Option<HomeStatus>,
     pub(crate) status_windows: Vec<RestoreWindow>,
+    /// When a replay of the archive has last succeeded, by the status.
+    pub(crate) last_replay: Option<Timestamp>,
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
     /// with it.
@@ -273,6 +275,7 @@ impl Cluster {
             status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
             status_home: status.and_then(|s| s.home.clone()),
             status_windows: backup().flat_map(|it| it.windows.clone()).collect(),
+            last_replay: backup().find_map(|it| Some(it.last_replayed_at.as_ref()?.0)),
             status_hash_tag: status.and_then(|s| s.hash_tag.clone()),
             status_held: nodes()
                 .filter(|n| n.phase == Some(NodePhase::Held))

@@ -103,6 +103,12 @@ impl Cluster {
         SourceName::new(SourceKind::NetworkPolicy, self.policy_name())
     }
 
+    /// Absent in a ring that has no use for this policy, which saves the operator a request.
+    pub(crate) fn scratch_policy_source(&self) -> Option<SourceName> {
+        (self.spec.backup.is_some() || self.spec.network_policy.is_some())
+            .then(|| SourceName::new(SourceKind::NetworkPolicy, self.scratch_pod()))
+    }
+
     pub(crate) fn request_source(&self) -> SourceName {
         SourceName::new(SourceKind::Certificate, self.issued_secret())
     }
@@ -115,6 +121,7 @@ impl Cluster {
             SourceName::secret(self.access_record()),
             self.policy_source(),
         ]);
+        names.extend(self.scratch_policy_source());
         let issuer = self.client_tls().and_then(|tls| tls.issuer_ref.as_ref());
         names.extend(issuer.map(|_| self.request_source()));
         if self.has_gateway() {

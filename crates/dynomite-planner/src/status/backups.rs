@@ -1,6 +1,7 @@
 //! Joins the state of the backups with the state of the archive.
 
 use dynomite_api::crd::ClusterBackupStatus;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::StatusInput;
 use crate::capabilities::backup::{self, BackupView, archive};
@@ -10,6 +11,7 @@ impl StatusInput<'_> {
     pub(super) fn backups(&self) -> Option<ClusterBackupStatus> {
         let mut status = backup::cluster_status(self.cluster, self.observed, self.now)?;
         status.windows = self.of_archive(archive::shown_windows).unwrap_or_default();
+        status.last_replayed_at = self.of_archive(archive::last_replay).flatten().map(Time);
         Some(status)
     }
 
@@ -17,6 +19,10 @@ impl StatusInput<'_> {
     pub(super) fn log_archived(&self) -> Option<(Option<bool>, &'static str, String)> {
         self.of_archive(archive::condition)?
             .filter(|_| !self.calm.keeps_any())
+    }
+
+    pub(super) fn log_replayed(&self) -> Option<(Option<bool>, &'static str, String)> {
+        self.of_archive(archive::replay_condition)
     }
 
     fn of_archive<T>(&self, read: impl FnOnce(&BackupView<'_>) -> T) -> Option<T> {

@@ -98,6 +98,7 @@ impl StatusInput<'_> {
             (ConditionType::Closed, closed.map(value)),
             (ConditionType::BackupHealthy, backups.map(value)),
             (ConditionType::LogArchived, self.log_archived().map(value)),
+            (ConditionType::LogReplayed, self.log_replayed().map(value)),
             (ConditionType::RemotesKnown, self.remotes_known()),
         ];
         all.into_iter().filter_map(|(of, value)| Some((of, value?)))

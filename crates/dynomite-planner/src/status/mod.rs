@@ -74,6 +74,7 @@ pub fn status(
         (ConditionType::Durable, cluster.is_durable()),
         (ConditionType::BackupHealthy, spec.backup.is_some()),
         (ConditionType::LogArchived, spec.backup_log().is_some()),
+        (ConditionType::LogReplayed, spec.backup_log().is_some()),
         (
             ConditionType::RemotesKnown,
             !spec.remote_datacenters.is_empty(),

@@ -17,13 +17,7 @@ use crate::wait::Wait;
 
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    let mut view = BackupView::new(
-        pass.cluster,
-        pass.observed,
-        pass.ring,
-        pass.underway,
-        pass.now,
-    );
+    let mut view = BackupView::of(pass);
     view.moving = pass.is_moving();
     backup::triggers(&view, &mut step);
     backup::rebuild(&view, &mut step);

@@ -1,12 +1,14 @@
 //! Builds each node's desired document, and sends it to nodes that hold another document.
 
-use dynomite_api::contract::{DesiredLog, NodeDesired, NodeIdentity, NodeReport, Peer};
+use dynomite_api::contract::{
+    ArchiveOrder, DesiredLog, NodeDesired, NodeIdentity, NodeReport, Peer,
+};
 use dynomite_api::settings::{EffectiveSettings, shown_name};
 
 use super::overridden_settings::override_notice;
 use super::{comparison, write_conflicts};
 use crate::capabilities::access::links;
-use crate::capabilities::backup::{archive, snapshot};
+use crate::capabilities::backup::{BackupView, archive, snapshot};
 use crate::capabilities::repair::renewal;
 use crate::capabilities::restore::{self, Terms};
 use crate::capabilities::roll::pod_resources;
@@ -120,7 +122,9 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
         let is_sent = !holds_undigested(report, &desired) || lacks_history(report, &desired);
         let is_current = is_sent || held == Some(&desired.digest());
-        if is_current || !only_order_differs(pass, node, &desired, held) {
+        // A repeated distrust would count as another disruption.
+        let is_leaving = desired.distrust.is_some() && desired.snapshot.is_none();
+        if is_current || is_leaving || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
         let why = "its order of a snapshot is not what it should be";
@@ -165,7 +169,7 @@ fn lacks_history(report: &NodeReport, desired: &NodeDesired) -> bool {
     held.is_some_and(|held| held != desired.history) && desired.distrust.is_none()
 }
 
-/// Whether a node holds its desired document except for the snapshot order.
+/// Whether a node holds its desired document except for the snapshot order, and for whether its archiver may rest.
 fn only_order_differs(
     pass: &Pass<'_>,
     node: &Node<'_>,
@@ -173,13 +177,21 @@ fn only_order_differs(
     held: Option<&str>,
 ) -> bool {
     let before = snapshot::earlier_orders(pass.cluster, pass.observed, node);
+    let other_rest = desired.archive.clone().map(|it| ArchiveOrder {
+        may_rest: !it.may_rest,
+        ..it
+    });
     let mut candidates = before.into_iter().map(Some).chain([None]);
     candidates.any(|snapshot| {
-        let other = NodeDesired {
+        let mut other = NodeDesired {
             snapshot,
             ..desired.clone()
         };
         held == Some(&other.digest())
+            || other_rest.is_some() && {
+                other.archive.clone_from(&other_rest);
+                held == Some(&other.digest())
+            }
     })
 }
 
@@ -249,7 +261,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         log: write_order::desired_log(cluster, pass.ring, node),
         rescale: pass.ring.rescale.wish().cloned(),
         save_copy: rescale::save_copy(pass.ring, node),
-        archive: archive::order(cluster, pass.ring, node),
+        archive: archive::order(&BackupView::of(pass), node),
         access: pass.ring.access.for_node(report),
         history: pass.history,
         engine: hash_tag::engine_settings(cluster, pass.ring),

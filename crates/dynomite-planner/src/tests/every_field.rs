@@ -105,6 +105,7 @@ const TABLE: &[(&str, Comes)] = &[
 /// field that pods need cannot pass unnoticed.
 const BACKUP_LATER: &str = "
     bandwidthLimit compression parallelism preferredRack source suspend verify.interval
+    scratchVolume.className
     encryption.keyId encryption.keySecret retention.age retention.count
     schedules[].cron schedules[].name schedules[].startingDeadlineSeconds schedules[].store
     schedules[].suspend schedules[].timeZone

@@ -2,8 +2,9 @@
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_DIRECTORY;
-use dynomite_api::crd::{BackupPhase, BackupTokenPhase, DynomiteBackup};
+use dynomite_api::crd::{BackupPhase, BackupTokenPhase, CONDITION_FINISHED, DynomiteBackup};
 use dynomite_snapshot::layout::BackupId;
+use jiff::Timestamp;
 use kube::ResourceExt;
 use sha2::{Digest, Sha256};
 
@@ -11,6 +12,13 @@ use crate::observed::Observed;
 
 pub(crate) fn phase(backup: &DynomiteBackup) -> Option<BackupPhase> {
     backup.status.as_ref()?.phase
+}
+
+/// When a backup has completed or failed.
+pub(crate) fn finished_at(backup: &DynomiteBackup) -> Option<Timestamp> {
+    let mut conditions = backup.status.iter().flat_map(|it| &it.conditions);
+    let finished = conditions.find(|it| it.type_ == CONDITION_FINISHED && it.status == "True")?;
+    Some(finished.last_transition_time.0)
 }
 
 /// Whether a backup is pending or running.

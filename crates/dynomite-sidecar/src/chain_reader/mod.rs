@@ -3,8 +3,9 @@
 mod prefetch;
 
 use bytes::{Buf as _, Bytes};
-use dynomite_api::contract::{FAILURE_DAMAGED, MAX_LISTED, MAX_SMALL_OBJECT};
+use dynomite_api::contract::{FAILURE_DAMAGED, MAX_SMALL_OBJECT, PAGE_OBJECTS};
 use dynomite_bucket::{Bucket, BucketError, Download, FailureReason, Throttle};
+use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::store::Release;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::log::{
@@ -144,7 +145,7 @@ impl ChainReader {
             match self.walk.step()? {
                 Step::List { under, after } => {
                     let (objects, more) =
-                        Box::pin(self.bucket.list(&under, Some(&after), MAX_LISTED)).await?;
+                        Box::pin(self.bucket.list(&under, Some(&after), PAGE_OBJECTS)).await?;
                     self.walk.listed(&objects, more);
                     self.prefetch.add(objects);
                 }
@@ -208,27 +209,37 @@ async fn position_before(
     head: Option<Head>,
     time: Timestamp,
 ) -> Result<(LogPosition, bool), JobFailure> {
-    let (mut earlier, mut oldest, mut after) = (None, None, None);
-    'listing: loop {
-        let (mut objects, more) = bucket
-            .list(&chain.segments(), after.as_deref(), MAX_LISTED)
-            .await?;
-        for name in objects
-            .iter()
+    let (under, mut earlier) = (chain.segments(), None::<Cursor>);
+    // A week has too many pages to list them all. So the range of entries is halved until it is a page wide.
+    let (mut after, mut probe) = (None::<String>, None::<u64>);
+    let (mut high, mut width) = (head.map_or(0, |it| it.sealed.entry.number.0), 1);
+    let oldest = loop {
+        let start = probe
+            .map(|it| format!("{under}{it:016x}"))
+            .or(after.clone());
+        let (objects, more) = bucket.list(&under, start.as_deref(), PAGE_OBJECTS).await?;
+        let names = objects.iter();
+        let names: Vec<_> = names
             .filter_map(|it| SegmentName::parse(it.key.rsplit('/').next()?))
-        {
-            // A segment's highest stamp is a millisecond after its `until`.
-            if name.until.as_millisecond() + 1 >= time.as_millisecond() {
-                oldest = Some(name.after);
-                break 'listing;
+            .collect();
+        // A segment's highest stamp is a millisecond after its `until`.
+        let is_later = |it: &SegmentName| it.until.as_millisecond() + 1 >= time.as_millisecond();
+        let (before, rest) = names.split_at(names.iter().position(is_later).unwrap_or(names.len()));
+        if let Some(number) = probe.filter(|_| before.is_empty()) {
+            high = number;
+        } else {
+            earlier = before.last().map(|it| it.last).or(earlier);
+            if !rest.is_empty() || !more {
+                break rest.first().map(|it| it.after);
             }
-            earlier = Some(name.last);
+            after = objects.last().map(|it| it.key.clone());
         }
-        if !more {
-            break;
+        let low = earlier.map_or(high, |it| it.entry.number.0);
+        if let Some(first) = before.first() {
+            width = low.saturating_sub(first.after.entry.number.0).max(1);
         }
-        after = objects.pop().map(|it| it.key);
-    }
+        probe = (high.saturating_sub(low) > width).then(|| low.midpoint(high));
+    };
     let cursor = earlier
         .or(oldest)
         .or(head.map(|it| it.sealed))

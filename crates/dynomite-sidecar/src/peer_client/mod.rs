@@ -178,6 +178,11 @@ impl PeerClient {
         within(REPORT_TIMEOUT, &node.name, self.get(&endpoint, PATH_REPORT)).await
     }
 
+    /// `port` is the port of the peer's sidecar.
+    pub(crate) async fn report_of(&self, peer: &Peer, port: u16) -> Result<NodeReport, PeerError> {
+        self.get(&Endpoint::of_peer(peer, port), PATH_REPORT).await
+    }
+
     /// Reads the numbered writes that the engine of `node` has received; `None` if it does not
     /// number writes.
     pub(crate) async fn received(&self, node: &Donor) -> Result<Option<Received>, PeerError> {

@@ -57,7 +57,7 @@ const FIELDS: &[(&str, &str)] = &[
     // The backup's own status has this entry of its manifest too.
     ("/snapshot/state/entry", ALL),
     ("/archive", "chain isDrained failure"),
-    ("/archive/chain", "name last until"),
+    ("/archive/chain", "name last until idleUntil"),
     ("/archive/failure", "reason message"),
     ("/restore", "restore attempt startedAt bytes bytesTotal expired state"),
     ("/restore/state", "kind reason message keys expiring elsewhere retry touched"),

@@ -7,15 +7,19 @@ use dynomite_api::contract::{
     ArchiveFailure, ArchiveOrder, ArchiveReport, ChainEnd, NodeDesired, StoreFacts,
 };
 use dynomite_lifecycle::{ArchiveDuty, ArchiveOutcome, ArchiveRole, ArchiveStep};
+use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::{OrderFacts, OrderPosition};
 use dynomite_protocol::store::Release;
+use dynomite_snapshot::log::Head;
+use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::SnapshotService;
 use super::backlog::Backlog;
-use super::chain_writer::{ChainWriter, Stop};
+use super::chain_writer::{ChainWriter, Stop, stays_idle};
 use super::failure::JobFailure;
+use super::other_archivers::{OtherArchivers, groups};
 use crate::driver_channels::SidecarView;
 
 /// So many waiting bytes start a round early.
@@ -38,6 +42,7 @@ pub(crate) fn archive(
         snapshots: Arc::clone(snapshots),
         view,
         writer: None,
+        others: OtherArchivers::new(snapshots),
         release: None,
     };
     let task = snapshots.worker.spawn(archiver.follow());
@@ -67,13 +72,19 @@ impl Assignment {
 
     fn has_same_archive(&self, other: &Self) -> bool {
         let (own, others) = (&self.desired, &other.desired);
-        self.order == other.order
+        let may_rest = other.order.may_rest;
+        ArchiveOrder {
+            may_rest,
+            ..self.order.clone()
+        } == other.order
             && own.cluster.uid == others.cluster.uid
             && own.node.token == others.node.token
     }
 
     fn holds_in(&self, view: &SidecarView) -> bool {
-        Self::of(view).is_some_and(|it| it.role == self.role && it.has_same_archive(self))
+        Self::of(view).is_some_and(|it| {
+            it.role == self.role && it.order == self.order && it.has_same_archive(self)
+        })
     }
 }
 
@@ -82,6 +93,7 @@ struct Archiver {
     view: watch::Receiver<SidecarView>,
     backlog: Backlog,
     writer: Option<ChainWriter>,
+    others: OtherArchivers,
     /// Remembered, because the store has ended before the last round.
     release: Option<Release>,
 }
@@ -99,9 +111,9 @@ impl Archiver {
                 has_ended = async { view.wait_for(|it| !task.holds_in(it)).await.is_err() } => has_ended,
                 () = self.serve(&task) => true,
             };
-            if let Some(report) = &mut self.snapshots.results().archive {
-                report.is_drained = false;
-            }
+            self.change_report(|it| {
+                (it.is_drained, it.idle_since, it.ring_idle_since) = (false, None, None);
+            });
             let next = Assignment::of(&view.borrow());
             if has_ended || !next.is_some_and(|it| it.has_same_archive(&task)) {
                 let patience = async {
@@ -137,7 +149,14 @@ impl Archiver {
     async fn serve(&mut self, task: &Assignment) {
         let interval = Duration::from_secs(task.order.interval_seconds.max(1).into());
         let (mut duty, start) = (ArchiveDuty::new(task.role, interval), Instant::now());
+        // The end of the last segment, with the time at which it was first seen.
+        let mut sealed: Option<(Cursor, Timestamp, Instant)> = None;
         loop {
+            if task.role == ArchiveRole::Follower && self.sees_leader_work(task).await {
+                duty.note_moved_head(start.elapsed());
+                sleep(duty.watch()).await;
+                continue;
+            }
             let began = start.elapsed();
             let (outcome, mut failure) = match self.round(task, &mut duty, start).await {
                 Ok(outcome) => (outcome, None),
@@ -151,7 +170,23 @@ impl Archiver {
                     Duration::from_secs(1)
                 }
             };
-            self.report(matches!(step, ArchiveStep::Drained(_)), failure);
+            self.report(task, matches!(step, ArchiveStep::Drained(_)), failure);
+            let head = self.writer.as_ref().and_then(ChainWriter::head);
+            let head = head
+                .map(|it| it.1)
+                .filter(|_| outcome == ArchiveOutcome::Complete);
+            sealed = head.map(|head| {
+                let same = sealed.filter(|(cursor, ..)| *cursor == head.sealed);
+                same.unwrap_or((head.sealed, head.until, Instant::now()))
+            });
+            if let Some((head, (_, since, seen))) = head.zip(sealed)
+                && task.order.may_rest
+                && duty.is_idle(seen.elapsed())
+            {
+                self.rest(task, &duty, (head, since), pause).await;
+                continue;
+            }
+            self.change_report(|it| (it.idle_since, it.ring_idle_since) = (None, None));
             let is_busy = if outcome == ArchiveOutcome::Complete {
                 timeout(pause, self.backlog_fills(task)).await.is_ok()
             } else {
@@ -163,6 +198,73 @@ impl Archiver {
                 self.writer.iter().for_each(ChainWriter::release_buffers);
             }
         }
+    }
+
+    /// Returns when the head must be written: at once after an own write, and after `pause` if another group has
+    /// had a write since the last head.
+    async fn rest(
+        &mut self,
+        task: &Assignment,
+        duty: &ArchiveDuty,
+        (stored, since): (Head, Timestamp),
+        pause: Duration,
+    ) {
+        let (began, mut head) = (Instant::now(), stored);
+        while duty.may_rest(began.elapsed()) {
+            self.backlog.release_buffers();
+            let _ = timeout(duty.idle_look(), self.backlog_fills(task)).await;
+            let desired = self.view.borrow().desired.clone();
+            let is_idle = stays_idle(&mut self.backlog, &mut head).await;
+            let Some(desired) = desired.filter(|_| is_idle) else {
+                return self.change_report(|it| (it.idle_since, it.ring_idle_since) = (None, None));
+            };
+            let ring = self.others.ring_idle_since(&desired, since).await;
+            let is_first = groups(&desired).first() == Some(&desired.node.token);
+            self.change_report(|it| {
+                (it.idle_since, it.ring_idle_since) = (Some(since), ring.filter(|_| is_first));
+                if let Some(chain) = &mut it.chain {
+                    chain.idle_until = Some(head.until);
+                }
+            });
+            let is_due = began.elapsed() + duty.idle_look() > pause;
+            if is_due && ring.is_none_or(|it| it > stored.until) {
+                return;
+            }
+        }
+    }
+
+    /// Whether the leader's archive has moved since the last look. Its end then goes into the own report, so that
+    /// the operator knows it also while the leader restarts.
+    async fn sees_leader_work(&mut self, task: &Assignment) -> bool {
+        let Some(desired) = self.view.borrow().desired.clone() else {
+            return false;
+        };
+        let group = task.desired.node.token;
+        let report = self
+            .others
+            .reports(&desired, [group].into())
+            .await
+            .remove(&group);
+        let Some(end) = report
+            .filter(|it| it.failure.is_none())
+            .and_then(|it| it.chain)
+        else {
+            return false;
+        };
+        let mut results = self.snapshots.results();
+        let known = results.archive.as_ref().and_then(|it| it.chain.as_ref());
+        let has_moved = known.is_none_or(|it| (&it.name, it.reach()) < (&end.name, end.reach()));
+        if has_moved {
+            results.archive = Some(ArchiveReport {
+                chain: Some(end),
+                ..ArchiveReport::default()
+            });
+        }
+        has_moved
+    }
+
+    fn change_report(&self, change: impl FnOnce(&mut ArchiveReport)) {
+        self.snapshots.results().archive.as_mut().map(change);
     }
 
     fn position(&self) -> Option<OrderPosition> {
@@ -198,6 +300,12 @@ impl Archiver {
         if !duty.uploads(start.elapsed()) {
             return Ok(ArchiveOutcome::Watched);
         }
+        if let Some((position, (name, _))) = position.zip(writer.head())
+            && task.role == ArchiveRole::Leader
+            && !name.fits(position.base)
+        {
+            return Err(Stop::broken("a replica with other data has taken the lead"));
+        }
         let outcome = writer
             .extend(&mut self.backlog, self.release.as_ref())
             .await;
@@ -227,15 +335,16 @@ impl Archiver {
             .await
             .map_err(|it| Stop::from(it).1)?;
         // The files of earlier histories and terms stay on the volume.
-        let present = self.position().map(|it| (it.history, it.term));
-        let start = start.filter(|(at, _)| present == Some((at.history, at.entry.term)));
-        let (Some((first, stamp)), Some(writer)) = (start, &mut self.writer) else {
+        let start = start.zip(self.position());
+        let start =
+            start.filter(|((at, _), now)| (now.history, now.term) == (at.history, at.entry.term));
+        let (Some(((first, stamp), position)), Some(writer)) = (start, &mut self.writer) else {
             let message = "the backlog has no entries with times yet. That is usual for some seconds after a start, and \
                 during a rescale. If it lasts, check that the data volume has room and that the engine has the \
                 operator's release";
             return Err(JobFailure::retryable("NoStamps", message));
         };
-        writer.begin(first, stamp).await?;
+        writer.begin(position.base, first, stamp).await?;
         let cause = cause.map(|it| it.message);
         tracing::info!(%first, cause, "the archive of the log begins a new chain");
         Ok(())
@@ -247,22 +356,33 @@ impl Archiver {
         self.backlog.grows_by(EARLY_BYTES.min(size / 4), LOOK).await;
     }
 
-    fn report(&self, is_drained: bool, failure: Option<JobFailure>) {
+    fn report(&self, task: &Assignment, is_drained: bool, failure: Option<JobFailure>) {
         let head = self.writer.as_ref().and_then(ChainWriter::head);
-        let report = ArchiveReport {
-            chain: head.map(|(name, head)| ChainEnd {
-                name: name.to_string(),
-                last: head.last,
-                until: head.until,
+        let mut results = self.snapshots.results();
+        let earlier = results.archive.take().unwrap_or_default();
+        results.archive = Some(ArchiveReport {
+            group: Some(task.desired.node.token),
+            chain: head.map(|(name, head)| {
+                let name = name.to_string();
+                let same = earlier.chain.filter(|it| it.name == name);
+                ChainEnd {
+                    name,
+                    last: head.last,
+                    until: head.until,
+                    idle_until: same
+                        .and_then(|it| it.idle_until)
+                        .filter(|it| *it > head.until),
+                }
             }),
             is_drained,
             failure: failure.clone().map(|it| ArchiveFailure {
                 reason: it.reason.to_owned(),
                 message: it.message,
             }),
-        };
-        let earlier = self.snapshots.results().archive.replace(report);
-        let earlier = earlier.and_then(|it| it.failure);
+            ..earlier
+        });
+        drop(results);
+        let earlier = earlier.failure;
         if let Some(failure) = failure
             && earlier.is_none_or(|it| it.reason != failure.reason)
         {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_api::contract::{
     BackupPlace, BucketAction, BucketAnswer, BucketRequest, MAX_LISTED, MAX_SMALL_OBJECT,
+    PAGE_OBJECTS,
 };
 
 use super::failure::JobFailure;
@@ -45,10 +46,12 @@ async fn act(
     place: BackupPlace,
     action: BucketAction,
 ) -> Result<BucketAnswer, JobFailure> {
-    let bucket = || snapshots.open_with(&place, snapshots.patience.within(PATIENCE));
+    let bucket = || snapshots.kept_bucket(&place, PATIENCE);
     Ok(match action {
         BucketAction::List { under, after } => {
-            let (objects, more) = bucket()?.list(&under, after.as_deref(), MAX_LISTED).await?;
+            let (objects, more) = bucket()?
+                .list(&under, after.as_deref(), PAGE_OBJECTS)
+                .await?;
             BucketAnswer::Listed { objects, more }
         }
         BucketAction::Get { key } => match bucket()?.get(&key, MAX_SMALL_OBJECT).await? {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{ArchiveOrder, BackupPlace, NodeDesired};
+use dynomite_api::contract::{ArchiveOrder, NodeDesired, PAGE_OBJECTS};
 use dynomite_bucket::{Bucket, BucketError, BufferPool, FailureReason};
 use dynomite_lifecycle::ArchiveOutcome;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
@@ -30,7 +30,6 @@ const SINGLE_PUT_BYTES: usize = 12 << 20;
 /// Large effects are encoded in such pieces, so that they are not in memory twice.
 const PIECE_BYTES: usize = 256 << 10;
 const HEAD_BYTES: usize = 64 << 10;
-const PAGE: usize = 1000;
 /// How often a long upload writes the head. Google allows one write of an object a second.
 const HEAD_EVERY: Duration = Duration::from_secs(2);
 /// A request that hangs for so long fails, and the next round tries again.
@@ -94,8 +93,6 @@ pub(super) struct ChainWriter {
     order: ArchiveOrder,
     ring: Place,
     group: Token,
-    /// Kept for its connections, until the credentials change.
-    bucket: Option<(BackupPlace, Bucket)>,
     /// The greatest name that was seen, even if its head is damaged or gone.
     greatest: Option<ChainName>,
     /// The furthest known head of the newest chain.
@@ -117,7 +114,6 @@ impl ChainWriter {
             order: order.clone(),
             ring: place(&order.place.prefix, &desired.cluster)?,
             group: Token(desired.node.token.0),
-            bucket: None,
             greatest: None,
             head: None,
             stored: None,
@@ -142,15 +138,9 @@ impl ChainWriter {
         }
     }
 
-    fn bucket(&mut self) -> Result<Bucket, JobFailure> {
+    fn bucket(&self) -> Result<Bucket, JobFailure> {
         let place = self.snapshots.with_current_credentials(&self.order.place);
-        let patience = self.snapshots.patience.within(REQUEST);
-        let bucket = match self.bucket.take() {
-            Some((opened, bucket)) if opened == place => bucket,
-            _ => self.snapshots.open_with(&place, patience)?,
-        };
-        self.bucket = Some((place, bucket.clone()));
-        Ok(bucket)
+        self.snapshots.kept_bucket(&place, REQUEST)
     }
 
     /// Listed in every round, so that two leaders that have each begun a chain agree on the greater one.
@@ -158,7 +148,7 @@ impl ChainWriter {
         let under = Chain::heads_of(&self.ring, self.group);
         let (mut newest, mut after) = (None, None::<String>);
         loop {
-            let (mut page, has_more) = bucket.list(&under, after.as_deref(), PAGE).await?;
+            let (mut page, has_more) = bucket.list(&under, after.as_deref(), PAGE_OBJECTS).await?;
             let chains = page
                 .iter()
                 .filter_map(|it| Chain::of_head(&self.order.place.prefix, &it.key));
@@ -202,8 +192,13 @@ impl ChainWriter {
         Ok(())
     }
 
-    pub(super) async fn begin(&mut self, first: Cursor, stamp: Stamp) -> Result<(), JobFailure> {
-        let name = ChainName::after(self.greatest, u64::from_le_bytes(random()?));
+    pub(super) async fn begin(
+        &mut self,
+        base: u64,
+        first: Cursor,
+        stamp: Stamp,
+    ) -> Result<(), JobFailure> {
+        let name = ChainName::on_base(self.greatest, base, u16::from_le_bytes(random()?));
         self.write_head(name, Head::begin(first, stamp)).await?;
         self.greatest = Some(name);
         Ok(())
@@ -290,6 +285,13 @@ impl ChainWriter {
         parts.complete().await?;
         Ok(())
     }
+}
+
+/// Moves a head to the end of the backlog, and says whether only empty entries were there.
+pub(super) async fn stays_idle(backlog: &mut Backlog, head: &mut Head) -> bool {
+    let mut writes = Vec::new();
+    let outcome = collect(backlog, head, &mut writes).await;
+    writes.is_empty() && matches!(outcome, Ok(ArchiveOutcome::Complete))
 }
 
 /// Moves the head over the entries of one segment. `kept` gets the entries that the segment needs.

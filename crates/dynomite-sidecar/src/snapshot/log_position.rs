@@ -158,9 +158,14 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
             if chain.read_head().await.is_err() {
                 return;
             }
-            let first = chain.head().map(|it| it.1.first);
-            match first.filter(|it| it.history == at.history) {
-                Some(first) if first.entry.number <= at.entry.number => return,
+            let first = chain.head().map(|(name, head)| (name, head.first));
+            match first.filter(|(_, it)| it.history == at.history) {
+                // A replica with other data than the leader's is no base for the leader's log.
+                Some((name, first))
+                    if first.entry.number <= at.entry.number && name.fits(found.position.base) =>
+                {
+                    return;
+                }
                 Some(_) => *start = None,
                 // The leader is about to begin a chain.
                 None => {}

@@ -6,7 +6,8 @@
 //!   [`StoreBackups`] gets it from the store, and [`orphaned_uploads`] cleans up.
 //! - [`catch_up`] delays it until the node has the writes of its replicas.
 //! - [`log_position`] finds its place in the log.
-//! - [`archiver`] archives that log: [`chain_writer`] uploads the entries of the [`backlog`].
+//! - [`archiver`] archives that log: [`chain_writer`] uploads the entries of the [`backlog`], and
+//!   [`other_archivers`] spare it requests while nothing is written.
 //! - [`secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
@@ -35,6 +36,7 @@ mod jobs;
 mod key_tools;
 mod log_position;
 mod orphaned_uploads;
+mod other_archivers;
 mod raw_snapshot;
 mod replay;
 mod restore_files;
@@ -86,6 +88,7 @@ pub(crate) struct SnapshotService {
     /// The worker's threads end when this is dropped.
     _ends: oneshot::Sender<()>,
     credentials: watch::Sender<Arc<Credentials>>,
+    buckets: Mutex<Vec<secrets::KeptBucket>>,
     results: Mutex<Results>,
     small: Semaphore,
     /// Set only in a verification pod.
@@ -126,6 +129,7 @@ impl SnapshotService {
             worker,
             _ends: ends,
             credentials: watch::Sender::default(),
+            buckets: Mutex::default(),
             results: Mutex::default(),
             small: Semaphore::new(SMALL_REQUESTS),
             scratch: OnceLock::new(),

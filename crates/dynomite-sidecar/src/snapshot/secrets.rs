@@ -1,15 +1,29 @@
-//! Missing, invalid and rotated secrets of a backup or restore: which are waited for or retried.
+//! Missing, invalid and rotated secrets of a backup or restore: which are waited for or retried, and the
+//! clients that hold them.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynomite_api::contract::{BUCKET_REFUSALS, BackupPlace, Credentials};
+use dynomite_api::contract::{BUCKET_REFUSALS, BackupPlace, Credentials, Provider};
 use dynomite_bucket::{Bucket, RetryPolicy};
 use dynomite_snapshot::envelope::EncryptionKey;
 
 use super::SnapshotService;
 use super::failure::JobFailure;
+
+/// So many clients are kept. The archive, the plugin and the operator each use one.
+const KEPT_BUCKETS: usize = 4;
+
+/// A client that is kept for its connections and its cloud's token.
+#[derive(Debug)]
+pub(super) struct KeptBucket {
+    place: BackupPlace,
+    limit: Duration,
+    credentials: Arc<Credentials>,
+    bucket: Bucket,
+}
 
 impl SnapshotService {
     pub(crate) fn take_credentials(&self, credentials: Credentials) {
@@ -35,14 +49,43 @@ impl SnapshotService {
         self.open_with(place, self.patience)
     }
 
-    pub(super) fn open_with(
-        &self,
-        place: &BackupPlace,
-        patience: RetryPolicy,
-    ) -> Result<Bucket, JobFailure> {
+    fn open_with(&self, place: &BackupPlace, patience: RetryPolicy) -> Result<Bucket, JobFailure> {
         let held = self.credentials.borrow().clone();
         let store = held.stores.get(&place.store);
         Ok(Bucket::open_with(place, store, patience)?)
+    }
+
+    /// A client for small requests, which fail within `limit`.
+    pub(super) fn kept_bucket(
+        &self,
+        place: &BackupPlace,
+        limit: Duration,
+    ) -> Result<Bucket, JobFailure> {
+        let credentials = self.credentials.borrow().clone();
+        let mut kept = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.retain(|it| Arc::ptr_eq(&it.credentials, &credentials));
+        if let Some(same) = kept
+            .iter()
+            .find(|it| it.place == *place && it.limit == limit)
+        {
+            return Ok(same.bucket.clone());
+        }
+        let bucket = self.open_with(place, self.patience.within(limit))?;
+        // Opening a directory checks that it is still there.
+        if !matches!(place.provider, Provider::Local { .. }) {
+            kept.truncate(KEPT_BUCKETS - 1);
+            let (place, bucket) = (place.clone(), bucket.clone());
+            kept.insert(
+                0,
+                KeptBucket {
+                    place,
+                    limit,
+                    credentials,
+                    bucket,
+                },
+            );
+        }
+        Ok(bucket)
     }
 
     pub(super) fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {

@@ -1,5 +1,6 @@
 //! A ring archives its writes through faults, and goes back to chosen times.
 
+mod idle_ring;
 mod writer;
 mod wrong_deletion;
 

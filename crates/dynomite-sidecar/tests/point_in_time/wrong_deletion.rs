@@ -39,12 +39,7 @@ pub(super) fn undo(scene: &mut Scene, bases: &[Base]) {
         found["keys"] == 1001 && found["gaps"] == json!([]),
         "{found}"
     );
-    let first: Timestamp = found["writes"][0]["time"]
-        .as_str()
-        .unwrap()
-        .parse()
-        .unwrap();
-    let time = first - MILLISECOND;
+    let time: Timestamp = found["undoTimes"][0].as_str().unwrap().parse().unwrap();
     for base in bases {
         let backup = complete(
             scene,
@@ -53,8 +48,7 @@ pub(super) fn undo(scene: &mut Scene, bases: &[Base]) {
                 .derive(&scene.ring, &scene.scratch, base, time),
             time,
         );
-        let recovery =
-            json!({"recover": {"backup": backup, "replace": false, "damagedUntil": found["last"]}});
+        let recovery = json!({"recover": {"backup": backup, "replace": false, "damagedUntil": found["last"], "undo": ["DEL"]}});
         let result = ask(scene, &recovery, Some(json!(true)));
         assert_eq!(result["recovery"]["failed"], 0, "{result}");
     }

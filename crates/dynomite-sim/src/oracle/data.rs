@@ -100,6 +100,13 @@ impl Ledger {
         earlier
     }
 
+    /// Owes no more the writes that a restore has undone.
+    pub(super) fn forget(&mut self, is_undone: impl Fn(&str) -> bool) {
+        for owed in self.owed.values_mut() {
+            owed.retain(|it| !is_undone(&it.key));
+        }
+    }
+
     /// Excuses the loss of these writes.
     pub(crate) fn excuse(&mut self, keys: &BTreeSet<&str>) {
         for owed in self.owed.values_mut() {

@@ -2,10 +2,11 @@
 //! belief.
 //!
 //! This file judges nodes, plans and documents. `data` and `tentative` judge acknowledged writes,
-//! `status` judges what the operator publishes, and `rescale` judges a change of size.
+//! `status` judges what the operator publishes, `rescale` judges a change of size, and `restore` judges backups and restores.
 
 mod data;
 mod rescale;
+mod restore;
 mod status;
 mod tentative;
 
@@ -32,6 +33,7 @@ pub(crate) struct Oracle {
     pub violation: Option<String>,
     pub ledger: Ledger,
     tentative: Tentative,
+    restores: restore::Restores,
     pub experience: Experience,
     tokens: BTreeMap<String, Token>,
     /// Newest document of each node: the resource's generation, the pod, the document's own.
@@ -77,6 +79,7 @@ impl Oracle {
 impl World {
     /// Checks the invariants of every step.
     pub(crate) fn check(&mut self) {
+        self.check_restores();
         self.check_data();
         let mut found = Vec::new();
         for node in self.nodes() {
@@ -168,7 +171,16 @@ impl World {
     }
 
     pub(crate) fn check_plan(&mut self, cluster: &Cluster, observed: &Observed, plan: &Plan) {
-        let disruptive = plan.disruptions();
+        // A restore holds all nodes at once, by their documents.
+        let disruptive = if self.is_restoring() {
+            let is_deletion = |it: &Action| it.disrupts() && !matches!(it, Action::Assign { .. });
+            plan.actions
+                .iter()
+                .filter(|it| is_deletion(&it.action))
+                .count()
+        } else {
+            plan.disruptions()
+        };
         if disruptive > 1 && !cluster.deleting {
             self.oracle
                 .fail(format!("{disruptive} disruptions in one plan"));
@@ -247,7 +259,8 @@ impl World {
     /// Checks a node that was told to give up its proof. From then on it counts as taken out.
     pub(crate) fn check_renewal(&mut self, name: &str) {
         let node = self.node(name);
-        let Some(node) = node.filter(|node| node.is_distrusted()) else {
+        // A restore replaces the data of all replicas.
+        let Some(node) = node.filter(|node| node.is_distrusted() && !self.is_restoring()) else {
             return;
         };
         let own = node.token();

@@ -4,6 +4,8 @@
 //! [`Lifecycle`](dynomite_lifecycle::Lifecycle) and a model store. The ring knows no Kubernetes:
 //! its caller starts the pods and sends the documents.
 
+mod archiver;
+mod bucket;
 mod channels;
 mod clients;
 mod faults;
@@ -15,6 +17,8 @@ mod ownership;
 mod server;
 mod sidecar;
 mod slowdown;
+mod snapshot;
+mod staging;
 mod tunnel;
 mod volume;
 
@@ -26,6 +30,7 @@ use dynomite_api::Token;
 use dynomite_engine::limits::TICK;
 use dynomite_protocol::ring_map::RingMap;
 
+use self::bucket::Bucket;
 use self::clients::Client;
 pub use self::clients::{Operation, Reply, SEVERAL_DATABASES};
 use self::network::{Network, Part};
@@ -74,6 +79,7 @@ pub struct Ring {
     pub random: Random,
     pub nodes: Vec<Node>,
     pub network: Network,
+    pub(crate) bucket: Bucket,
     pub pace: Pace,
     /// Whether engines start NORMAL, or else on standby.
     pub starts_normal: bool,
@@ -117,6 +123,7 @@ impl Ring {
             random: Random::new(seed),
             nodes: names.map(Node::new).collect(),
             network: Network::default(),
+            bucket: Bucket::default(),
             pace: Pace::default(),
             starts_normal: true,
             databases: &[0],

@@ -10,9 +10,12 @@ use dynomite_lifecycle::{
 };
 use jiff::Timestamp;
 
+use super::archiver::Archiver;
 use super::channels::add_remote_donors;
 use super::health::Checks;
 use super::network::Part;
+use super::snapshot::SnapshotJob;
+use super::staging::Staging;
 use super::tunnel::Tunnel;
 use super::{Ring, Timer};
 use crate::mutation::Without;
@@ -25,6 +28,9 @@ pub(super) struct Sidecar {
     pub(super) outline: Outline,
     pub(super) checks: Checks,
     pub(super) tunnel: Tunnel,
+    pub(super) archiver: Option<Archiver>,
+    pub(super) snapshot: Option<SnapshotJob>,
+    pub(super) staging: Option<Staging>,
     /// When the operator was last heard.
     pub(super) heard_at: Option<Duration>,
     /// The offset of its clock, milliseconds. The sidecar reads it at its start and then counts on
@@ -61,6 +67,9 @@ impl Ring {
             life,
             checks: Checks::default(),
             tunnel: Tunnel::default(),
+            archiver: None,
+            snapshot: None,
+            staging: None,
             heard_at: None,
             clock_ms: pod.clock_ms,
             mark: pod.disk.desired.as_ref().map(DesiredMark::of),
@@ -68,6 +77,7 @@ impl Ring {
             tasks: Vec::new(),
             wake_at: Duration::MAX,
         }));
+        self.take_snapshot(node, true);
         self.tell(node, Event::Tick);
     }
 
@@ -141,7 +151,8 @@ impl Ring {
             NodeEffect::Withdraw if self.without != Without::Proof => {
                 self.nodes[node].socket = None;
             }
-            NodeEffect::Withdraw | NodeEffect::EndProviding => {}
+            NodeEffect::Withdraw => {}
+            NodeEffect::EndProviding => self.sidecar(node)?.tunnel.provide(None),
             NodeEffect::OpenStream => self.sidecar(node)?.tunnel.open(),
             NodeEffect::Save(record) => self.begin(node, Task::Save(record)),
             // The real sidecar carries these commands out at once too.
@@ -154,7 +165,10 @@ impl Ring {
                 "{} {}: {}",
                 self.nodes[node].name, line.reason, line.message
             )),
-            NodeEffect::Exit => self.nodes[node].exited = true,
+            NodeEffect::Exit => {
+                self.archive(node, true);
+                self.nodes[node].exited = true;
+            }
         }
         None
     }
@@ -209,6 +223,9 @@ impl Ring {
         self.relay(node);
         self.check_health(node);
         self.tell(node, Event::Tick);
+        self.archive(node, self.nodes[node].exited);
+        self.take_snapshot(node, false);
+        self.stage(node);
     }
 
     /// Carries out a command. Returns the answer, unless it comes later.
@@ -235,6 +252,14 @@ impl Ring {
                 Ok(()) => return None,
                 failure => failure,
             },
+            Command::SavePrevious { restore } => {
+                self.save_previous(node, &restore);
+                Ok(())
+            }
+            Command::Provide { which, .. } => match self.provide_data(node, which) {
+                Some(provided) => return Some(Event::Provided(id, provided)),
+                None => Err("the data is gone".to_owned()),
+            },
             Command::PauseStream => self.pause_stream(node),
             Command::LetThrough { history, offset } => self.let_through(node, &history, offset),
             command if command.addressee() == Addressee::Store => {
@@ -245,7 +270,7 @@ impl Ring {
                 self.abandon_ping(node);
                 self.administer(node, &command)
             }
-            _ => Err("the simulation has no backups and no plain cut".to_owned()),
+            _ => Err("the simulation has no plain cut".to_owned()),
         };
         Some(outcome.map_or_else(|why| Event::Failed(id, why), |()| Event::Done(id)))
     }
@@ -332,6 +357,11 @@ impl Ring {
             last_warm_up: outline.last_warm_up,
             rescale: outline.rescale,
             saved_copy: outline.saved_copy,
+            archive: sidecar.archiver.as_ref().map(Archiver::report),
+            snapshot: sidecar.snapshot.as_ref().map(|it| it.report.clone()),
+            restore: outline
+                .restore
+                .or_else(|| Some(sidecar.staging.as_ref()?.report.clone())),
             ..NodeReport::new(&pod.name, &pod.uid, "1", clock)
         };
         if pod.is_earlier_release {

@@ -22,6 +22,8 @@ pub(super) struct Tunnel {
     donor: Option<usize>,
     /// The snapshot on its way, and its time of arrival.
     snapshot: Option<(Snapshot, Duration)>,
+    /// The data of a restore, which the tunnel serves in place of a donor.
+    provided: Option<Snapshot>,
     /// The offset beyond which nothing passes.
     limit: Option<usize>,
     /// Whole copies that began.
@@ -33,6 +35,10 @@ pub(super) struct Tunnel {
 impl Tunnel {
     pub(super) fn open(&mut self) {
         self.limit = None;
+    }
+
+    pub(super) fn provide(&mut self, data: Option<Snapshot>) {
+        self.provided = data;
     }
 
     pub(super) fn link(&self) -> ReplicaLink {
@@ -108,6 +114,13 @@ impl Ring {
         {
             return self.close_stream(node);
         }
+        if self
+            .sidecar(node)
+            .is_some_and(|it| it.tunnel.provided.is_some())
+        {
+            self.serve_provided(node);
+            return;
+        }
         let streaming = self.sidecar(node).and_then(|it| it.tunnel.donor);
         match self.reach_donor(node, streaming) {
             Ok(_) if self.is_frozen(node, Part::Store) => {}
@@ -124,6 +137,21 @@ impl Ring {
                 }
             }
         }
+    }
+
+    fn serve_provided(&mut self, node: usize) -> Option<()> {
+        let (now, arrives) = (
+            self.now,
+            self.now + ms(20) + self.random.millis(self.pace.copy),
+        );
+        let tunnel = &mut self.sidecar(node)?.tunnel;
+        if tunnel.donor.replace(node).is_none() {
+            tunnel.snapshot = Some((tunnel.provided.clone()?, arrives));
+            tunnel.copies += 1;
+        }
+        let (snapshot, _) = tunnel.snapshot.take_if(|it| it.1 <= now)?;
+        self.load_snapshot(node, snapshot);
+        Some(())
     }
 
     /// Begins a whole copy, ends it, or continues the stream; `None` if the stream breaks.

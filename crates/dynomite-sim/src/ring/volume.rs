@@ -9,7 +9,7 @@ use dynomite_lifecycle::Record;
 
 use super::network::Part;
 use super::{Ring, Timer};
-use crate::store::StoreFiles;
+use crate::store::{Keys, StoreFiles};
 
 /// The content of a node's data volume.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,8 @@ pub struct Disk {
     pub files: StoreFiles,
     /// The store's files that were last kept aside before a copy.
     pub kept: Option<StoreFiles>,
+    /// The keys from before a restore.
+    pub previous: Option<Keys>,
     /// The engine's files.
     pub ballot: Vec<u8>,
     pub backlog: BTreeMap<String, Vec<u8>>,

@@ -134,6 +134,8 @@ pub enum Scenario {
     DatabasesAfterUpgrade,
     /// The pods roll or hibernate at `DC_ONE`, while packets are lost and racks are cut off.
     RoughRoll,
+    /// A backup or a restore overlaps another operation, while operators and a node crash.
+    BackupOverlap,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -191,6 +193,7 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("only_database_3", Scenario::OnlyDatabase3),
     ("databases_after_upgrade", Scenario::DatabasesAfterUpgrade),
     ("rough_roll", Scenario::RoughRoll),
+    ("backup_overlap", Scenario::BackupOverlap),
 ];
 
 impl Scenario {

@@ -6,14 +6,26 @@ use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::RequestParser;
 
-use super::{Feed, Store, StoreFiles, VOLUME_FULL};
+use super::{Feed, Keys, Store, StoreFiles, VOLUME_FULL};
 
 /// A donor's data at one offset of its stream.
+#[derive(Clone)]
 pub(crate) struct Snapshot {
     files: StoreFiles,
     history: String,
     offset: usize,
     selected: Option<usize>,
+}
+
+impl Snapshot {
+    pub(crate) fn of(keys: Keys, history: String) -> Self {
+        Self {
+            files: StoreFiles::of(keys),
+            history,
+            offset: 0,
+            selected: None,
+        }
+    }
 }
 
 impl Store {
@@ -70,6 +82,12 @@ impl Store {
         }
         assert!(piece.is_empty(), "the cut lies between two commands");
         self.id = history;
+    }
+
+    /// Executes the effects of an archived entry. Each entry begins in database 0.
+    pub(crate) fn replay(&mut self, effects: &[u8]) {
+        self.selected = None;
+        self.catch_up(String::new(), effects.into());
     }
 
     /// Reports an earlier offset than the data has, for [`Without::Cut`](crate::mutation::Without).

@@ -35,6 +35,18 @@ pub(super) fn database(word: &str) -> usize {
 }
 
 impl StoreFiles {
+    pub(crate) fn of(keys: Keys) -> Self {
+        let numbers = keys
+            .keys()
+            .map(|it| key_name::split(it).0.in_store() as usize);
+        let used = numbers.filter(|it| *it > OF_ENGINE).collect();
+        Self {
+            keys,
+            used,
+            ..Self::default()
+        }
+    }
+
     fn database(&mut self, number: usize) -> (Database, &mut Keys) {
         if number > OF_ENGINE {
             self.used.insert(number);

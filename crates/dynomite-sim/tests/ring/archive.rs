@@ -1,11 +1,7 @@
 //! What the archive finds in the backlogs of a ring that stamps its entries.
 
-use std::convert::Infallible;
-
-use bytes::Bytes;
 use dynomite_api::contract::{ArchiveOrder, BackupPlace, Provider};
-use dynomite_engine::Files as _;
-use dynomite_engine::archive::{BacklogReader, Continuation, writes};
+use dynomite_engine::archive::{Continuation, writes};
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::OrderWish;
@@ -30,6 +26,7 @@ pub(super) fn order() -> ArchiveOrder {
         interval_seconds: 10,
         compress: false,
         encryption_key: None,
+        may_rest: false,
     }
 }
 
@@ -45,18 +42,18 @@ pub(super) fn plan(seed: u64) -> Plan {
 }
 
 impl Testbed {
-    fn backlog(&self, node: usize) -> BacklogReader<impl Fn(&str) -> Result<Bytes, Infallible>> {
-        let files = &self.nodes[node].disk.backlog;
-        BacklogReader::new(files.list(), move |name: &str| Ok(files.read(name)))
-    }
-
     pub(super) fn newest_stamp(&self, node: usize) -> Option<(Cursor, Stamp)> {
-        self.backlog(node).newest_stamp().unwrap()
+        self.nodes[node]
+            .disk
+            .backlog_reader()
+            .newest_stamp()
+            .unwrap()
     }
 
     /// The entries after `cursor`, as far as any replica of this node continues them.
     pub(super) fn archived(&self, node: usize, mut cursor: Cursor) -> Vec<ArchivedEntry> {
-        let next = |node, cursor| match self.backlog(node).after(cursor) {
+        let next = |node: usize, cursor| match self.nodes[node].disk.backlog_reader().after(cursor)
+        {
             Ok(Continuation::Entries(entries)) => Some(entries),
             _ => None,
         };

@@ -64,6 +64,10 @@ fn seeds_that_found_faults() {
         (Scenario::Overlap, 63),
         // A leader drops a write, answers the read behind it, and hands over.
         (Scenario::Overlap, 186),
+        // The home moves while a restore holds it.
+        (Scenario::BackupOverlap, 15),
+        // A node that leaves gets its document again, in the pass that deletes its pod.
+        (Scenario::BackupOverlap, 42),
         // A durable leader resumes with the tally of the beginning of its term.
         (Scenario::ForcedPromotion, 1_798_876_823),
         // All nodes are ready, while the leader of a durable ring still takes no writes.
@@ -264,6 +268,16 @@ fn linked_growth() {
 #[test]
 fn overlap() {
     seeds(Scenario::Overlap, &[1, 2, 3, 4]);
+}
+
+#[test]
+fn backup_overlap() {
+    seeds(Scenario::BackupOverlap, &[3, 13, 23, 34]);
+    // A restore may be refused, so the usual seeds alone would not show that any succeeds.
+    let log = run(Scenario::BackupOverlap, 10, Without::Nothing)
+        .unwrap()
+        .log;
+    assert!(log.iter().any(|it| it.contains("rewind has succeeded")));
 }
 
 #[test]

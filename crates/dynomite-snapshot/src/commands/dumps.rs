@@ -1,12 +1,79 @@
 //! Takes chosen keys out of a snapshot, each as the payload of one `RESTORE`.
 
-use super::seal;
-use crate::rdb::{RdbError, RdbEvent, RdbKey, Reader};
+use std::ops::Range;
+
+use super::value::{self, Value};
+use super::{format_of, seal};
+use crate::rdb::{RdbError, RdbEvent, RdbKey, Reader, crc64};
+
+/// The format and the checksum at the end of a payload.
+const TRAILER: usize = 10;
 
 pub struct DumpedKey {
     pub key: RdbKey,
     /// `None` if the value or the name is too large to hold.
     pub payload: Option<Vec<u8>>,
+    /// The offset after the value.
+    end: u64,
+    format: u16,
+}
+
+impl DumpedKey {
+    /// The length of the payload, held or not.
+    pub fn bytes(&self) -> u64 {
+        1 + (self.end - self.key.value) + TRAILER as u64
+    }
+
+    /// The command that creates the value, and its arguments after the key. `None` for a value that only a store
+    /// reads, or that needs more than `limit` bytes.
+    pub fn command(&self, limit: usize) -> Option<(&'static [u8], Vec<Vec<u8>>)> {
+        let payload = self.payload.as_ref()?;
+        let bytes = payload.get(1..payload.len() - TRAILER)?;
+        Some(match value::decode(self.key.encoding, bytes, limit)? {
+            Value::String(text) => (b"SET", vec![text]),
+            Value::Elements { verb, all, .. } => (verb, all),
+        })
+    }
+}
+
+/// The payload of a value that is too large to hold, from a second reading of its snapshot. The payload is the
+/// key's encoding, all [parts](Self::part), and the [trailer](Self::trailer).
+pub struct LargeDump {
+    rest: Range<u64>,
+    format: u16,
+    digest: crc_fast::Digest,
+}
+
+impl LargeDump {
+    pub fn new(dumped: &DumpedKey) -> Self {
+        let mut digest = crc64();
+        digest.update(&[dumped.key.encoding]);
+        Self {
+            rest: dumped.key.value..dumped.end,
+            format: dumped.format,
+            digest,
+        }
+    }
+
+    /// The value's bytes in the piece that begins at this offset of the snapshot.
+    pub fn part<'a>(&mut self, offset: u64, piece: &'a [u8]) -> &'a [u8] {
+        let index = |at: u64| {
+            usize::try_from(at.saturating_sub(offset)).map_or(piece.len(), |it| it.min(piece.len()))
+        };
+        let part = &piece[index(self.rest.start)..index(self.rest.end)];
+        self.rest.start += part.len() as u64;
+        self.digest.update(part);
+        part
+    }
+
+    /// `None` while parts are missing.
+    pub fn trailer(&self) -> Option<Vec<u8>> {
+        self.rest.is_empty().then(|| {
+            let (mut digest, format) = (self.digest, self.format.to_le_bytes());
+            digest.update(&format);
+            [&format[..], &digest.finalize().to_le_bytes()].concat()
+        })
+    }
 }
 
 pub struct KeyDumps {
@@ -36,7 +103,11 @@ impl KeyDumps {
             let (taken, event) = self.reader.read(bytes)?;
             let (piece, rest) = bytes.split_at(taken);
             *bytes = rest;
-            if let Some(DumpedKey { key, payload }) = &mut self.current {
+            if let Some(DumpedKey {
+                key, payload, end, ..
+            }) = &mut self.current
+            {
+                *end += taken as u64;
                 match payload {
                     Some(held) if key.name.len() + held.len() + taken <= self.limit => {
                         held.extend_from_slice(piece);
@@ -49,6 +120,8 @@ impl KeyDumps {
                 Some(RdbEvent::Key(key)) if is_chosen(key) => {
                     let payload = key.whole.then(|| vec![key.encoding]);
                     self.current = Some(DumpedKey {
+                        end: key.value,
+                        format: format_of(version, key.encoding),
                         key: key.clone(),
                         payload,
                     });

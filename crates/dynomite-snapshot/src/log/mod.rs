@@ -14,6 +14,7 @@
 //! | `segment` | entries as an object, and back |
 //! | `effort` | how hard segments are compressed |
 //! | `walk` | the segments and entries that continue a snapshot |
+//! | `segment_index` | what earlier surveys have listed |
 //! | `survey` | the chains in a bucket, and the backups that they continue |
 //! | `windows` | the tasks that list the restorable times, and find a time |
 //! | `retention` | what the retained period needs |
@@ -25,6 +26,7 @@ mod names;
 pub(crate) mod retention;
 pub mod sample;
 mod segment;
+mod segment_index;
 pub(crate) mod survey;
 mod walk;
 mod windows;
@@ -36,6 +38,7 @@ pub use head::{ChainBreak, Head, HeadError};
 pub use names::{Chain, ChainName, SegmentName};
 pub use retention::LogRetention;
 pub use segment::{Piece, SegmentDecoder, SegmentEncoder, SegmentError, SegmentHeader};
+pub use segment_index::SegmentIndexes;
 pub use survey::Base;
 pub use walk::{Step, Walk, WalkError};
 pub use windows::{Moment, TimeRefusal, TimeSearch, Window, WindowsOrder};

@@ -16,6 +16,9 @@ use jiff::Timestamp;
 use super::head::lies_between;
 use crate::layout::{Place, strip};
 
+/// The first 20 bits of a suffix whose next 28 bits come from a base.
+const BASE_TAG: u64 = 0xba5e0;
+
 /// Tells the chains of a group apart. A later chain has a greater name, also as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainName {
@@ -51,6 +54,21 @@ impl ChainName {
             serial: previous.map_or(0, |it| it.serial).saturating_add(1),
             suffix: random,
         }
+    }
+
+    /// The same for a log that continues the data with this [base](dynomite_protocol::order::OrderPosition::base).
+    /// The suffix has the base, because earlier releases would refuse a further field in the head.
+    pub fn on_base(previous: Option<Self>, base: u64, random: u16) -> Self {
+        Self::after(previous, Self::base_mark(base) | u64::from(random))
+    }
+
+    /// Whether the chain may continue the data with this base. Names of earlier releases fit all data.
+    pub fn fits(self, base: u64) -> bool {
+        self.suffix >> 44 != BASE_TAG || (self.suffix ^ Self::base_mark(base)) >> 16 == 0
+    }
+
+    fn base_mark(base: u64) -> u64 {
+        BASE_TAG << 44 | (base ^ base >> 32) << 36 >> 20
     }
 
     pub fn parse(text: &str) -> Option<Self> {

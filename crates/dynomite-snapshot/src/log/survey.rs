@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dynomite_api::contract::FAILURE_OBJECT_ARCHIVED;
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use super::{Chain, ChainName, Head, HeadError, SegmentName, Step, Walk};
+use super::segment_index::SegmentIndex;
+use super::{Chain, ChainName, Head, HeadError, SegmentIndexes, SegmentName, Step, Walk};
 use crate::catalog::lacks;
 use crate::layout::{Directory, Place};
 use crate::manifest::{LogPosition, Manifest};
@@ -52,8 +54,18 @@ pub(super) struct ChainFacts {
     pub(super) oldest: Option<SegmentName>,
     /// When the head was written, by the bucket's clock.
     written_at: Timestamp,
-    /// The start and the result of the last walk. The walk from an older backup ends at that start.
-    walked: Option<(Cursor, Reach)>,
+    index: SegmentIndex,
+    /// The last key of the oldest page, while the index may lack later segments.
+    listed_until: Option<String>,
+}
+
+/// How much of each chain is listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// All that is not known yet.
+    Whole,
+    /// A few pages, because a person waits.
+    Sample,
 }
 
 #[derive(Clone, Copy)]
@@ -68,10 +80,20 @@ impl Survey {
         bucket: &mut impl TaskBucket,
         ring: &Place,
         damaged: &BTreeSet<String>,
+        (known, depth): (&SegmentIndexes, Depth),
     ) -> Result<Self, TaskError> {
         let mut survey = Self::default();
         survey.read_heads(bucket, ring).await?;
-        survey.find_segments(bucket, ring).await?;
+        survey.find_segments(bucket, ring, known).await?;
+        if depth == Depth::Whole {
+            for (chain, facts) in &mut survey.chains {
+                let (head, oldest) = (facts.head, facts.listed_until.take());
+                let index = &mut facts.index;
+                index
+                    .renew(bucket, (chain, head), oldest.as_ref(), known)
+                    .await?;
+            }
+        }
         let Some(log_start) = survey.chains.values().filter_map(ChainFacts::start).min() else {
             return Ok(survey);
         };
@@ -86,7 +108,8 @@ impl Survey {
             let manifest = match readable_manifest(bucket, &directory).await {
                 Ok(Some(manifest)) => manifest,
                 Ok(None) => continue,
-                // A bucket refuses to read old backups that it has moved to cold storage.
+                Err(error) if error.reason == FAILURE_OBJECT_ARCHIVED => continue,
+                // Not every bucket names cold storage as its reason.
                 Err(error) if !error.is_transient() && survey.can_spare(&directory, log_start) => {
                     continue;
                 }
@@ -98,7 +121,9 @@ impl Survey {
                 && lacks(&directory, &manifest, |key| sizes.get(key).copied()).is_none()
             {
                 survey.newest.get_or_insert_with(|| directory.clone());
-                if let Some(base) = survey.base(bucket, &directory, &manifest).await? {
+                if let Some(base) = survey.base(bucket, &directory, &manifest).await?
+                    && !is_cold(bucket, &directory, &manifest).await?
+                {
                     survey.bases.push(base);
                     misses = 0;
                 }
@@ -141,26 +166,41 @@ impl Survey {
         Ok(())
     }
 
-    /// Finds the oldest segment of each chain, also of a chain that has lost its head.
+    /// Lists the oldest page of each chain, also of a chain that has lost its head.
     async fn find_segments(
         &mut self,
         bucket: &mut impl TaskBucket,
         ring: &Place,
+        known: &SegmentIndexes,
     ) -> Result<(), TaskError> {
         let (under, mut after) = (format!("{}segments/", ring.log()), None);
         loop {
             let (objects, more) = page(bucket, &under, after.take()).await?;
-            for object in objects {
-                let Some((chain, name)) = Chain::of_segment(ring.prefix(), &object.key) else {
-                    after = Some(object.key);
+            let end = objects.last().filter(|_| more).map(|it| &it.key);
+            let folder = |key: &str| key.rsplit_once('/').map(|it| it.0.to_owned());
+            for group in objects.chunk_by(|a, b| folder(&a.key) == folder(&b.key)) {
+                let mut names = group.iter();
+                let Some((chain, name)) =
+                    names.find_map(|it| Chain::of_segment(ring.prefix(), &it.key))
+                else {
+                    after = group.last().map(|it| it.key.clone());
                     continue;
                 };
                 // Names begin with a hexadecimal digit, so this key skips the rest of the chain.
                 after = Some(format!("{}g", chain.segments()));
-                let facts = self.chains.entry(chain).or_default();
-                facts.oldest.get_or_insert(name);
+                let facts = self.chains.entry(chain.clone()).or_default();
+                if facts.oldest.is_none() {
+                    (facts.oldest, facts.index) = (Some(name), known.of(&chain));
+                    facts.listed_until =
+                        end.filter(|it| it.starts_with(&chain.segments())).cloned();
+                    let more = facts.listed_until.is_some();
+                    facts.index.note_page(&chain, None, group, more);
+                }
             }
             if !more {
+                let has_segments =
+                    |chain: &Chain| self.chains.get(chain).is_some_and(|it| it.oldest.is_some());
+                known.retain(ring, has_segments);
                 return Ok(());
             }
         }
@@ -248,31 +288,43 @@ impl ChainFacts {
         chain: &Chain,
         start: &LogPosition,
     ) -> Result<Reach, TaskError> {
+        if self.listed_until.take().is_some() {
+            self.index.sample(bucket, (chain, self.head), start).await?;
+        }
         let (mut walk, mut total) = (Walk::new(chain.clone(), self.head, start, None), 0);
-        let mut reach = loop {
+        loop {
             match walk.step() {
-                Ok(Step::List { under, after }) => {
-                    let (objects, more) = page(bucket, &under, Some(after)).await?;
-                    walk.listed(&objects, more);
+                Ok(Step::List { .. }) => {
+                    walk.listed(&self.index.listing(chain, start.cursor), false);
                 }
-                Ok(Step::Read { name, bytes }) => {
-                    if let Some((_, rest)) = self.walked.filter(|(at, _)| name.continues(*at)) {
-                        break rest;
-                    }
+                Ok(Step::Read { bytes, .. }) => {
                     total += bytes;
                     walk.skip_segment();
                 }
                 end => {
-                    break Reach {
+                    return Ok(Reach {
                         until: walk.until(),
-                        bytes: 0,
+                        bytes: total,
                         is_cut: end.is_err() || self.head.is_none(),
-                    };
+                    });
                 }
             }
-        };
-        reach.bytes += total;
-        self.walked = Some((start.cursor, reach));
-        Ok(reach)
+        }
+    }
+}
+
+/// A listing does not show which objects can be read. Rules for cold storage often spare small objects, so the
+/// largest is tried. The node stops the download at once.
+async fn is_cold(
+    bucket: &mut impl TaskBucket,
+    directory: &Directory,
+    manifest: &Manifest,
+) -> Result<bool, TaskError> {
+    let Some(largest) = manifest.snapshots.iter().max_by_key(|it| it.stored.bytes) else {
+        return Ok(false);
+    };
+    match readable_text(bucket, format!("{directory}{}", largest.object)).await {
+        Err(error) if error.is_transient() => Err(error),
+        read => Ok(read.is_err_and(|it| it.reason == FAILURE_OBJECT_ARCHIVED)),
     }
 }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_protocol::token::Token;
 use jiff::{SignedDuration, Timestamp};
 
-use super::survey::Survey;
-use super::{Base, Chain, TICK};
+use super::survey::{Depth, Survey};
+use super::{Base, Chain, SegmentIndexes, TICK};
 use crate::layout::Place;
 use crate::manifest::{Manifest, Snapshot};
 use crate::task::{PAGES, TaskBucket, TaskError, backups, drop_derived_rings, keep_one_ring, list};
 
 /// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a little more
-/// than the longest interval between uploads.
+/// than the longest pause between two writes of a head.
 const LAG_MAX: SignedDuration = SignedDuration::from_mins(6);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,9 +89,14 @@ fn nearest(times: [Option<Timestamp>; 2]) -> String {
 }
 
 impl WindowsOrder {
-    pub(crate) async fn run(&self, bucket: &mut impl TaskBucket) -> Result<Vec<Window>, TaskError> {
+    pub(crate) async fn run(
+        &self,
+        bucket: &mut impl TaskBucket,
+        known: &SegmentIndexes,
+    ) -> Result<Vec<Window>, TaskError> {
         let mut windows: Vec<Window> = Vec::new();
-        for base in Survey::read(bucket, &self.ring, &self.damaged).await?.bases {
+        let survey = Survey::read(bucket, &self.ring, &self.damaged, (known, Depth::Whole));
+        for base in survey.await?.bases {
             let (from, until) = (base.from, base.until);
             match windows.last_mut() {
                 Some(last) if until < last.until => {}
@@ -109,6 +114,7 @@ impl TimeSearch {
     pub(crate) async fn run(
         &self,
         bucket: &mut impl TaskBucket,
+        known: &SegmentIndexes,
     ) -> Result<Result<Moment, TimeRefusal>, TaskError> {
         let mut directories = backups(&self.prefix, &list(bucket, &self.under, None, PAGES).await?);
         drop_derived_rings(bucket, &mut directories).await?;
@@ -116,7 +122,8 @@ impl TimeSearch {
         let Some(newest) = directories.first() else {
             return Ok(Err(TimeRefusal::NoWindow));
         };
-        let survey = Survey::read(bucket, &newest.place, &self.damaged).await?;
+        let survey =
+            Survey::read(bucket, &newest.place, &self.damaged, (known, Depth::Sample)).await?;
         Ok(survey.moment(self.time))
     }
 }

@@ -18,6 +18,10 @@ pub(crate) struct MemoryBucket {
     /// Objects in a page of a listing; all when absent.
     pub(crate) page: Option<usize>,
     pub(crate) written_at: Option<Timestamp>,
+    pub(crate) known: SegmentIndexes,
+    pub(crate) listings: usize,
+    /// The keys in cold storage.
+    pub(crate) cold: BTreeSet<String>,
     calls: usize,
     /// The number of the call that gets no answer, and whether that call still takes effect.
     cut: Option<(usize, bool)>,
@@ -40,9 +44,13 @@ impl MemoryBucket {
     fn answer(&mut self, action: BucketAction) -> BucketAnswer {
         match action {
             BucketAction::List { under, after } => {
-                let keys = self.objects.keys();
-                let keys =
-                    keys.filter(|key| key.starts_with(&under) && Some(*key) > after.as_ref());
+                self.listings += 1;
+                let first = after.map(|it| it + "\0").max(Some(under.clone()));
+                let keys = self
+                    .objects
+                    .range(first.unwrap_or_default()..)
+                    .map(|it| it.0);
+                let keys = keys.take_while(|key| key.starts_with(&under));
                 let mut objects = keys.map(|key| ObjectFacts {
                     key: key.clone(),
                     bytes: 400,
@@ -54,6 +62,11 @@ impl MemoryBucket {
                     more: objects.next().is_some(),
                 }
             }
+            BucketAction::Get { key } if self.cold.contains(&key) => BucketAnswer::Failed {
+                reason: dynomite_api::contract::FAILURE_OBJECT_ARCHIVED.to_owned(),
+                message: String::new(),
+                retry: false,
+            },
             BucketAction::Get { key } => {
                 let text = self.objects.get(&key).cloned();
                 text.map_or(BucketAnswer::Missing, |text| BucketAnswer::Text { text })
@@ -112,8 +125,8 @@ impl MemoryBucket {
     }
 
     pub(crate) fn run(&mut self, task: &BucketTask) -> Result<TaskOutput, TaskError> {
-        let mut context = Context::from_waker(Waker::noop());
-        match std::pin::pin!(task.run(self)).poll(&mut context) {
+        let (mut context, known) = (Context::from_waker(Waker::noop()), self.known.clone());
+        match std::pin::pin!(task.run(self, &known)).poll(&mut context) {
             Poll::Ready(result) => result,
             Poll::Pending => panic!("a bucket in memory never waits"),
         }

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::arguments::Waiting;
 use crate::kubernetes::{OURS, if_missing};
+use crate::moment;
 use crate::output::{self, Format};
 use crate::progress::{self, Progress};
 use crate::ring::Ring;
@@ -20,13 +21,16 @@ pub(super) async fn take(
     ring: &Ring,
     name: Option<String>,
     store: Option<String>,
+    time: Option<String>,
     waiting: Waiting,
 ) -> Result<()> {
     ensure_store(ring, store.as_deref())?;
     let name = name.unwrap_or_else(|| format!("{}-{}", ring.name(), text::time_suffix()));
+    let time = time.map(|it| moment::restorable(ring, &it, false));
     let spec = DynomiteBackupSpec {
         cluster: ring.name(),
         store,
+        time: time.transpose()?.map(moment::for_spec),
         ..DynomiteBackupSpec::default()
     };
     follow(ring, &create(ring, &name, spec).await?, waiting).await
@@ -109,7 +113,9 @@ fn restorable_times(status: &DynomiteClusterStatus) -> String {
     let mut lines: Vec<_> = windows(status).iter().map(period).collect();
     let archive = condition(&status.conditions, ConditionType::LogArchived);
     let fault = archive.filter(|it| it.status != "True");
-    lines.extend(fault.map(|it| text::plain(&format!("{}: {}", it.reason, it.message))));
+    let replay = condition(&status.conditions, ConditionType::LogReplayed);
+    let notes = fault.into_iter().chain(replay);
+    lines.extend(notes.map(|it| text::plain(&format!("{}: {}", it.reason, it.message))));
     if lines.is_empty() {
         return String::new();
     }

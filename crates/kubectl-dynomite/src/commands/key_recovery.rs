@@ -1,4 +1,4 @@
-//! `restore --keys`: brings keys of a backup or of a time back into the serving ring.
+//! `restore --keys`: shows keys of a backup or of a time, or brings them back into the serving ring.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRecovery, KeyRequest, KeyTask, RecoveryTally};
@@ -58,33 +58,80 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
     let request = KeyRequest {
         pattern: pattern.to_owned(),
         database: asked.database.map(Database::number),
-        task: KeyTask::Recover(KeyRecovery {
-            backup,
-            replace: asked.replace,
-            damaged_until,
-        }),
+        task: if asked.show {
+            KeyTask::Show(backup)
+        } else {
+            KeyTask::Recover(KeyRecovery {
+                backup,
+                replace: asked.replace,
+                damaged_until,
+                undo: asked
+                    .undo
+                    .then(|| super::writes::logged_commands(&asked.command)),
+            })
+        },
     };
     // Nodes may have changed during a long replay.
     let ring = &ring.read_again().await?;
     let mut session = SidecarSession::open(ring, asked.node.as_deref(), &request).await?;
-    let mut tally = count(&mut session, "Counting the keys.").await?;
-    ensure!(
-        tally != RecoveryTally::default(),
+    let no_match = format!(
         "no key of backup {name} matches {}: check the pattern, --database and the time",
         shell_word(pattern)
     );
-    if tally.restored == 0 {
-        output::sentence(&format!("No key to bring back.{}", left(&tally)))?;
+    if asked.show {
+        return show(&mut session, &no_match).await;
+    }
+    let tally = count(&mut session, "Counting the keys.").await?;
+    ensure!(tally != RecoveryTally::default(), no_match);
+    write(ring, asked, &mut session, tally, &way_out).await
+}
+
+async fn show(session: &mut SidecarSession, no_match: &str) -> Result<()> {
+    let KeyAnswer::Values(values) = session.result("Reading the keys.").await? else {
+        bail!(BAD_ANSWER);
+    };
+    ensure!(values.total > 0, "{no_match}");
+    let mut lines: Vec<_> = values.lines.iter().map(|it| text::plain(it)).collect();
+    if values.total > lines.len() as u64 {
+        lines.push(format!(
+            "Only {} of {} keys are shown: narrow the pattern.",
+            lines.len(),
+            values.total
+        ));
+    }
+    output::print(&lines.join("\n"))
+}
+
+async fn write(
+    ring: &Ring,
+    asked: &RestoreArguments,
+    session: &mut SidecarSession,
+    mut tally: RecoveryTally,
+    way_out: &str,
+) -> Result<()> {
+    if tally.restored + tally.removed == 0 {
+        ensure!(
+            tally.failed > 0,
+            "this would change no key.{}",
+            left(&tally)
+        );
     } else {
         if let Some(first) = tally.failures.first().filter(|_| !asked.consent.yes) {
             output::note(first);
         }
-        output::confirm(&(stake(ring, &tally) + &left(&tally)), asked.consent.yes)?;
+        output::confirm(
+            &(stake(ring, asked, &tally) + &left(&tally)),
+            asked.consent.yes,
+        )?;
         session.send(KeyRequest::CONSENT).await;
-        let written = count(&mut session, "Writing the keys.").await;
+        let written = count(session, "Writing the keys.").await;
         tally = written.context("only some keys may be back, so run the command again")?;
+        let removed = match tally.removed {
+            0 => String::new(),
+            count => format!(", and removed {}", counted(count, "key")),
+        };
         output::sentence(&format!(
-            "Brought back {}.{}",
+            "Brought back {}{removed}.{}",
             counted(tally.restored, "key"),
             left(&tally)
         ))?;
@@ -117,7 +164,7 @@ async fn count(session: &mut SidecarSession, work: &str) -> Result<RecoveryTally
     }
 }
 
-fn stake(ring: &Ring, tally: &RecoveryTally) -> String {
+fn stake(ring: &Ring, asked: &RestoreArguments, tally: &RecoveryTally) -> String {
     let keys = |count| counted(count, "key");
     let mut sentences = vec![format!(
         "This brings back {} into ring {}/{}.",
@@ -125,7 +172,18 @@ fn stake(ring: &Ring, tally: &RecoveryTally) -> String {
         ring.api().namespace(),
         ring.name()
     )];
-    if tally.replaced > 0 {
+    if tally.removed > 0 {
+        sentences.push(format!(
+            "It REMOVES {} that the writes have created.",
+            keys(tally.removed)
+        ));
+    }
+    if tally.replaced > 0 && asked.undo && !asked.replace {
+        sentences.push(format!(
+            "It OVERWRITES {} that the writes have changed.",
+            keys(tally.replaced)
+        ));
+    } else if tally.replaced > 0 {
         sentences.push(format!(
             "It OVERWRITES {}, whose later writes are lost.",
             keys(tally.replaced)
@@ -139,14 +197,16 @@ fn stake(ring: &Ring, tally: &RecoveryTally) -> String {
 
 /// A further sentence, if any keys are left.
 fn left(tally: &RecoveryTally) -> String {
-    let existing = match tally.still_damaged.join(" ").as_str() {
-        "" => "existing (--replace overwrites them)".to_owned(),
-        names => {
-            format!("damaged but existing, such as {names} (check them; --replace overwrites them)")
-        }
+    let existing = match &tally.doubt {
+        Some(doubt) => format!("existing, which may have had other writes, because {doubt}"),
+        None => "existing".to_owned(),
     };
     let kinds = [
         (tally.existing, existing.as_str()),
+        (
+            tally.overtaken,
+            "with other writes since --time, which may be an earlier undo",
+        ),
         (tally.undamaged, "untouched by the damage"),
         (
             tally.younger,
@@ -162,7 +222,14 @@ fn left(tally: &RecoveryTally) -> String {
     if parts.is_empty() {
         return String::new();
     }
-    format!(" Keys left as they are: {}.", parts.join(", "))
+    let advice = match tally.still_damaged.join(" ").as_str() {
+        "" if tally.existing == 0 => String::new(),
+        "" => " --replace overwrites the existing keys.".to_owned(),
+        names => format!(
+            " Check the damaged keys among them, such as {names}; --replace overwrites them."
+        ),
+    };
+    format!(" Keys left as they are: {}.{advice}", parts.join(", "))
 }
 
 /// The name of a completed backup with the data of this time.

@@ -75,9 +75,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Backup {
             name,
             store,
+            time,
             waiting,
             ..
-        } => backups::take(ring, name, store, waiting).await,
+        } => backups::take(ring, name, store, time, waiting).await,
         Command::Backups { format, .. } => backups::list(ring, format).await,
         Command::Writes(asked) => writes::list(ring, &asked).await,
         Command::Restore(asked) => match &asked.keys {

@@ -14,6 +14,8 @@ use crate::{moment, output};
 
 /// A store logs either command for a deletion, depending on its settings.
 const DELETIONS: [&str; 2] = ["DEL", "UNLINK"];
+/// Each command of an undo replays the log.
+const UNDO_COMMANDS_MAX: usize = 10;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -38,17 +40,13 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
         since <= until.unwrap_or(now),
         "--since is {since:.3}: give a time before --until, and in the past"
     );
-    let mut commands: Vec<_> = asked.command.iter().map(|it| it.to_uppercase()).collect();
-    if commands.iter().any(|it| DELETIONS.contains(&it.as_str())) {
-        commands.extend(DELETIONS.map(String::from));
-    }
     let request = KeyRequest {
         pattern: asked.pattern.clone(),
         database: asked.database.map(Database::number),
         task: KeyTask::Writes(WriteSearch {
             since,
             until,
-            commands,
+            commands: logged_commands(&asked.command),
             limit: asked.limit,
         }),
     };
@@ -74,6 +72,15 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
     })?)
 }
 
+/// The commands as the log may name them.
+pub(super) fn logged_commands(typed: &[String]) -> Vec<String> {
+    let mut commands: Vec<_> = typed.iter().map(|it| it.to_uppercase()).collect();
+    if commands.iter().any(|it| DELETIONS.contains(&it.as_str())) {
+        commands.extend(DELETIONS.map(String::from));
+    }
+    commands
+}
+
 fn row(write: &LoggedWrite) -> [String; 4] {
     let named = write.keys.join(" ");
     [
@@ -97,7 +104,7 @@ fn summary(found: &WriteList, since: Timestamp) -> Vec<String> {
             "Found no write since {since:.3}, but a part of that time is not archived, or not uploaded yet."
         ),
         (0, _) => format!(
-            "Found no write since {since:.3}: check the pattern and --command, or try an earlier --since."
+            "Found no write since {since:.3}: check the pattern and --command, or try an earlier --since. Scripts and transactions show as the commands that they have run."
         ),
         (_, 0) => format!("Found {writes}."),
         (_, keys) => format!("Found {writes}, with {}.", counted(keys, "key")),
@@ -127,14 +134,52 @@ fn advice(ring: &Ring, asked: &WritesArguments, listing: &Listing) -> Vec<String
         return Vec::new();
     };
     let database = asked.database.map(|it| format!(" --database {it}"));
-    vec![
-        "If all these writes are the mistake, this command brings back the keys that they deleted, as they were before the first write. With --replace, it also takes back the keys that they changed. If some were harmless, narrow the search first.".to_owned(),
+    let restore = |time: &Timestamp| {
         format!(
-            "  kubectl dynomite restore {} {} --time {time:.3} --keys {}{} --damaged-until {last:.3}",
+            "kubectl dynomite restore {} {} --time {time:.3} --keys {}{}",
             ring.name(),
             ring.api().location_flags(),
             shell_word(&asked.pattern),
-            database.unwrap_or_default(),
-        ),
-    ]
+            database.as_deref().unwrap_or_default(),
+        )
+    };
+    let found = &listing.found;
+    let times = found.undo_times.as_deref().unwrap_or_default();
+    if times.is_empty() || times.len() > UNDO_COMMANDS_MAX {
+        let why = match &found.undo_times {
+            None => "they concern too many keys, or the sidecar is of an earlier release",
+            Some(_) => "other writes to their keys lie between them",
+        };
+        return vec![format!(
+            "No command undoes exactly these writes, because {why}. Narrow the search, or leave out --command. Or bring back all missing keys as they were before the first write, which may be older values, with `{}`.",
+            restore(&time)
+        )];
+    }
+    let subject = match times.len() {
+        1 => "this command undoes them".to_owned(),
+        count => format!("these {count} commands undo them, in this order"),
+    };
+    let mut lines = vec![format!(
+        "If all these writes are the mistake, {subject}. A key that has had another write since stays as it is. If some were harmless, narrow the search first."
+    )];
+    if found.inseparable > 0 {
+        lines.push(format!(
+            "This does not hold for {}, whose previous write has the same millisecond: no time has that value. Leave out --command to undo both writes.",
+            counted(found.inseparable, "key")
+        ));
+    }
+    let commands: Vec<_> = asked
+        .command
+        .iter()
+        .map(|it| format!(" --command {}", shell_word(it)))
+        .collect();
+    let undo = |time| {
+        format!(
+            "  {} --damaged-until {last:.3} --undo{}",
+            restore(time),
+            commands.concat()
+        )
+    };
+    lines.extend(times.iter().map(undo));
+    lines
 }

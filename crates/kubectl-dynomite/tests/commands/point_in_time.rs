@@ -94,7 +94,7 @@ fn the_command_that_writes_suggests_brings_the_keys_back() {
     answer(
         &server,
         &[
-            json!({"writes": {"writes": [write], "total": 1, "keys": 1000, "last": at, "gaps": [gap]}}),
+            json!({"writes": {"writes": [write], "total": 1, "keys": 1000, "last": at, "gaps": [gap], "undoTimes": [TIME]}}),
         ],
     );
     server.expect(
@@ -127,13 +127,32 @@ fn the_command_that_writes_suggests_brings_the_keys_back() {
         "brings back 998 keys into ring shop/ring. Keys left as they are: 2 expired.",
     );
     let request: Value = asked(&server).lines().last().unwrap().parse().unwrap();
-    let task = json!({"recover": {"backup": "id", "replace": false, "damagedUntil": at}});
+    let task = json!({"recover": {"backup": "id", "replace": false, "damagedUntil": at, "undo": ["DEL", "DEL", "UNLINK"]}});
     assert_eq!(
         request,
         json!({"pattern": "user:*", "database": 1, "task": task})
     );
     let restore = restore + " --yes";
     server.expect(&restore, 0, "Brought back 998 keys.");
+
+    answer(
+        &server,
+        &[json!({"recovery": {"overtaken": 1, "stillDamaged": ["user:7"]}})],
+    );
+    let said = server.expect(&restore, 1, "would change no key");
+    assert!(
+        said.contains("1 with other writes") && said.contains("user:7"),
+        "{said}"
+    );
+    answer(
+        &server,
+        &[json!({"values": {"lines": ["database 1: SET user:7 old"], "total": 1}})],
+    );
+    server.expect(
+        &format!("restore --time {TIME} --keys user:7 --show"),
+        0,
+        "SET user:7 old",
+    );
 
     answer(&server, &[tally]);
     assert!(
@@ -157,4 +176,20 @@ fn the_command_that_writes_suggests_brings_the_keys_back() {
         &json!({"metadata": {}, "spec": {"cluster": "other"}, "status": status}),
     );
     server.expect("restore other --keys * --yes", 1, "only this ring's own");
+}
+
+#[test]
+fn writes_prints_several_commands_or_none_where_one_would_be_wrong() {
+    let (server, at) = (archiving(), "2020-11-20T17:03:14Z");
+    let write = json!({"time": at, "database": 0, "command": "DEL", "keys": ["a"], "keyCount": 1});
+    for (times, commands, words) in [
+        (json!([TIME, at]), 2, "in this order"),
+        (json!([]), 0, "other writes to their keys"),
+        (json!(null), 0, "earlier release"),
+    ] {
+        let found = json!({"writes": [write], "total": 1, "last": at, "undoTimes": times});
+        answer(&server, &[json!({"writes": found})]);
+        let said = server.expect("writes a --command del", 0, words);
+        assert_eq!(said.matches("\n  kubectl").count(), commands, "{said}");
+    }
 }

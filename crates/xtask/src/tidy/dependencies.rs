@@ -125,6 +125,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-lifecycle",
             "dynomite-planner",
             "dynomite-protocol",
+            "dynomite-snapshot",
             "test-tier",
         ],
     ),

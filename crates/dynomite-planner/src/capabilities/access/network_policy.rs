@@ -1,7 +1,8 @@
-//! The `NetworkPolicy` of a ring's pods.
+//! The `NetworkPolicy` of a ring's nodes, and that of its scratch pod.
 
 use std::collections::BTreeSet;
 
+use dynomite_api::annotations::{APP_SCRATCH, LABEL_INSTANCE, LABEL_NAME};
 use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
 use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
@@ -10,6 +11,7 @@ use super::writes::write;
 use crate::objects::mesh::Mesh;
 use crate::observed::{AccessSources, name_taken};
 use crate::plan::{Content, Pass, Step};
+use crate::spec::{Cluster, SourceName};
 use crate::wait::{Notice, Weight};
 use crate::{objects, reason};
 
@@ -17,19 +19,33 @@ const PORT_DNS: u16 = 53;
 /// A policy applies to the port of the pod behind a Service, and `OpenShift` maps 53 to this port.
 const PORT_DNS_OPENSHIFT: u16 = 5353;
 
-/// Writes the policy, or deletes the one that the spec no longer wants.
+/// Writes the policies, or deletes those that the spec no longer wants.
 pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
-    let cluster = pass.cluster;
-    let name = cluster.policy_source();
+    let (cluster, operator) = (pass.cluster, &sources.operator_namespace);
     let settings = cluster.spec.network_policy.as_ref().filter(|it| it.enabled);
-    match (settings, sources.get(&name)) {
+    let nodes = settings.map(|it| spec(pass, it, operator));
+    keep_one(cluster, sources, &cluster.policy_source(), nodes, step);
+    if let Some(name) = cluster.scratch_policy_source() {
+        let settings = settings.filter(|_| cluster.spec.backup.is_some());
+        let scratch = settings.map(|it| scratch_spec(cluster, it, operator));
+        keep_one(cluster, sources, &name, scratch, step);
+    }
+}
+
+fn keep_one(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    name: &SourceName,
+    spec: Option<Value>,
+    step: &mut Step,
+) {
+    match (spec, sources.get(name)) {
         (Some(_), Ok(Some(seen))) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+            step.wait(name_taken(cluster, name, seen, Weight::AsksPerson));
         }
-        (Some(settings), Ok(seen)) => {
-            let content = Content::Spec(spec(pass, settings, &sources.operator_namespace));
+        (Some(spec), Ok(seen)) => {
             let why = "it differs from the spec";
-            write(cluster, step, (&name, seen), content, why);
+            write(cluster, step, (name, seen), Content::Spec(spec), why);
         }
         (Some(_), Err(why)) => {
             let message = format!("spec.networkPolicy: {why}");
@@ -38,7 +54,7 @@ pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
         (None, seen) => {
             let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));
             let why = "the spec wants none";
-            write(cluster, step, (&name, seen), Content::Nothing, why);
+            write(cluster, step, (name, seen), Content::Nothing, why);
         }
     }
 }
@@ -96,14 +112,9 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     let ingress: Vec<Value> = ingress.into_iter().flatten().collect();
     let mut spec = json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress});
     if let Some(further) = &settings.egress {
-        let dns = |port| [port_of(port, "UDP"), port_of(port, "TCP")];
         let own = [
             rule("to", &ring, &[PORT_PEER, PORT_SECURE]),
             rule("to", &json!(settings.peers_from), &[PORT_PEER]),
-            Some(json!({"ports": dns(PORT_DNS)})),
-            Some(json!({"to": namespace("openshift-dns"), "ports": dns(PORT_DNS_OPENSHIFT)})),
-            mesh.map(Mesh::control_plane)
-                .and_then(|(name, ports)| rule("to", &namespace(name), ports)),
         ];
         let further = further.iter().map(|rule| json!(rule));
         // Within one Kubernetes cluster, the policy sees the pod's port instead of the gateway's.
@@ -117,10 +128,47 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
         spec["egress"] = own
             .into_iter()
             .flatten()
+            .chain(platform_egress(mesh))
             .chain(gateways)
             .chain(further)
             .collect();
         spec["policyTypes"] = json!(["Ingress", "Egress"]);
     }
     spec
+}
+
+/// The scratch pod takes orders from the operator, and reaches the bucket as the nodes do.
+fn scratch_spec(
+    cluster: &Cluster,
+    settings: &NetworkPolicySettings,
+    operator_namespace: &str,
+) -> Value {
+    let mesh = cluster.spec.mesh.and_then(Mesh::of);
+    let ports: Vec<u16> = [PORT_SECURE]
+        .into_iter()
+        .chain(mesh.and_then(Mesh::tunnel))
+        .collect();
+    let mut spec = json!({
+        "podSelector": {"matchLabels": {LABEL_NAME: APP_SCRATCH, LABEL_INSTANCE: cluster.id.name}},
+        "policyTypes": ["Ingress"],
+        "ingress": [rule("from", &namespace(operator_namespace), &ports)],
+    });
+    if let Some(further) = &settings.egress {
+        let further = further.iter().map(|rule| json!(rule));
+        spec["egress"] = platform_egress(mesh).chain(further).collect();
+        spec["policyTypes"] = json!(["Ingress", "Egress"]);
+    }
+    spec
+}
+
+/// The rules for DNS and for the control plane of a mesh.
+fn platform_egress(mesh: Option<&Mesh>) -> impl Iterator<Item = Value> {
+    let dns = |port| [port_of(port, "UDP"), port_of(port, "TCP")];
+    let rules = [
+        Some(json!({"ports": dns(PORT_DNS)})),
+        Some(json!({"to": namespace("openshift-dns"), "ports": dns(PORT_DNS_OPENSHIFT)})),
+        mesh.map(Mesh::control_plane)
+            .and_then(|(name, ports)| rule("to", &namespace(name), ports)),
+    ];
+    rules.into_iter().flatten()
 }

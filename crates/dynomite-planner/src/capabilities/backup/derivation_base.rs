@@ -141,7 +141,9 @@ fn search<'a>(
     Err(match view.order(place, task.clone(), step) {
         TaskProgress::Done(TaskOutput::Moment(found)) => match (&**found, time) {
             (Ok(moment), _) => return Ok(moment),
-            (Err(TimeRefusal::Later { until }), Some(time)) if is_due(view, *until, time) => {
+            (Err(TimeRefusal::Later { until }), Some(time))
+                if is_due(view, backup, *until, time) =>
+            {
                 step.withdraw(place, &task);
                 let why = format!("waits for the next upload: the archive ends at {until}");
                 NoBase::Yet(reason::AWAITS_UPLOAD, why)
@@ -167,10 +169,24 @@ fn search<'a>(
 }
 
 /// Whether the next upload should bring a time that lies after the archive's end. This turns false as
-/// that end ages, so the wait ends.
-fn is_due(view: &BackupView<'_>, until: Timestamp, time: Timestamp) -> bool {
+/// that end and the backup age, so the wait ends.
+fn is_due(
+    view: &BackupView<'_>,
+    backup: &DynomiteBackup,
+    until: Timestamp,
+    time: Timestamp,
+) -> bool {
     let log = view.cluster.spec.backup_log();
     let interval = SignedDuration::from_secs(log.map_or(0, |it| it.interval_seconds.into()));
+    // An idle ring writes its heads rarely, until it hears of this backup.
+    let may_have_rested = backup.spec.source_cluster.is_none()
+        && view.cluster.status_windows.last().is_some_and(|it| it.open);
+    let created = backup
+        .metadata
+        .creation_timestamp
+        .as_ref()
+        .filter(|_| may_have_rested);
+    let since = created.map_or(until, |it| it.0.max(until));
     time.duration_since(view.now) <= CLOCK_SKEW
-        && view.now.duration_since(until) <= interval + UPLOAD
+        && view.now.duration_since(since) <= interval + UPLOAD
 }

@@ -53,6 +53,7 @@ pub(crate) fn cluster_status(
         last_verified_at: proven.and_then(|backup| backup.status.as_ref()?.verified_at.clone()),
         schedules: schedules.collect(),
         windows: Vec::new(),
+        last_replayed_at: None,
     })
 }
 

@@ -49,8 +49,8 @@ use jiff::Timestamp;
 
 use crate::objects::{metadata, pairs};
 use crate::observed::Observed;
-use crate::plan::Step;
 use crate::plan::bucket_tasks::{self, TaskProgress};
+use crate::plan::{Pass, Step};
 use crate::reason;
 use crate::ring::Ring;
 use crate::ring::backup_store::{NoPlace, moved, place};
@@ -102,6 +102,16 @@ impl<'a> BackupView<'a> {
             now,
             moving: false,
         }
+    }
+
+    pub(crate) fn of(pass: &Pass<'a>) -> Self {
+        Self::new(
+            pass.cluster,
+            pass.observed,
+            pass.ring,
+            pass.underway,
+            pass.now,
+        )
     }
 
     /// Orders a task through the nodes of the ring.
@@ -242,6 +252,7 @@ pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
     }
     on_schedules(view, step);
     archive::take_base(view, step);
+    archive::rehearse(view, step);
 }
 
 pub(crate) fn new_backup(cluster: &Cluster, name: &str) -> DynomiteBackup {

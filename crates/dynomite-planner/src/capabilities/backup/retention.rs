@@ -86,7 +86,10 @@ fn trim_log(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &mut Step)
     if is_busy || view.underway.restore().is_some() || view.ring.served_since.is_none() {
         return;
     }
-    if let Some(newest) = backups.last().filter(|it| archive::is_base(it)) {
+    if let Some(newest) = backups
+        .last()
+        .filter(|it| archive::is_base(it) || archive::is_rehearsal(it))
+    {
         forget_failed(backups, newest, step);
     }
     if let Ok(place) = place(view.cluster, view.observed, store)
@@ -286,9 +289,11 @@ fn forget_failed(backups: &[&DynomiteBackup], newer: &DynomiteBackup, step: &mut
     }
 }
 
-/// Whether a scheduled backup or a base has failed and is cleaned up.
+/// Whether a scheduled backup, a base or a rehearsal has failed and is cleaned up.
 fn has_failed(backup: &DynomiteBackup) -> bool {
-    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE) || archive::is_base(backup);
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE)
+        || archive::is_base(backup)
+        || archive::is_rehearsal(backup);
     let status = backup.status.as_ref();
     let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
     scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()

@@ -60,10 +60,6 @@ pub(super) fn check(
     if let Some(message) = missing_ability(view, restore) {
         return status.fail(reason::ABILITY_MISSING, &message, view.now);
     }
-    if view.ring.home.is_followed() {
-        let message = "this ring follows another datacenter, whose data would replace the backup again. Nothing was changed. Restore the backup in the home, or promote this ring first";
-        return status.fail(reason::NOT_THE_HOME, message, view.now);
-    }
     let Some(source) = found(view, restore, status, step) else {
         return;
     };

@@ -72,7 +72,10 @@ pub(super) fn level(
         } else {
             " of the chosen tokens"
         };
-        let message = format!("every node{scope} has the data of {}", status.backup);
+        let message = format!(
+            "every node{scope} has the data of {}",
+            origin(view, restore, status)
+        );
         return status.complete(reason::COMPLETED, &message, view.now);
     }
     let mut message = format!("these have yet to copy it: {}", behind.join("; "));
@@ -82,6 +85,15 @@ pub(super) fn level(
         message = format!("{message}. {}", limits::remedy(view));
     }
     status.set_phase(RestorePhase::Leveling, "", &message, view.now);
+}
+
+/// The id of a derived backup has the time of its replay, so a restore to a time names the chosen time.
+fn origin(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> String {
+    super::derived_backup::time(view, restore).unwrap_or_else(|| status.backup.clone())
 }
 
 /// Ends a restore that has waited too long for copies, unless a node may still serve the old data.
@@ -98,7 +110,7 @@ fn end_late(
     if all_are(status, TokenState::Loaded) {
         let message = format!(
             "every token has the data of {}. These serve once they have copied it: {behind}",
-            status.backup
+            origin(view, restore, status)
         );
         status.complete(reason::COPIES_PENDING, &message, view.now);
         return true;

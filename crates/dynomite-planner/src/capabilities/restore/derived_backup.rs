@@ -20,6 +20,14 @@ fn name(cluster: &Cluster, restore: &DynomiteRestore) -> String {
     cluster.derived_backup(&digest(&uid(restore)))
 }
 
+/// The time to which a restore goes back, also if it has asked for the latest.
+pub(super) fn time(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Option<String> {
+    let asked = restore.spec.from.time.as_ref()?;
+    let backup = view.observed.backups.get(&name(view.cluster, restore));
+    let pinned = backup.and_then(|it| it.status.as_ref()).map(|it| &it.time);
+    Some(pinned.unwrap_or(asked).clone())
+}
+
 /// The name of the restore's backup, once that backup is completed.
 pub(super) fn completed(
     view: &RestoreView<'_>,

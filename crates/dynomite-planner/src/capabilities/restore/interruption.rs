@@ -1,8 +1,9 @@
-//! What interrupts a restore: an abort, its deletion, or a new cluster of the same name.
+//! What interrupts a restore: an abort, its deletion, another home, or a new cluster of the same name.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, missing_finished};
 use jiff::Timestamp;
 
+use super::loading;
 use super::phases::Phases;
 use crate::capabilities::backup::url_secrets;
 use crate::reason;
@@ -35,6 +36,30 @@ pub(super) fn is_given_up(restore: &DynomiteRestore) -> bool {
 pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
     let message = "it was given up; nothing was changed";
     status.end(RestorePhase::Aborted, reason::ABORTED, message, now);
+}
+
+/// Ends a restore in a ring that follows. The home may have moved at any phase, because the other datacenter asks
+/// for that.
+pub(super) fn yield_to_home(
+    phase: RestorePhase,
+    status: &mut DynomiteRestoreStatus,
+    now: Timestamp,
+) {
+    let why = "this ring follows another datacenter, whose data would replace the backup again";
+    let remedy = "Restore the backup in the home, or promote this ring first";
+    let message = match phase {
+        RestorePhase::Loading => {
+            return loading::begin_roll_back(
+                status,
+                reason::NOT_THE_HOME,
+                &format!("{why}. {remedy}"),
+                now,
+            );
+        }
+        RestorePhase::Leveling => format!("{why}. Its nodes now copy the home. {remedy}"),
+        _ => format!("{why}. Nothing was changed. {remedy}"),
+    };
+    status.fail(reason::NOT_THE_HOME, &message, now);
 }
 
 /// The new status of a restore that began in an earlier cluster of this name, or that an older

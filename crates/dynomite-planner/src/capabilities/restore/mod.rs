@@ -117,6 +117,15 @@ pub(crate) fn advance(
     }
     match phase {
         RestorePhase::Pending => begin(view, restore, &mut status, step),
+        RestorePhase::Checking
+        | RestorePhase::Staging
+        | RestorePhase::Holding
+        | RestorePhase::Loading
+        | RestorePhase::Leveling
+            if view.ring.home.is_followed() =>
+        {
+            interruption::yield_to_home(phase, &mut status, view.now);
+        }
         RestorePhase::Checking => check(view, restore, &mut status, step),
         RestorePhase::Staging => staging::stage(view, restore, &mut status),
         RestorePhase::Holding => hold::hold(view, restore, &mut status, step),

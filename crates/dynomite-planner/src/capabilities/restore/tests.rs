@@ -35,63 +35,11 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::fake_cluster::{FakeCluster, Life, resource};
-use crate::plan::{Action, AsSeen, Plan};
+use crate::plan::{Action, Plan};
 use crate::turns::restores;
 
 const NAME: &str = "back-to-monday";
 const DIRECTORY: &str = "data/ring/cluster-uid/20260101T000500Z-00000000000000aa-monday/";
-
-/// Writes statuses and finalizers, as the operator does.
-pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
-    match action {
-        Action::WriteRestore { seen, status } => {
-            if let Some(restore) = world.observed.restores.get_mut(&seen.name)
-                && AsSeen::of(&restore.metadata) == *seen
-            {
-                restore.metadata.resource_version = Some(next_version(seen));
-                // The API server cuts times to whole seconds.
-                let kept = serde_json::to_value(status).expect("serialises");
-                restore.status = serde_json::from_value(kept).expect("reads");
-            }
-        }
-        Action::MakeRestore(made) => {
-            let mut made = (**made).clone();
-            let name = made.metadata.name.clone().expect("it has one");
-            made.metadata.uid = Some(format!("uid-{name}"));
-            // The API server cuts times to whole seconds.
-            let kept = serde_json::to_value(&made.spec).expect("serialises");
-            made.spec = serde_json::from_value(kept).expect("reads");
-            world.observed.restores.entry(name).or_insert(made);
-        }
-        Action::SetRestoreFinalizer {
-            name,
-            present,
-            mark,
-            ..
-        } => {
-            let Some(restore) = world.observed.restores.get_mut(name) else {
-                return;
-            };
-            let finalizer = dynomite_api::crd::RESTORE_FINALIZER.to_owned();
-            restore.metadata.finalizers = present.then(|| vec![finalizer]);
-            let marks = mark
-                .iter()
-                .map(|mark| (ANNOTATION_BEGUN.to_owned(), mark.clone()));
-            let annotations = restore.metadata.annotations.get_or_insert_default();
-            annotations.extend(marks);
-            if !present && restore.metadata.deletion_timestamp.is_some() {
-                world.observed.restores.remove(name);
-            }
-        }
-        _ => {}
-    }
-}
-
-/// The version of an object after a write.
-pub(crate) fn next_version(seen: &AsSeen) -> String {
-    let before: u64 = seen.version.parse().unwrap_or(0);
-    (before + 1).to_string()
-}
 
 /// Fails a running load because its store has ended.
 pub(crate) fn store_ended(life: &mut Life) {

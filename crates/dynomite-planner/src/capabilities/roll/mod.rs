@@ -291,6 +291,7 @@ mod tests {
             made["program"] = "another".into();
             let key = dynomite_api::annotations::ANNOTATION_TEMPLATE.to_owned();
             annotations.insert(key, made.to_string());
+            *set.metadata.generation.get_or_insert(1) += 1;
             let spec = set.spec.as_mut().expect("it has one");
             let metadata = spec.template.metadata.as_mut().expect("it has one");
             let shape = (ANNOTATION_SHAPE.to_owned(), "another".to_owned());
@@ -431,7 +432,10 @@ mod tests {
         let expected = Action::Evict {
             name: "ring-a-0".to_owned(),
             uid: world.pod_uid("ring-a-0"),
-            resource_version: Some("1".to_owned()),
+            resource_version: world.observed.pods["ring-a-0"]
+                .metadata
+                .resource_version
+                .clone(),
         };
         assert_eq!(deletion.map(|p| &p.action), Some(&expected));
     }

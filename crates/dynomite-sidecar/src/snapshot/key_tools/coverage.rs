@@ -4,23 +4,26 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_api::contract::{ArchiveGap, MAX_LISTED, MAX_SMALL_OBJECT};
+use dynomite_api::contract::{ArchiveGap, MAX_SMALL_OBJECT, PAGE_OBJECTS};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::log::{Chain, Head};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use super::job::KeyJob;
+use crate::snapshot::other_archivers::{OtherArchivers, groups};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 const CHAINS_MAX: usize = 10_000;
 const POLL: Duration = Duration::from_secs(1);
 /// An idle leader's next stamp, and an upload.
 const UPLOAD_DELAY: Duration = Duration::from_secs(3);
-const WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a search waits for the next uploads.
+pub(super) const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Coverage {
-    pub(super) chains: Vec<(Chain, Head)>,
+    /// Each with the time up to which it has all writes. In an idle ring, that time is later than its head's.
+    pub(super) chains: Vec<(Chain, Head, Timestamp)>,
     /// A group of the ring that has no readable head.
     unarchived: Option<Token>,
 }
@@ -28,10 +31,33 @@ pub(super) struct Coverage {
 impl Coverage {
     /// Waits for the next uploads if the archive ends before `time`. Groups upload at different
     /// moments, so a person would otherwise see only a part of a fresh mistake.
-    pub(super) async fn reaching(job: &KeyJob, time: Timestamp) -> Result<Self> {
-        let deadline = Instant::now() + WAIT_MAX.min(job.upload_interval + UPLOAD_DELAY);
+    pub(super) async fn reaching(
+        job: &KeyJob,
+        time: Timestamp,
+        patience: Duration,
+    ) -> Result<Self> {
+        // The upload of an earlier time is overdue, so waiting would not bring it.
+        let age = Timestamp::now().duration_since(time).unsigned_abs();
+        let due = (job.upload_interval + UPLOAD_DELAY).saturating_sub(age);
+        let (deadline, mut others) = (
+            Instant::now() + patience.min(due),
+            OtherArchivers::new(&job.service),
+        );
         loop {
-            let coverage = Self::read(job).await?;
+            // Reports come first, so that the heads name all segments of which they tell.
+            let mut reports = others.reports(&job.desired, groups(&job.desired)).await;
+            if let Some(own) = job.service.results().archive.clone() {
+                reports.entry(job.desired.node.token).or_insert(own);
+            }
+            let mut coverage = Self::read(job).await?;
+            for (chain, head, reach) in &mut coverage.chains {
+                let end = reports
+                    .get(&dynomite_api::Token(chain.group.0))
+                    .and_then(|it| it.chain.as_ref());
+                let end =
+                    end.filter(|it| it.name == chain.name.to_string() && it.until <= head.until);
+                *reach = end.map_or(*reach, |it| it.reach().max(*reach));
+            }
             if coverage.end() >= Some(time) || Instant::now() >= deadline {
                 return Ok(coverage);
             }
@@ -43,7 +69,7 @@ impl Coverage {
         let (bucket, under) = (job.bucket()?, format!("{}heads/", job.ring.log()));
         let (mut chains, mut after) = (Vec::new(), None::<String>);
         loop {
-            let (mut objects, more) = bucket.list(&under, after.as_deref(), MAX_LISTED).await?;
+            let (mut objects, more) = bucket.list(&under, after.as_deref(), PAGE_OBJECTS).await?;
             for chain in objects
                 .iter()
                 .filter_map(|it| Chain::of_head(job.ring.prefix(), &it.key))
@@ -51,7 +77,7 @@ impl Coverage {
                 let text = bucket.get(&chain.head_key(), MAX_SMALL_OBJECT).await?;
                 // A damaged head shows as a gap.
                 let head = text.and_then(|it| Head::read(&chain, &it).ok());
-                chains.extend(head.map(|head| (chain, head)));
+                chains.extend(head.map(|head| (chain, head, head.until)));
             }
             ensure!(
                 chains.len() <= CHAINS_MAX,
@@ -62,16 +88,7 @@ impl Coverage {
                 break;
             }
         }
-        let node = &job.desired.node;
-        let peers = job
-            .desired
-            .peers
-            .iter()
-            .filter(|it| it.datacenter == node.datacenter);
-        let mut groups = peers
-            .map(|it| it.token)
-            .chain([node.token])
-            .map(|it| Token(it.0));
+        let mut groups = groups(&job.desired).into_iter().map(|it| Token(it.0));
         let unarchived = groups.find(|group| chains.iter().all(|it| it.0.group != *group));
         Ok(Self { chains, unarchived })
     }
@@ -79,18 +96,18 @@ impl Coverage {
     /// Whether, in some layout, every group has a chain at this time.
     fn covers(&self, time: Timestamp) -> bool {
         let mut groups = BTreeMap::<u64, BTreeMap<Token, bool>>::new();
-        for (chain, head) in &self.chains {
+        for (chain, head, reach) in &self.chains {
             *groups
                 .entry(head.layout)
                 .or_default()
                 .entry(chain.group)
-                .or_default() |= (head.from..=head.until).contains(&time);
+                .or_default() |= (head.from..=*reach).contains(&time);
         }
         groups.values().any(|layout| layout.values().all(|it| *it))
     }
 
     pub(super) fn end(&self) -> Option<Timestamp> {
-        let mut ends: Vec<_> = self.chains.iter().map(|it| it.1.until).collect();
+        let mut ends: Vec<_> = self.chains.iter().map(|it| it.2).collect();
         ends.sort_unstable();
         ends.into_iter().rfind(|it| self.covers(*it))
     }
@@ -106,7 +123,7 @@ impl Coverage {
         let changes = self
             .chains
             .iter()
-            .flat_map(|(_, it)| [it.from, it.until.min(until) + MILLISECOND]);
+            .flat_map(|(_, it, reach)| [it.from, until.min(*reach) + MILLISECOND]);
         let mut changes: Vec<_> = changes
             .chain([since])
             .filter(|it| (since..=until).contains(it))

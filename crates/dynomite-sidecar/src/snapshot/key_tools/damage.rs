@@ -1,81 +1,291 @@
-//! The keys that were written in a damaged period.
+//! The keys that a mistake has written, and the other writes to those keys.
+//!
+//! ```text
+//!  acct:1  ──── other write ──── mistake ────────────▶   its value between the two comes back
+//!  acct:2  ── mistake ─────────────── other write ───▶   it stays as it is
+//! ```
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher as _;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use bytes::Bytes;
+use dynomite_api::contract::ArchiveGap;
+use dynomite_engine::archive::Write;
 use dynomite_protocol::database::Database;
+use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use super::coverage::MILLISECOND;
+use super::coverage::{MILLISECOND, SEARCH_PATIENCE};
 use super::job::KeyJob;
 use super::log_scan::scan;
 
-/// They take 10 MiB.
+/// They take 33 MiB.
 const KEYS_MAX: usize = 900_000;
+/// The memory for the names of keys that an undo may have to remove.
+const NAMES_MAX: usize = 16 << 20;
+/// The memory of a name beyond its bytes.
+const NAME_OVERHEAD: usize = 64;
+/// Later flushes add nothing to know, unless they are of another database.
+const FLUSHES_MAX: usize = 256;
+const NEVER: i64 = i64::MIN;
+
+pub(super) type Names = BTreeSet<(Database, Vec<u8>)>;
 
 #[derive(Default)]
 pub(super) struct Damage {
-    /// The number of writes by a hash of each key. An array needs no padding beside the number.
-    writes: HashMap<[u8; 8], u8>,
-    /// `None` stands for all databases.
-    flushed: BTreeSet<Option<Database>>,
+    /// The commands of the mistake; all if there are none.
+    commands: Vec<String>,
+    /// By a hash of each key.
+    keys: HashMap<u64, Trace>,
+    /// The mistake's flushes, with their group and time. `None` stands for all databases.
+    flushes: Vec<(Token, i64, Option<Database>)>,
+    /// The databases that were flushed after the mistake.
+    flushed_later: BTreeSet<Option<Database>>,
+    /// The keys that the mistake may have created.
+    pub(super) written: Names,
+    /// Why not all other writes are known.
+    pub(super) doubt: Option<String>,
+}
+
+/// Times are in milliseconds.
+#[derive(Clone, Copy)]
+struct Trace {
+    group: Token,
+    database: Database,
+    mistakes: u8,
+    last_other: i64,
+    /// The first write of the mistake after the last other write.
+    next_mistake: i64,
 }
 
 impl Damage {
-    pub(super) async fn read(job: &KeyJob, after: Timestamp, until: Timestamp) -> Result<Self> {
-        let mut damage = Self::default();
+    pub(super) fn of(commands: &[String]) -> Self {
+        Self {
+            commands: commands.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// A person who looks for a `DEL` must learn that it was a flush.
+    pub(super) fn is_mistake(&self, write: &Write) -> bool {
+        let is_named = |name: &String| name.eq_ignore_ascii_case(&write.command);
+        write.is_flush || self.commands.is_empty() || self.commands.iter().any(is_named)
+    }
+
+    /// With `undo`, only those commands count, and the log is read up to the present.
+    pub(super) async fn read(
+        job: &KeyJob,
+        after: Timestamp,
+        until: Timestamp,
+        undo: Option<&[String]>,
+    ) -> Result<Self> {
+        let (mut damage, mut name_bytes) = (Self::of(undo.unwrap_or_default()), 0);
+        let since = after.checked_add(MILLISECOND)?;
         let scanned = scan(
             job,
-            after.checked_add(MILLISECOND)?,
+            since,
             Some(until),
-            |_, write| match write.database {
-                Some(database) if !write.is_flush => damage.add(database, &write.keys),
-                database => drop(damage.flushed.insert(database)),
+            SEARCH_PATIENCE,
+            |group, time, write| {
+                let Some(mut write) = job.narrow(write).filter(|it| damage.is_mistake(it)) else {
+                    return;
+                };
+                let database = write.database.unwrap_or(Database::ZERO);
+                if undo.is_none() {
+                    write.keys.retain(|it| job.matches(database, it));
+                } else if !["DEL", "UNLINK"].contains(&&*write.command) {
+                    for key in &write.keys {
+                        if name_bytes <= NAMES_MAX
+                            && damage.written.insert((database, key.to_vec()))
+                        {
+                            name_bytes += key.len() + NAME_OVERHEAD;
+                        }
+                    }
+                }
+                damage.add(group, time, &write);
             },
         )
         .await?;
         if let Some(gap) = scanned.gaps.first() {
             bail!(
-                "the writes from {:.3} to {:.3} are unknown ({}): give an earlier --damaged-until, or leave it out",
-                gap.from,
-                gap.until,
-                gap.why
+                "{}: give an earlier --damaged-until, or leave it out",
+                unknown(gap)
             );
         }
+        if undo.is_some() {
+            damage.trace(job, since..=until, None).await?;
+        }
         ensure!(
-            damage.writes.len() <= KEYS_MAX,
-            "more than {KEYS_MAX} matching keys were written in that period: use several narrower patterns, or leave out --damaged-until"
+            damage.keys.len() <= KEYS_MAX && name_bytes <= NAMES_MAX,
+            "too many matching keys were written since --time: use several narrower patterns, or leave out {}",
+            undo.map_or("--damaged-until", |_| "--undo and --command")
         );
         Ok(damage)
     }
 
-    fn add(&mut self, database: Database, keys: &[Bytes]) {
-        for key in keys {
-            if self.writes.len() <= KEYS_MAX {
-                let count = self.writes.entry(self.mark(database, key)).or_default();
-                *count = count.saturating_add(1);
+    /// Notes a write of the mistake.
+    pub(super) fn add(&mut self, group: Token, time: Timestamp, write: &Write) {
+        let Some(database) = write.database.filter(|_| !write.is_flush) else {
+            if self.flushes.len() < FLUSHES_MAX
+                || self.flushes.iter().all(|it| it.2 != write.database)
+            {
+                self.flushes
+                    .push((group, time.as_millisecond(), write.database));
+            }
+            return;
+        };
+        for key in &write.keys {
+            if let Some(trace) = self.follow(group, database, key, true) {
+                trace.mistakes = trace.mistakes.saturating_add(1);
             }
         }
     }
 
+    fn follow(
+        &mut self,
+        group: Token,
+        database: Database,
+        key: &[u8],
+        adds: bool,
+    ) -> Option<&mut Trace> {
+        let mark = self.mark(database, key);
+        if adds && self.keys.len() <= KEYS_MAX {
+            self.keys.entry(mark).or_insert(Trace {
+                group,
+                database,
+                mistakes: 0,
+                last_other: NEVER,
+                next_mistake: NEVER,
+            });
+        }
+        self.keys.get_mut(&mark)
+    }
+
+    /// Reads the log again from the mistake's start, for the other writes to its keys.
+    pub(super) async fn trace(
+        &mut self,
+        job: &KeyJob,
+        mistake: RangeInclusive<Timestamp>,
+        until: Option<Timestamp>,
+    ) -> Result<()> {
+        let flushed: BTreeSet<_> = self.flushes.iter().map(|it| it.2).collect();
+        let scanned = scan(
+            job,
+            *mistake.start(),
+            until,
+            Duration::MAX,
+            |group, time, write| {
+                let is_mistake = mistake.contains(&time) && self.is_mistake(&write);
+                let listed = is_mistake.then(|| job.narrow(write.clone())).flatten();
+                let Some(database) = write.database.filter(|_| !write.is_flush) else {
+                    return self
+                        .flushed_later
+                        .extend((!is_mistake).then_some(write.database));
+                };
+                for key in &write.keys {
+                    let is_listed = listed.as_ref().is_some_and(|it| {
+                        it.keys.len() == write.keys.len() || job.matches(database, key)
+                    });
+                    let is_flushed = covers(&flushed, database) && job.matches(database, key);
+                    match self.follow(group, database, key, is_flushed) {
+                        Some(trace) if !is_listed => {
+                            (trace.last_other, trace.next_mistake) = (time.as_millisecond(), NEVER);
+                        }
+                        Some(trace) if trace.next_mistake == NEVER => {
+                            trace.next_mistake = time.as_millisecond();
+                        }
+                        _ => {}
+                    }
+                }
+            },
+        )
+        .await?;
+        self.doubt = scanned.gaps.first().map(unknown);
+        Ok(())
+    }
+
+    /// The fewest times among which each key has its value from just before the mistake, and the number of keys
+    /// that no time has so.
+    pub(super) fn undo_times(&self) -> (Option<Vec<Timestamp>>, u64) {
+        let first_mistake = |trace: &Trace| {
+            let is_later = |(group, time, database): &&(Token, i64, Option<Database>)| {
+                *group == trace.group
+                    && *time > trace.last_other
+                    && database.is_none_or(|it| it == trace.database)
+            };
+            let flush = self.flushes.iter().find(is_later).map(|it| it.1);
+            flush
+                .into_iter()
+                .chain(Some(trace.next_mistake).filter(|it| *it != NEVER))
+                .min()
+        };
+        let of_keys = self
+            .keys
+            .values()
+            .filter_map(|it| Some((first_mistake(it)? - 1, it.last_other)));
+        let mut periods: Vec<_> = of_keys
+            .chain(self.flushes.iter().map(|it| (it.1 - 1, NEVER)))
+            .collect();
+        periods.sort_unstable();
+        let (mut times, mut inseparable) = (Vec::new(), 0);
+        for (last, first) in periods {
+            if first > last {
+                inseparable += 1;
+            } else if times.last().is_none_or(|it| *it < first) {
+                times.push(last);
+            }
+        }
+        let times = times
+            .into_iter()
+            .map(|it| Timestamp::from_millisecond(it).ok());
+        (
+            times
+                .collect::<Option<_>>()
+                .filter(|_| self.keys.len() <= KEYS_MAX),
+            inseparable,
+        )
+    }
+
     pub(super) fn writes_to(&self, database: Database, key: &[u8]) -> u8 {
-        let is_flushed = self.flushed.contains(&None) || self.flushed.contains(&Some(database));
-        let count = self.writes.get(&self.mark(database, key));
-        count.unwrap_or(&0).saturating_add(is_flushed.into())
+        let is_flushed = self
+            .flushes
+            .iter()
+            .any(|it| it.2.is_none_or(|it| it == database));
+        let trace = self.keys.get(&self.mark(database, key));
+        trace
+            .map_or(0, |it| it.mistakes)
+            .saturating_add(is_flushed.into())
+    }
+
+    /// Whether the key has had another write, by [`trace`](Self::trace).
+    pub(super) fn is_overtaken(&self, database: Database, key: &[u8]) -> bool {
+        let trace = self.keys.get(&self.mark(database, key));
+        covers(&self.flushed_later, database) || trace.is_some_and(|it| it.last_other != NEVER)
     }
 
     /// How many keys the writes have named.
     pub(super) fn keys(&self) -> u64 {
-        self.writes.len() as u64
+        self.keys.len() as u64
     }
 
     pub(super) fn names(&self, database: Database, key: &[u8]) -> bool {
-        self.writes.contains_key(&self.mark(database, key))
+        self.keys.contains_key(&self.mark(database, key))
     }
 
-    fn mark(&self, database: Database, key: &[u8]) -> [u8; 8] {
-        self.writes.hasher().hash_one((database, key)).to_le_bytes()
+    fn mark(&self, database: Database, key: &[u8]) -> u64 {
+        self.keys.hasher().hash_one((database, key))
     }
+}
+
+fn covers(flushed: &BTreeSet<Option<Database>>, database: Database) -> bool {
+    flushed.contains(&None) || flushed.contains(&Some(database))
+}
+
+fn unknown(gap: &ArchiveGap) -> String {
+    format!(
+        "the writes from {:.3} to {:.3} are unknown ({})",
+        gap.from, gap.until, gap.why
+    )
 }

@@ -47,18 +47,26 @@ impl EngineClient {
     }
 
     pub(super) async fn send(&mut self, words: &[&[u8]]) -> Result<()> {
-        let write = async {
-            self.0
-                .write_all(format!("*{}\r\n", words.len()).as_bytes())
-                .await?;
-            for word in words {
-                for part in [format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"] {
-                    self.0.write_all(part).await?;
-                }
+        self.write(format!("*{}\r\n", words.len()).as_bytes())
+            .await?;
+        self.send_words(words).await
+    }
+
+    /// Continues a command.
+    pub(super) async fn send_words(&mut self, words: &[&[u8]]) -> Result<()> {
+        for word in words {
+            for part in [format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"] {
+                self.write(part).await?;
             }
-            anyhow::Ok(())
-        };
-        timeout(PATIENCE, write).await.context(AWAY)?.context(AWAY)
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        timeout(PATIENCE, self.0.write_all(bytes))
+            .await
+            .context(AWAY)?
+            .context(AWAY)
     }
 
     pub(super) async fn answer(&mut self) -> Result<String> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use dynomite_api::contract::{BackupPlace, KeyRequest, NodeDesired};
 use dynomite_bucket::Bucket;
-use dynomite_engine::archive::matches;
+use dynomite_engine::archive::{Write, matches};
 use dynomite_protocol::database::Database;
 use dynomite_snapshot::layout::Place;
 
@@ -15,6 +15,9 @@ use crate::snapshot::{JobFailure, SnapshotService, upload};
 
 /// Bytes of a key that people see.
 const SHOWN_MAX: usize = 128;
+
+/// These commands take data from one key to another. An undo of one half would lose that data, or double it.
+const MOVES: [&str; 6] = ["RENAME", "RENAMENX", "MOVE", "SMOVE", "LMOVE", "RPOPLPUSH"];
 
 pub(super) struct KeyJob {
     pub(super) service: Arc<SnapshotService>,
@@ -55,12 +58,23 @@ impl KeyJob {
             .open(&self.service.with_current_credentials(&self.store))
     }
 
-    pub(super) fn concerns(&self, database: Database) -> bool {
+    fn concerns(&self, database: Database) -> bool {
         self.database.is_none_or(|it| it == database.number())
     }
 
     pub(super) fn matches(&self, database: Database, key: &[u8]) -> bool {
         self.concerns(database) && matches(self.pattern.as_bytes(), key)
+    }
+
+    /// The part of a write that the request is about.
+    pub(super) fn narrow(&self, mut write: Write) -> Option<Write> {
+        let is_concerned =
+            write.command == "MOVE" || write.database.is_none_or(|it| self.concerns(it));
+        let is_named = |key: &bytes::Bytes| matches(self.pattern.as_bytes(), key);
+        if !(MOVES.contains(&&*write.command) && write.keys.iter().any(is_named)) {
+            write.keys.retain(is_named);
+        }
+        (is_concerned && (write.is_flush || !write.keys.is_empty())).then_some(write)
     }
 
     pub(super) fn percent(&self) -> u8 {
@@ -81,7 +95,11 @@ impl From<JobFailure> for anyhow::Error {
 
 /// A key as redis-cli takes it, unless it is too long.
 pub(super) fn shown(key: &[u8]) -> String {
-    let (start, rest) = key.split_at(key.len().min(SHOWN_MAX));
+    shown_up_to(key, SHOWN_MAX)
+}
+
+pub(super) fn shown_up_to(word: &[u8], bytes: usize) -> String {
+    let (start, rest) = word.split_at(word.len().min(bytes));
     let text = start.escape_ascii().to_string();
     let quote = if text.is_empty() || text.contains([' ', '\\']) {
         "\""

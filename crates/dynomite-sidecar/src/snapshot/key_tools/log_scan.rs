@@ -1,10 +1,12 @@
 //! Reads the writes of a period from all chains, one chain after the other.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use dynomite_api::contract::ArchiveGap;
 use dynomite_engine::archive::{Write, writes};
+use dynomite_protocol::token::Token;
 use dynomite_snapshot::log::Chain;
 use jiff::Timestamp;
 
@@ -21,18 +23,20 @@ pub(super) struct Scanned {
     pub(super) gaps: Vec<ArchiveGap>,
 }
 
-/// Both times are included. `visit` gets the writes to whole databases, and those with matching keys.
+/// Both times are included. `visit` gets each group's writes in their order. The scan waits for the next uploads
+/// for at most `patience`.
 pub(super) async fn scan(
     job: &KeyJob,
     since: Timestamp,
     until: Option<Timestamp>,
-    mut visit: impl FnMut(Timestamp, Write),
+    patience: Duration,
+    mut visit: impl FnMut(Token, Timestamp, Write),
 ) -> Result<Scanned> {
     let now = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
     let until = until.map_or(now, |it| it.min(now));
-    let coverage = Coverage::reaching(job, until).await?;
+    let coverage = Coverage::reaching(job, until, patience).await?;
     let mut gaps = coverage.gaps(since, until);
-    let parts = coverage.chains.iter().map(|(chain, head)| Part {
+    let parts = coverage.chains.iter().map(|(chain, head, _)| Part {
         chain,
         from: head.from.max(since),
         until: head.until.min(until),
@@ -41,17 +45,10 @@ pub(super) async fn scan(
     let (mut done, all) = (0, parts.iter().map(|it| it.millis_to(it.until)).sum());
     for part in &parts {
         let mut reached = part.from;
-        let read = part.read(job, &mut gaps, |time, mut write| {
+        let read = part.read(job, &mut gaps, |time, write| {
             reached = time;
             job.report(done + part.millis_to(time), all);
-            write
-                .keys
-                .retain(|key| write.database.is_some_and(|it| job.matches(it, key)));
-            if !write.keys.is_empty()
-                || write.is_flush && write.database.is_none_or(|it| job.concerns(it))
-            {
-                visit(time, write);
-            }
+            visit(part.chain.group, time, write);
         });
         match read.await {
             // One damaged segment must not hide the other chains.

@@ -4,10 +4,11 @@
 //! - [`caller`]: the connection. [`job`]: what one request may read.
 //! - [`coverage`], [`log_scan`]: the archive's chains, and their writes.
 //! - [`search`] lists writes, and [`damage`] collects their keys.
-//! - [`recovery`] copies keys from a backup, through [`engine`].
+//! - [`backup`] reads the keys of a backup. [`values`] shows them, and [`recovery`] copies them through [`engine`].
 //!
 //! Errors go only to the caller, as text. They may quote keys, so they must never be logged.
 
+mod backup;
 mod caller;
 mod coverage;
 mod damage;
@@ -16,6 +17,7 @@ mod job;
 mod log_scan;
 mod recovery;
 mod search;
+mod values;
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -111,6 +113,10 @@ async fn answer(
             .attend(job, search::list(job, asked))
             .await
             .map(KeyAnswer::Writes),
+        KeyTask::Show(backup) => caller
+            .attend(job, values::show(job, backup))
+            .await
+            .map(KeyAnswer::Values),
         KeyTask::Recover(asked) => {
             let recovery = caller.attend(job, Recovery::prepare(job, asked)).await?;
             let forecast = caller.attend(job, recovery.count()).await?;

@@ -1,26 +1,27 @@
 //! Copies the matching keys of a backup into the serving ring, each with one `RESTORE`.
 //!
-//! The backup is read twice. The first pass counts, and so verifies every object before any write.
+//! The backup is read twice. The first pass counts, and so verifies every object before any write. A snapshot
+//! with a value that is too large to hold is read a third time, straight into the engine.
 
-use anyhow::{Context as _, Result, bail};
-use dynomite_api::contract::{ConsistencyLevel, KeyRecovery, MAX_SMALL_OBJECT, RecoveryTally};
+use anyhow::{Result, bail, ensure};
+use dynomite_api::contract::{ConsistencyLevel, KeyRecovery, RecoveryTally};
 use dynomite_protocol::database::Database;
-use dynomite_snapshot::commands::{DumpedKey, KeyDumps};
-use dynomite_snapshot::layout::BackupObject;
-use dynomite_snapshot::manifest::Manifest;
+use dynomite_snapshot::commands::{DumpedKey, LargeDump};
+use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::RdbKey;
-use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
-use super::damage::Damage;
+use super::backup::{Backup, KeyVisitor};
+use super::damage::{Damage, Names};
 use super::engine::EngineClient;
 use super::job::{KeyJob, shown};
-use crate::snapshot::{RawSnapshot, upload};
 
-/// Bytes of a key with its value, as the store has compressed it.
-const VALUE_MAX: usize = 16 << 20;
+/// Bytes of a key with its value that are held, as the store has compressed it.
+const HELD_MAX: usize = 8 << 20;
+/// The engine's default for `max_request_bytes`.
+const REQUEST_MAX: u64 = 64 << 20;
 /// Bytes of a `RESTORE` besides its key and value.
-const FRAMING: usize = 256;
+const FRAMING: u64 = 256;
 /// Keys in flight, so that clients hardly notice a recovery.
 const BATCH_KEYS: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
@@ -29,37 +30,34 @@ const DAMAGED_NAMED: usize = 10;
 
 pub(super) struct Recovery<'a> {
     job: &'a KeyJob,
-    directory: String,
-    manifest: Manifest,
+    backup: Backup<'a>,
     replace: bool,
+    is_undo: bool,
     damage: Option<Damage>,
-    value_max: usize,
+    request_max: u64,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) async fn prepare(job: &'a KeyJob, asked: &KeyRecovery) -> Result<Self> {
-        let directory = upload::directory(job.ring.prefix(), &job.desired.cluster, &asked.backup)?;
-        let key = directory.key(BackupObject::Manifest);
-        let text = job.bucket()?.get(&key, MAX_SMALL_OBJECT).await?;
-        let manifest = Manifest::read(&text.with_context(|| {
-            format!("there is no {key}: delete its DynomiteBackup, and try again")
-        })?)?;
-        let damage = match (manifest.backup.time, asked.damaged_until) {
-            (_, None) => None,
-            (Some(time), Some(until)) => Some(Damage::read(job, time, until).await?),
-            (None, Some(_)) => bail!("--damaged-until needs --time"),
+        let (backup, undo) = (
+            Backup::open(job, &asked.backup).await?,
+            asked.undo.as_deref(),
+        );
+        let damage = match (backup.manifest.backup.time, asked.damaged_until) {
+            (_, None) if undo.is_none() => None,
+            (Some(time), Some(until)) => Some(Damage::read(job, time, until, undo).await?),
+            _ => bail!("--undo needs --damaged-until, which needs --time"),
         };
         let request_max = job.desired.engine.settings.get("max_request_bytes");
-        let request_max = request_max
-            .and_then(|it| it.parse().ok())
-            .unwrap_or(usize::MAX);
         Ok(Self {
             job,
-            directory: directory.to_string(),
-            manifest,
+            backup,
             replace: asked.replace,
+            is_undo: undo.is_some(),
             damage,
-            value_max: VALUE_MAX.min(request_max.saturating_sub(FRAMING)),
+            request_max: request_max
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(REQUEST_MAX),
         })
     }
 
@@ -72,42 +70,9 @@ impl<'a> Recovery<'a> {
     }
 
     async fn read_backup(&self, writes: bool) -> Result<RecoveryTally> {
-        let Self { job, manifest, .. } = self;
-        let (mut done, all) = (0, manifest.snapshots.iter().map(|it| it.raw.bytes).sum());
-        job.report(done, all);
-        let placement = manifest.ring.placement()?;
         let mut pass = Pass::begin(self, writes).await?;
-        for snapshot in &manifest.snapshots {
-            let owned = Ownership::new(&manifest.ring.tokens, snapshot.token);
-            // No client has seen a key that a node held without owning it.
-            let is_chosen = |key: &RdbKey| {
-                Database::new(key.database).is_some_and(|it| job.matches(it, &key.name))
-                    && (key.database != 0 || !key.whole || owned.owns(placement.token(&key.name)))
-            };
-            let secret = snapshot
-                .encryption
-                .as_ref()
-                .map(|it| job.service.key(&it.key_id))
-                .transpose()?;
-            let mut raw = RawSnapshot::open(
-                &job.bucket()?,
-                &self.directory,
-                manifest,
-                snapshot,
-                secret.as_ref(),
-            )
-            .await?;
-            let mut dumps = KeyDumps::new(self.value_max);
-            while let Some(mut piece) = raw.next_piece().await? {
-                done += piece.len() as u64;
-                while let Some(dumped) = dumps.read(&mut piece, is_chosen)? {
-                    pass.add(dumped).await?;
-                }
-                job.report(done, all);
-                tokio::task::yield_now().await;
-            }
-        }
-        pass.flush().await?;
+        self.backup.read(HELD_MAX, &mut pass).await?;
+        pass.remove_created().await?;
         Ok(pass.tally)
     }
 }
@@ -120,7 +85,69 @@ struct Pass<'a> {
     database: Database,
     batch: Vec<DumpedKey>,
     batch_bytes: usize,
+    /// The chosen keys of this snapshot that have no payload, and whether each exists.
+    large: Vec<(DumpedKey, bool)>,
+    /// The keys of an undo that the backup has not shown yet.
+    created: Names,
     tally: RecoveryTally,
+}
+
+impl KeyVisitor for Pass<'_> {
+    fn wants(&self, database: Database, key: &[u8]) -> bool {
+        let Recovery { job, damage, .. } = self.recovery;
+        job.matches(database, key) || damage.as_ref().is_some_and(|it| it.names(database, key))
+    }
+
+    async fn visit(&mut self, dumped: DumpedKey) -> Result<()> {
+        self.select(dumped.key.database).await?;
+        self.batch_bytes += dumped.key.name.len() + dumped.payload.as_ref().map_or(0, Vec::len);
+        if let Some(damage) = &self.recovery.damage
+            && damage.names(self.database, &dumped.key.name)
+        {
+            self.tally.younger = self.tally.younger.saturating_sub(1);
+            // Without the mistake, an expired key would be gone.
+            if !has_expired(&dumped.key) {
+                self.created
+                    .remove(&(self.database, dumped.key.name.clone()));
+            }
+        }
+        self.batch.push(dumped);
+        if self.batch.len() >= BATCH_KEYS || self.batch_bytes >= BATCH_BYTES {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self, snapshot: &Snapshot) -> Result<()> {
+        self.flush().await?;
+        let mut large = std::mem::take(&mut self.large).into_iter();
+        let Some(mut next) = large.next() else {
+            return Ok(());
+        };
+        let mut raw = self.recovery.backup.download(snapshot).await?;
+        let (mut dump, mut offset, mut has_begun) = (LargeDump::new(&next.0), 0, false);
+        while let Some(piece) = raw.next_piece().await? {
+            loop {
+                let part = dump.part(offset, piece);
+                if !part.is_empty() && !std::mem::replace(&mut has_begun, true) {
+                    self.select(next.0.key.database).await?;
+                    self.begin_restore(&next.0, next.1).await?;
+                    self.engine.write(&[next.0.key.encoding]).await?;
+                }
+                self.engine.write(part).await?;
+                let Some(trailer) = dump.trailer() else { break };
+                self.engine.write(&trailer).await?;
+                self.end_restore(next.1).await?;
+                self.note_restore(&next.0.key, next.1).await?;
+                let Some(following) = large.next() else {
+                    return Ok(());
+                };
+                (dump, has_begun, next) = (LargeDump::new(&following.0), false, following);
+            }
+            offset += piece.len() as u64;
+        }
+        bail!("the backup has changed while it was read")
+    }
 }
 
 impl<'a> Pass<'a> {
@@ -133,6 +160,7 @@ impl<'a> Pass<'a> {
         engine
             .set("dyno_config:conn_consistency", level.name())
             .await?;
+        let damage = recovery.damage.as_ref();
         Ok(Self {
             recovery,
             writes,
@@ -140,122 +168,185 @@ impl<'a> Pass<'a> {
             database: Database::ZERO,
             batch: Vec::new(),
             batch_bytes: 0,
+            large: Vec::new(),
+            created: damage.map(|it| it.written.clone()).unwrap_or_default(),
             tally: RecoveryTally {
-                younger: recovery.damage.as_ref().map_or(0, Damage::keys),
+                younger: damage.filter(|_| !recovery.is_undo).map_or(0, Damage::keys),
+                doubt: damage.and_then(|it| it.doubt.clone()),
                 ..RecoveryTally::default()
             },
         })
     }
 
-    async fn add(&mut self, dumped: DumpedKey) -> Result<()> {
-        if let Some(database) = Database::new(dumped.key.database).filter(|it| *it != self.database)
-        {
+    async fn select(&mut self, number: u32) -> Result<()> {
+        if let Some(database) = Database::new(number).filter(|it| *it != self.database) {
             self.flush().await?;
             self.engine.set("SELECT", &database.to_string()).await?;
             self.database = database;
         }
-        self.batch_bytes += dumped.key.name.len() + dumped.payload.as_ref().map_or(0, Vec::len);
-        if let Some(damage) = &self.recovery.damage
-            && damage.names(self.database, &dumped.key.name)
-        {
-            self.tally.younger = self.tally.younger.saturating_sub(1);
-        }
-        self.batch.push(dumped);
-        if self.batch.len() >= BATCH_KEYS || self.batch_bytes >= BATCH_BYTES {
-            self.flush().await?;
-        }
         Ok(())
+    }
+
+    /// Sends a command for each key, and says of each whether the key was there.
+    async fn ask_each(&mut self, command: &[u8], keys: Vec<&[u8]>) -> Result<Vec<bool>> {
+        for key in &keys {
+            self.engine.send(&[command, key]).await?;
+        }
+        let mut found = Vec::new();
+        for _ in 0..keys.len() {
+            let answer = self.engine.answer().await?;
+            ensure!(
+                answer == ":0" || answer == ":1",
+                "the ring answers {answer}: try again when `kubectl dynomite status` shows that it serves"
+            );
+            found.push(answer == ":1");
+        }
+        Ok(found)
     }
 
     async fn flush(&mut self) -> Result<()> {
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        for dumped in &batch {
-            self.engine.send(&[b"EXISTS", &dumped.key.name]).await?;
-        }
-        let mut chosen = Vec::new();
-        for dumped in &batch {
-            let exists = match self.engine.answer().await?.as_str() {
-                ":0" => false,
-                ":1" => true,
-                error => bail!(
-                    "the ring answers {error}: try again when `kubectl dynomite status` shows that it serves"
-                ),
-            };
-            chosen.extend(
-                self.choose(dumped, exists)
-                    .map(|it| (&dumped.key, it, exists)),
-            );
-        }
-        if self.writes {
-            for (key, payload, _) in &chosen {
-                self.send_restore(key, payload).await?;
+        let names = batch.iter().map(|it| it.key.name.as_slice()).collect();
+        let found = self.ask_each(b"EXISTS", names).await?;
+        let mut sent = Vec::new();
+        for (dumped, exists) in batch.into_iter().zip(found) {
+            if !self.is_chosen(&dumped, exists) {
+                continue;
+            }
+            match &dumped.payload {
+                _ if !self.writes => self.count_restored(&dumped.key, exists),
+                None => self.large.push((dumped, exists)),
+                Some(payload) => {
+                    self.begin_restore(&dumped, exists).await?;
+                    self.engine.write(payload).await?;
+                    self.end_restore(exists).await?;
+                    sent.push((dumped.key, exists));
+                }
             }
         }
-        for (key, _, exists) in chosen {
-            if !self.writes || self.is_restored(key).await? {
-                self.tally.restored += 1;
-                self.tally.replaced += u64::from(exists);
-                self.tally.rewritten += u64::from(self.times_damaged(key) > Some(1));
+        for (key, exists) in sent {
+            self.note_restore(&key, exists).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_created(&mut self) -> Result<()> {
+        let created = Vec::from_iter(std::mem::take(&mut self.created));
+        for batch in created
+            .chunk_by(|a, b| a.0 == b.0)
+            .flat_map(|it| it.chunks(BATCH_KEYS))
+            .collect::<Vec<_>>()
+        {
+            self.select(batch[0].0.number().into()).await?;
+            let names: Vec<_> = batch.iter().map(|it| it.1.as_slice()).collect();
+            let found = self.ask_each(b"EXISTS", names.clone()).await?;
+            let mut chosen = Vec::new();
+            for (name, exists) in names.into_iter().zip(found) {
+                chosen.extend((exists && self.may_change(name, true)).then_some(name));
+            }
+            self.tally.removed += chosen.len() as u64;
+            if self.writes {
+                self.ask_each(b"UNLINK", chosen).await?;
             }
         }
         Ok(())
     }
 
     fn times_damaged(&self, key: &RdbKey) -> Option<u8> {
-        Some(
-            self.recovery
-                .damage
-                .as_ref()?
-                .writes_to(self.database, &key.name),
-        )
+        let damage = self.recovery.damage.as_ref()?;
+        Some(damage.writes_to(self.database, &key.name))
     }
 
-    /// The value to write. A key that is left is counted here.
-    fn choose<'k>(&mut self, dumped: &'k DumpedKey, exists: bool) -> Option<&'k [u8]> {
-        let DumpedKey { key, payload } = dumped;
-        let damage = self.times_damaged(key);
-        if damage == Some(0) {
-            self.tally.undamaged += 1;
-        } else if exists && !self.recovery.replace {
+    /// A key that is left is counted here.
+    fn may_change(&mut self, name: &[u8], exists: bool) -> bool {
+        let Recovery {
+            damage,
+            replace,
+            is_undo,
+            ..
+        } = self.recovery;
+        let traced = damage.as_ref().filter(|_| *is_undo);
+        if *replace {
+            return true;
+        } else if traced.is_some_and(|it| it.is_overtaken(self.database, name)) {
+            self.tally.overtaken += 1;
+        } else if exists && traced.is_none_or(|it| it.doubt.is_some()) {
             self.tally.existing += 1;
-            if damage.is_some() && self.tally.still_damaged.len() < DAMAGED_NAMED {
-                self.tally.still_damaged.push(shown(&key.name));
-            }
-        } else if key
-            .expiry
-            .is_some_and(|it| it <= Timestamp::now().as_millisecond())
-        {
-            self.tally.expired += 1;
-        } else if payload.is_none() {
-            self.fail(
-                key,
-                &format!("it is too large, above {} bytes", self.recovery.value_max),
-            );
         } else {
-            return payload.as_deref();
+            return true;
         }
-        None
+        if damage.is_some() && self.tally.still_damaged.len() < DAMAGED_NAMED {
+            self.tally.still_damaged.push(shown(name));
+        }
+        false
     }
 
-    async fn send_restore(&mut self, key: &RdbKey, payload: &[u8]) -> Result<()> {
+    fn is_chosen(&mut self, dumped: &DumpedKey, exists: bool) -> bool {
+        let (key, most) = (&dumped.key, self.recovery.request_max);
+        let bytes = dumped.bytes() + key.name.len() as u64 + FRAMING;
+        if self.times_damaged(key) == Some(0) {
+            self.tally.undamaged += 1;
+        } else if !self.may_change(&key.name, exists) {
+            return false;
+        } else if has_expired(key) {
+            self.tally.expired += 1;
+        } else if !key.whole {
+            self.fail(key, "its name is too long");
+        } else if bytes > most {
+            let why = format!(
+                "it is too large for a request of {most} bytes: raise max_request_bytes in spec.dynomite.settings to {bytes}"
+            );
+            self.fail(key, &why);
+        } else {
+            return true;
+        }
+        false
+    }
+
+    /// A key that a client creates after `EXISTS` stays.
+    fn last_words(&self, exists: bool) -> &'static [&'static [u8]] {
+        if exists || self.recovery.replace {
+            &[b"ABSTTL", b"REPLACE"]
+        } else {
+            &[b"ABSTTL"]
+        }
+    }
+
+    /// Sends all that comes before the payload.
+    async fn begin_restore(&mut self, dumped: &DumpedKey, exists: bool) -> Result<()> {
+        let (key, words) = (&dumped.key, 4 + self.last_words(exists).len());
         let expiry = key.expiry.unwrap_or(0).to_string();
-        let mut words: Vec<&[u8]> =
-            vec![b"RESTORE", &key.name, expiry.as_bytes(), payload, b"ABSTTL"];
-        if self.recovery.replace {
-            words.push(b"REPLACE");
-        }
-        self.engine.send(&words).await
+        self.engine
+            .write(format!("*{words}\r\n").as_bytes())
+            .await?;
+        self.engine
+            .send_words(&[b"RESTORE", &key.name, expiry.as_bytes()])
+            .await?;
+        self.engine
+            .write(format!("${}\r\n", dumped.bytes()).as_bytes())
+            .await
     }
 
-    async fn is_restored(&mut self, key: &RdbKey) -> Result<bool> {
+    async fn end_restore(&mut self, exists: bool) -> Result<()> {
+        self.engine.write(b"\r\n").await?;
+        self.engine.send_words(self.last_words(exists)).await
+    }
+
+    async fn note_restore(&mut self, key: &RdbKey, exists: bool) -> Result<()> {
         match self.engine.answer().await?.as_str() {
-            "+OK" => return Ok(true),
-            // A client has created the key since `EXISTS`.
+            "+OK" => self.count_restored(key, exists),
             error if error.starts_with("-BUSYKEY") => self.tally.existing += 1,
             error => self.fail(key, &format!("the ring answers {error:.300}")),
         }
-        Ok(false)
+        Ok(())
+    }
+
+    fn count_restored(&mut self, key: &RdbKey, exists: bool) {
+        self.tally.restored += 1;
+        self.tally.replaced += u64::from(exists);
+        self.tally.rewritten +=
+            u64::from(!self.recovery.is_undo && self.times_damaged(key) > Some(1));
     }
 
     fn fail(&mut self, key: &RdbKey, why: &str) {
@@ -268,4 +359,9 @@ impl<'a> Pass<'a> {
             ));
         }
     }
+}
+
+fn has_expired(key: &RdbKey) -> bool {
+    key.expiry
+        .is_some_and(|it| it <= Timestamp::now().as_millisecond())
 }

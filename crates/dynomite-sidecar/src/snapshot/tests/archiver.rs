@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_api::contract::{ArchiveOrder, ArchiveReport, EngineState, NodePhase, SnapshotSource};
+use dynomite_api::contract::{
+    ArchiveOrder, ArchiveReport, ChainEnd, EngineState, NodePhase, SnapshotSource,
+};
 use dynomite_engine::archive::sample_file;
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
@@ -27,6 +29,8 @@ use crate::snapshot::{SnapshotService, archive};
 fn at(number: u64) -> OrderPosition {
     OrderPosition {
         history: 7,
+        // The store compresses a bookmark with such a number.
+        base: 1_111_111_111_111_111_111,
         term: Term {
             counter: 1,
             leader: 1,
@@ -66,6 +70,7 @@ fn assign(view: &mut SidecarView, server: &S3, role: OrderRole, interval_seconds
         interval_seconds,
         compress: true,
         encryption_key: Some("2026".to_owned()),
+        may_rest: true,
     });
     view.report.engine.as_mut().expect("an engine").order = Some(OrderFacts {
         role,
@@ -196,6 +201,44 @@ async fn a_leader_uploads_early_mends_its_head_and_begins_a_chain_only_at_a_brea
 }
 
 #[tokio::test]
+async fn an_idle_leader_makes_no_request_until_the_next_write() {
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 1);
+    leader.view.send_modify(|view| {
+        Arc::make_mut(view.desired.as_mut().expect("a document"))
+            .peers
+            .clear();
+    });
+    leader.until(|it| it.idle_since.is_some()).await;
+    let requests = server.inside().acts.len();
+    for number in 2..8 {
+        leader.commit(number..=number, 0);
+        let has_passed = |it: &ChainEnd| it.reach().as_second().unsigned_abs() + 1 == number;
+        leader
+            .until(|it| it.chain.as_ref().is_some_and(has_passed))
+            .await;
+    }
+    assert_eq!(server.inside().acts.len(), requests);
+    leader.commit(8..=8, 10);
+    leader.reaches(8).await;
+    assert_eq!(stored(&server).2, 10);
+}
+
+#[tokio::test]
+async fn a_leader_with_other_data_ends_the_chain() {
+    let server = S3::start().await;
+    let leader = Replica::start(&server, OrderRole::Leader, 1);
+    let first = leader.reaches(1).await;
+    leader.view.send_modify(|view| {
+        let facts = view.report.engine.as_mut().and_then(|it| it.order.as_mut());
+        facts.expect("facts").position = Some(OrderPosition { base: 77, ..at(99) });
+    });
+    leader.commit(2..=2, 10);
+    assert!(leader.reaches(2).await > first);
+    assert_eq!((stored(&server).1, stored(&server).2), (1, 0));
+}
+
+#[tokio::test]
 async fn large_segments_that_hardly_shrink_are_compressed_lightly_and_stay_whole() {
     const BYTES: usize = 2 << 20;
     let server = S3::start().await;
@@ -275,11 +318,7 @@ async fn a_snapshot_records_its_own_bookmark_and_at_last_succeeds_without() {
         (2, SnapshotSource::Replication, 6),
         (3, SnapshotSource::File, 5),
     ] {
-        // The store compresses a text with such a number.
-        let position = OrderPosition {
-            base: 1_111_111_111_111_111_111,
-            ..at(3)
-        };
+        let position = at(3);
         let text = AppliedPosition {
             lineage,
             position,

@@ -18,16 +18,24 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
+use super::bench::fake::Act;
 use super::bench::{BACKUP, Bench, key_of};
 use crate::fixture::{self, real_store, real_store::Store};
 
 const GROUPS: [Token; 2] = [Token(1_383_429_731), Token(3_530_913_378)];
+
+/// Stands for a time after the present.
+const END: u32 = u32::MAX;
 
 fn at(millis: u32) -> Timestamp {
     Timestamp::from_millisecond(millis.into()).expect("a time")
 }
 
 async fn serving(server: &Path) -> Bench {
+    serving_requests_of(server, 1_000_000).await
+}
+
+async fn serving_requests_of(server: &Path, bytes: u64) -> Bench {
     let bench = Bench::with_store(server, false).await;
     let (mut view, mut desired) = (fixture::view(), fixture::desired());
     desired.archive = Some(ArchiveOrder {
@@ -35,11 +43,12 @@ async fn serving(server: &Path) -> Bench {
         interval_seconds: 1,
         compress: false,
         encryption_key: None,
+        may_rest: false,
     });
     desired
         .engine
         .settings
-        .insert("max_request_bytes".into(), "1000000".into());
+        .insert("max_request_bytes".into(), bytes.to_string());
     view.desired = Some(Arc::new(desired));
     bench.snapshots.serve_key_tools(watch::channel(view).1);
     bench
@@ -59,7 +68,11 @@ async fn archive(bench: &Bench, group: Token, from: u32, entries: &[(u32, &str)]
         name: ChainName::after(None, from.into()),
     };
     let stamp = |millis: u32| Stamp {
-        unix_millis: millis.into(),
+        unix_millis: if millis == END {
+            1 << 44
+        } else {
+            millis.into()
+        },
         layout: 0,
     };
     let cursor = |number| sample::position(group, number, at(from)).cursor;
@@ -77,7 +90,11 @@ async fn archive(bench: &Bench, group: Token, from: u32, entries: &[(u32, &str)]
         };
         let (key, bytes) =
             sample::segment(&chain, &mut head, &[entry], "Redis 8.8.0").expect("continues");
-        put(bench, &key, bytes).await;
+        bench
+            .server
+            .inside()
+            .objects
+            .insert(key.clone(), bytes.into());
         keys.push(key);
     }
     put(bench, &chain.head_key(), head.write(&chain)).await;
@@ -332,4 +349,147 @@ async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
     assert_refused(&bench, &foreign, "no name of a backup").await;
     put(&bench, &object, "damaged").await;
     assert_refused(&bench, &recovery("*", true, None), "object").await;
+}
+
+/// The value of a key in the store that stands for the ring.
+fn value(ring: &Store, name: &str) -> String {
+    let value: Option<String> = ring.ask(&[b"GET", name.as_bytes()]);
+    value.unwrap_or_default()
+}
+
+#[tokio::test]
+async fn an_undo_takes_back_its_writes_and_no_others() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    let mut bench = serving(&server).await;
+    let ring = engine(&bench, &server);
+    bench.ask("FLUSHALL\r\nMSET ua old ub old uc old ud old ue old uf old source old");
+    back_up(&mut bench).await;
+    let log = [
+        (21, "DEL ua;SET ub bad;SET unew bad;RENAME uc target"),
+        (22, "MULTI;SET ud bad;DEL ue;EXEC;RENAME source umoved"),
+        (23, "APPEND uf good"),
+        (40, "SET ud good"),
+        (END, ""),
+    ];
+    archive(&bench, GROUPS[0], 10, &log).await;
+    archive(&bench, GROUPS[1], 10, &[(END, "")]).await;
+    let now = "MSET ub bad unew bad target old ud good uf oldgood umoved old";
+    ring.ask::<()>(&now.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    let values = || {
+        let names = "ua ub uc ud ue uf unew target source umoved".split(' ');
+        names
+            .map(|it| value(&ring, it))
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let undo = |commands: &[&str]| {
+        let mut request = recovery("u*", false, Some(30));
+        request["task"]["recover"]["undo"] = json!(commands);
+        request
+    };
+
+    recover(&bench, &undo(&["DEL"])).await;
+    assert_eq!(values(), "old,bad,,good,old,oldgood,bad,old,,old");
+    let tally = recover(&bench, &undo(&["SET", "RENAME"])).await;
+    assert_eq!(values(), "old,old,old,good,old,oldgood,,,old,");
+    assert_eq!((tally.restored, tally.removed), (3, 3));
+    assert_eq!(
+        (tally.overtaken, tally.still_damaged),
+        (1, vec!["ud".to_owned()])
+    );
+
+    let show = json!({"pattern": "u[ab]", "task": {"show": BACKUP}});
+    let KeyAnswer::Values(shown) = Session::open(&bench, &show).await.1 else {
+        panic!("no values")
+    };
+    assert_eq!(
+        shown.lines,
+        ["database 0: SET ua old", "database 0: SET ub old"]
+    );
+}
+
+#[tokio::test]
+async fn each_key_goes_back_to_just_before_its_own_mistake() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    let flush = "SELECT 16;FLUSHDB;SELECT 0";
+    for (log, times, inseparable) in [
+        (
+            &[(20, "DEL u1"), (30, "SET u3 a"), (40, "DEL u2")][..],
+            &[19][..],
+            0,
+        ),
+        (
+            &[(20, flush), (30, "MSET u1 new u2 young"), (40, "DEL u1 u2")],
+            &[19, 39],
+            0,
+        ),
+        (
+            &[(20, "DEL u1"), (30, "SET u1 a"), (40, "DEL u1")],
+            &[39],
+            0,
+        ),
+        (
+            &[(20, "DEL u1"), (30, "SET u2 a"), (40, "FLUSHALL")],
+            &[19, 39],
+            0,
+        ),
+        (&[(20, "DEL u1"), (30, "SET u2 a;DEL u2")], &[19], 1),
+    ] {
+        let bench = serving(&server).await;
+        archive(&bench, GROUPS[0], 10, &[log, &[(99, "")]].concat()).await;
+        archive(&bench, GROUPS[1], 10, &[(99, "")]).await;
+        let list = search(&bench, &["DEL"], 1).await;
+        let expected = times.iter().map(|it| at(*it)).collect();
+        assert_eq!(
+            (list.undo_times, list.inseparable),
+            (Some(expected), inseparable),
+            "{log:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_search_lists_few_pages_of_a_long_chain() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    let bench = serving(&server).await;
+    let entries: Vec<_> = (11..20_000).map(|it| (it, "DEL u")).collect();
+    archive(&bench, GROUPS[0], 10, &entries).await;
+    archive(&bench, GROUPS[1], 10, &[(20_000, "")]).await;
+    for since in [11, 1008, 1009, 1010, 9000, 19_900] {
+        bench.server.inside().acts.clear();
+        let task = json!({"writes": {"since": at(since), "until": at(since + 9), "commands": [], "limit": 1}});
+        let (_, answer) = Session::open(&bench, &json!({"pattern": "u", "task": task})).await;
+        assert!(
+            matches!(&answer, KeyAnswer::Writes(it) if it.total == 10 && it.gaps.is_empty()),
+            "{since}: {answer:?}"
+        );
+        let acts = bench.server.inside().acts.clone();
+        let listings = acts.iter().filter(|it| **it == Act::List).count();
+        assert!(listings <= 12, "{since}: {listings}");
+    }
+}
+
+#[tokio::test]
+async fn keys_that_are_too_large_to_hold_come_back_too() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    let mut bench = serving_requests_of(&server, 64 << 20).await;
+    let ring = engine(&bench, &server);
+    bench.ask("FLUSHALL\r\nCONFIG SET rdbcompression no\r\nSETRANGE ua 50000000 end\r\nSETRANGE ub 9000000 end\r\nSET uc old");
+    back_up(&mut bench).await;
+    let tally = recover(&bench, &recovery("u*", false, None)).await;
+    let ends =
+        [&b"ua"[..], b"ub", b"uc"].map(|it| ring.ask::<String>(&[b"GETRANGE", it, b"-3", b"-1"]));
+    assert_eq!(
+        (tally.restored, ends),
+        (3, ["end", "end", "old"].map(String::from))
+    );
+    assert_eq!(ring.ask::<u64>(&[b"STRLEN", b"ua"]), 50_000_003);
 }

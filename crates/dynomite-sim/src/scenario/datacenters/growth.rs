@@ -131,7 +131,9 @@ fn exchange_secrets(
 
 pub(super) fn copy_secret(all: &mut Federation, from: usize) {
     let name = SourceName::secret("ring-link");
-    let Some(secret) = all.at(from, |world| world.server.source(&name).cloned()) else {
+    let Some(secret) = all.at(from, |world| {
+        world.call_kubernetes(|it| it.source(&name).cloned())
+    }) else {
         return;
     };
     let copy = SourceObject {
@@ -141,9 +143,15 @@ pub(super) fn copy_secret(all: &mut Federation, from: usize) {
     };
     for to in all.all() {
         all.at(to, |world| {
-            world
-                .server
-                .put_source(SourceName::secret(DATACENTERS[from]), copy.clone());
+            let name = SourceName::secret(DATACENTERS[from]);
+            world.call_kubernetes(|it| {
+                if it
+                    .source(&name)
+                    .is_none_or(|old| old.entries != copy.entries)
+                {
+                    it.put_source(&name, Some(copy.clone()));
+                }
+            });
         });
     }
 }

@@ -57,6 +57,7 @@ pub(super) fn play_of(scenario: Scenario) -> Option<Play> {
         Scenario::LocalTrouble => local_writes::one_trouble,
         Scenario::LinkedGrowth => growth::growth,
         Scenario::Overlap => overlap::overlap,
+        Scenario::BackupOverlap => overlap::with_backups,
         _ => return None,
     })
 }
@@ -78,7 +79,7 @@ pub(super) fn configs_of(
     );
     match scenario {
         Scenario::LinkedGrowth => growth::configure(seed, &mut configs),
-        Scenario::Overlap => overlap::configure(&mut configs),
+        Scenario::Overlap | Scenario::BackupOverlap => overlap::configure(&mut configs),
         _ => {}
     }
     if scenario.is_durable(seed) {

@@ -1,4 +1,4 @@
-//! Windows, searches and retention, for a ring with two groups. Times are hours, and each hour has a segment.
+//! Windows, searches and retention, for a ring with two groups, whose times are hours with a segment each.
 
 use std::collections::BTreeSet;
 
@@ -23,17 +23,26 @@ struct Ring {
     place: Place,
     heads: Vec<(Chain, Head)>,
     now: u64,
+    groups: Vec<u32>,
+    /// Entries and segments in each hour.
+    hourly: u64,
 }
 
 impl Ring {
     fn new() -> Self {
+        Self::of(vec![7, 8], 1, 7)
+    }
+
+    fn of(groups: Vec<u32>, hourly: u64, page: usize) -> Self {
         let mut ring = Self {
             bucket: MemoryBucket::default(),
             place: chain().place,
             heads: Vec::new(),
             now: 0,
+            groups,
+            hourly,
         };
-        ring.bucket.page = Some(7);
+        ring.bucket.page = Some(page);
         ring.break_chains();
         ring
     }
@@ -42,8 +51,8 @@ impl Ring {
     fn break_chains(&mut self) {
         self.now += 1;
         let name = ChainName::after(self.heads.first().map(|(it, _)| it.name), 0);
-        let head = Head::begin(cursor(1, self.now), stamp(self.now * HOUR));
-        self.heads = [Token(7), Token(8)]
+        let head = Head::begin(cursor(1, self.now * self.hourly), stamp(self.now * HOUR));
+        self.heads = (self.groups.iter().copied().map(Token))
             .map(|group| {
                 (
                     Chain {
@@ -54,19 +63,22 @@ impl Ring {
                     head,
                 )
             })
-            .into();
+            .collect();
     }
 
     fn write_until(&mut self, hour: u64) {
         while self.now < hour {
             self.now += 1;
             for (chain, head) in &mut self.heads {
-                head.extend(&entry(1, self.now, self.now * HOUR + 1, b"x"))
-                    .expect("no break");
-                let key = chain.segment_key(&head.seal(0, false, false));
+                for number in (self.now - 1) * self.hourly + 1..=self.now * self.hourly {
+                    head.extend(&entry(1, number, number * HOUR / self.hourly + 1, b"x"))
+                        .expect("no break");
+                    let key = chain.segment_key(&head.seal(0, false, false));
+                    self.bucket.objects.insert(key, String::new());
+                }
                 self.bucket
                     .objects
-                    .extend([(key, String::new()), (chain.head_key(), head.write(chain))]);
+                    .insert(chain.head_key(), head.write(chain));
             }
         }
     }
@@ -78,15 +90,15 @@ impl Ring {
             self.place.clone(),
             BackupId::new(at(hour), 0, name).expect("an id"),
         );
-        let mut manifest = manifest(&[7, 8]);
+        let mut manifest = manifest(&self.groups);
         (manifest.format_version, manifest.ring.uid) = (3, place.uid().to_owned());
         (manifest.backup.id, manifest.backup.started_at) = (id.to_string(), at(hour));
         manifest.backup.time = (name == "derived").then(|| at(1));
         let directory = Directory { place, id };
         for snapshot in &mut manifest.snapshots {
             snapshot.stored.bytes = 400;
-            snapshot.log =
-                (name != "derived").then(|| sample::position(snapshot.token, hour, at(hour)));
+            snapshot.log = (name != "derived")
+                .then(|| sample::position(snapshot.token, hour * self.hourly, at(hour)));
             self.bucket
                 .objects
                 .insert(format!("{directory}{}", snapshot.object), String::new());
@@ -99,7 +111,7 @@ impl Ring {
     }
 
     fn lose_segment(&mut self, hour: u64) {
-        let lost = format!("{}{hour:016x}", self.heads[1].0.segments());
+        let lost = format!("{}{:016x}", self.heads[1].0.segments(), hour * self.hourly);
         self.bucket.objects.retain(|key, _| !key.starts_with(&lost));
     }
 
@@ -212,6 +224,95 @@ fn windows_end_at_holes_and_a_search_names_the_nearest_times() {
         .insert(ring.heads[1].0.head_key(), "{".to_owned());
     assert_eq!(ring.hours(), [[2, 5], [10, 19]]);
     assert!(ring.windows()[1].base.is_cut);
+}
+
+#[test]
+fn listings_grow_with_the_new_segments_and_not_with_the_week() {
+    // A tenth of the segments in pages of a tenth gives the listings of a segment every ten seconds.
+    let (hourly, page) = if test_tier::is_long() {
+        (360, 999)
+    } else {
+        (36, 99)
+    };
+    let mut ring = Ring::of((1..=12).collect(), hourly, page);
+    let base = ring.backup(2, BASE);
+    ring.write_until(7 * 24);
+    let listings = |ring: &mut Ring| std::mem::take(&mut ring.bucket.listings);
+    let found = ring.search(Some(167), &[]);
+    assert_eq!(found, Ok((base.to_string(), at(167))));
+    let of_restore = listings(&mut ring);
+    assert_eq!(ring.hours(), [[2, 168]]);
+    let of_first_survey = listings(&mut ring);
+    ring.write_until(169);
+    assert_eq!(ring.hours(), [[2, 169]]);
+    let of_survey = listings(&mut ring);
+    ring.retain(None, |_, log| log.period = SignedDuration::from_hours(168));
+    let of_retention = listings(&mut ring);
+    println!(
+        "listings: {of_restore} for a restore, {of_first_survey} for a first survey, {of_survey} for the next, {of_retention} for retention"
+    );
+    assert!(of_restore.max(of_survey).max(of_retention) <= 100);
+    let bytes = ring.windows()[0].base.log_bytes;
+    assert!(bytes.abs_diff(12 * 167 * hourly * 400) < 400, "{bytes}");
+}
+
+#[test]
+fn surveys_find_a_hole_in_what_they_have_listed_and_its_repair() {
+    let mut ring = Ring::new();
+    ring.backup(2, "a");
+    ring.write_until(100);
+    assert_eq!(ring.hours(), [[2, 100]]);
+    let whole = ring.bucket.objects.clone();
+    for hour in [4, 50, 51, 100] {
+        ring.lose_segment(hour);
+        let is_found = |ring: &mut Ring| ring.hours() == [[2, hour - 1]];
+        assert!((0..9).any(|_| is_found(&mut ring)), "{hour}");
+        assert!((0..9).all(|_| is_found(&mut ring)), "{hour}");
+        let cut = TimeRefusal::Cut {
+            until: at(hour - 1),
+        };
+        assert!(hour == 100 || ring.search(None, &[]) == Err(cut), "{hour}");
+        ring.bucket.objects.clone_from(&whole);
+        assert!((0..9).any(|_| ring.hours() == [[2, 100]]), "{hour}");
+    }
+}
+
+#[test]
+fn a_first_search_finds_a_hole_soon_after_its_base() {
+    for (hour, is_found) in [(3, false), (62, true), (80, true), (99, false)] {
+        let mut ring = Ring::new();
+        ring.backup(60, "a");
+        ring.write_until(100);
+        ring.lose_segment(hour);
+        let expected = if is_found {
+            Err(TimeRefusal::Cut {
+                until: at(hour - 1),
+            })
+        } else {
+            Ok(at(100))
+        };
+        assert_eq!(ring.search(None, &[]).map(|it| it.1), expected, "{hour}");
+    }
+}
+
+#[test]
+fn a_base_in_cold_storage_opens_no_window() {
+    for spares_small_objects in [true, false] {
+        let mut ring = Ring::new();
+        let [old, _] = [2, 10].map(|hour| ring.backup(hour, "a").to_string());
+        ring.write_until(20);
+        let is_moved = |key: &&String| {
+            key.starts_with(&old) && !(spares_small_objects && key.contains(".json"))
+        };
+        ring.bucket.cold = ring
+            .bucket
+            .objects
+            .keys()
+            .filter(is_moved)
+            .cloned()
+            .collect();
+        assert_eq!(ring.hours(), [[10, 20]]);
+    }
 }
 
 #[test]

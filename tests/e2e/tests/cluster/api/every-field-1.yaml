@@ -20,6 +20,7 @@ spec:
     preferredRack: blue-a
     retention: {age: 1w, count: 1}
     verify: {interval: 1d}
+    scratchVolume: {className: blue}
     schedules:
       - {name: blue, cron: "1 2 * * *", timeZone: Europe/Berlin, startingDeadlineSeconds: 100, suspend: true, store: blue-s3}
     serviceAccountName: blue

@@ -20,6 +20,7 @@ spec:
     preferredRack: green-a
     retention: {age: 2w, count: 2}
     verify: {interval: 2d}
+    scratchVolume: {className: green}
     schedules:
       - {name: green, cron: "2 2 * * *", timeZone: UTC, startingDeadlineSeconds: 200, suspend: false, store: green-s3}
     serviceAccountName: green

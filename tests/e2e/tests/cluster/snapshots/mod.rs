@@ -2,6 +2,7 @@
 //!
 //! All tests share one ring and one server.
 
+mod denied_traffic;
 mod interrupted;
 mod point_in_time;
 mod policies;

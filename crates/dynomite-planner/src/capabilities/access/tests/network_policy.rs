@@ -61,3 +61,33 @@ fn the_policy_lets_in_only_whom_the_spec_names() {
         "a foreign policy is deleted"
     );
 }
+
+#[test]
+fn the_scratch_pod_has_a_policy_with_the_egress_of_the_ring() {
+    let bucket = json!({"to": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]});
+    let mut world = FakeCluster::closed_ring(&json!({"networkPolicy": {"egress": [bucket]}}));
+    let name = world.cluster().scratch_policy_source().unwrap();
+    assert_eq!(world.source(&name), None);
+
+    let stores = json!({"stores": [{"name": "s3", "s3": {"bucket": "backups"}}]});
+    world.edit(|spec| spec.backup = serde_json::from_value(stores).unwrap());
+    world.settle();
+    let policy = &world.source(&name).unwrap().spec;
+    let cluster = world.cluster();
+    let images = crate::objects::Images::of_installation(&cluster);
+    let pod = crate::objects::scratch(
+        &cluster,
+        &images,
+        &dynomite_api::crd::DynomiteBackup::default(),
+        0,
+    );
+    let labels = json!(pod.metadata.labels);
+    let wanted = policy["podSelector"]["matchLabels"].as_object().unwrap();
+    assert!(wanted.iter().all(|(key, value)| labels[key] == *value));
+    assert_eq!(policy["ingress"][0]["ports"][0]["port"], 8443);
+    assert_eq!(policy["egress"].as_array().unwrap().last(), Some(&bucket));
+
+    world.ask_for(&json!({}));
+    world.settle();
+    assert_eq!(world.source(&name), None);
+}

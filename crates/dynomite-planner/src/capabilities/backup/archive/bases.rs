@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::crd::{BackupPhase, CONDITION_FINISHED, DynomiteBackup, period};
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, period};
 use dynomite_protocol::backoff::doubled;
 use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::layout::base_number;
@@ -17,7 +17,7 @@ use super::{FailedReplay, chains};
 use crate::capabilities::backup::{BackupView, in_order, new_backup};
 use crate::helpers::digest;
 use crate::plan::{Action, Step};
-use crate::turns::backups::{is_taken, phase};
+use crate::turns::backups::{finished_at, is_taken, phase};
 
 /// A smaller log is replayed within minutes, however little data the ring has.
 const LOG_BYTES_MIN: u64 = 256 << 20;
@@ -85,9 +85,7 @@ fn need(view: &BackupView<'_>) -> Option<&'static str> {
 pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     let previous = newest(view)?;
     let number = base_number(&previous.spec.cluster, previous.metadata.name.as_ref()?)?;
-    let mut conditions = previous.status.iter().flat_map(|it| &it.conditions);
-    let finished = conditions.find(|it| it.type_ == CONDITION_FINISHED)?;
-    let ended = finished.last_transition_time.0;
+    let ended = finished_at(previous)?;
     // A person has ended that window, and may soon want to go back again.
     if chains::last_break(view) > Some(ended) {
         return None;

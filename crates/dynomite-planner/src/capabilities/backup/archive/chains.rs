@@ -5,11 +5,13 @@ use dynomite_api::contract::{ArchiveOrder, ArchiveReport, ChainEnd};
 use dynomite_api::crd::{BackupCompression, BackupLog, RestorePhase};
 use jiff::{SignedDuration, Timestamp};
 
+use super::windows;
 use crate::capabilities::backup::BackupView;
 use crate::reason;
 use crate::ring::backup_store::{awaited_roll, needs_secrets, place_with};
 use crate::ring::{Node, Ring};
-use crate::spec::Cluster;
+use crate::turns::backups::is_being_made;
+use crate::turns::racks::is_stopped;
 
 /// Replaces the id of the credentials in an order. Nodes archive with the newest credentials they have.
 const CURRENT_CREDENTIALS: &str = "current";
@@ -18,7 +20,8 @@ const SLACK: SignedDuration = SignedDuration::from_secs(40);
 
 /// A moment without the order would break the chain. So the order depends on no Secret, no hold and no
 /// other node's health.
-pub(crate) fn order(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
+pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
+    let (cluster, ring) = (view.cluster, view.ring);
     let backup = cluster.spec.backup.as_ref()?;
     let store = cluster.spec.backup_log_store()?;
     if !node.heard()?.has_feature(ArchiveOrder::FEATURE) || ring.home.is_followed_by(node.token) {
@@ -30,7 +33,15 @@ pub(crate) fn order(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Opti
         interval_seconds: backup.log.as_ref()?.interval_seconds,
         compress: backup.compression == BackupCompression::Zstd,
         encryption_key: backup.encryption.as_ref().map(|it| it.key_id.clone()),
+        may_rest: node.heard()?.has_feature(ArchiveOrder::FEATURE_REST) && !awaits_heads(view),
     })
+}
+
+/// Whether some work needs recent heads in the bucket, even if no client writes.
+fn awaits_heads(view: &BackupView<'_>) -> bool {
+    view.underway.restore().is_some()
+        || view.observed.backups.values().any(is_being_made)
+        || windows::awaits_upload(view)
 }
 
 fn report<'a>(node: &Node<'a>) -> Option<&'a ArchiveReport> {
@@ -42,12 +53,16 @@ pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> 
     let chains = ring
         .holders(group)
         .filter_map(|it| report(it)?.chain.as_ref());
-    chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.until))
+    chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.reach()))
 }
 
 /// Why not every group has a growing chain, as reason and message. No backup can open a window then.
 pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'static str, String)> {
     let ring = view.ring;
+    if is_stopping(view) {
+        let message = "nothing is written while the ring hibernates";
+        return Some((reason::HIBERNATED, message.to_owned()));
+    }
     if ring.home.is_followed() {
         let message = "this datacenter archives nothing until it is the home";
         return Some((reason::FOLLOWS_HOME, message.to_owned()));
@@ -66,7 +81,7 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
     let tolerated = SLACK + SignedDuration::from_secs(2 * i64::from(log.interval_seconds));
     let last_break = last_break(view);
     ring.tokens.by_ordinal.iter().find_map(|&group| {
-        let until = newest(ring, group).map(|it| it.until);
+        let until = newest(ring, group).map(ChainEnd::reach);
         let (reason, state) = match until.filter(|it| Some(*it) > last_break) {
             Some(until) if view.now.duration_since(until) <= tolerated => return None,
             Some(_) => (
@@ -80,6 +95,11 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
         let message = format!("the archive of token {group} {state}: {cause}");
         Some((reason, message))
     })
+}
+
+/// Whether the nodes stop or have stopped for `spec.hibernated`.
+pub(super) fn is_stopping(view: &BackupView<'_>) -> bool {
+    view.cluster.spec.hibernated && view.observed.stateful_sets.values().any(is_stopped)
 }
 
 fn is_unaware(node: &Node<'_>) -> bool {

@@ -8,7 +8,7 @@
 //! The end of the damage is unknown. But the replay read only what was uploaded before its start, so a
 //! later backup needs none of those objects.
 
-use dynomite_api::crd::{BackupPhase, DynomiteBackupStatus};
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::log::Base;
 use jiff::Timestamp;
@@ -28,14 +28,19 @@ pub(crate) struct FailedReplay<'a> {
 
 impl<'a> FailedReplay<'a> {
     pub(crate) fn newest(view: &BackupView<'a>) -> Option<Self> {
-        let store = view.cluster.spec.backup_log_store()?;
+        Self::newest_among(view, |_| true)
+    }
+
+    pub(super) fn newest_among(
+        view: &BackupView<'a>,
+        counts: fn(&DynomiteBackup) -> bool,
+    ) -> Option<Self> {
         let failed = view.observed.backups.iter().filter_map(|(name, backup)| {
-            let status = backup.status.as_ref()?;
+            let status = backup.status.as_ref().filter(|_| counts(backup))?;
             let (reason, started) = (status.reason.as_str(), status.started_at.as_ref()?.0);
             let is_damage = status.phase == Some(BackupPhase::Failed)
                 && (DAMAGE.contains(&reason) || reason == WRITE_REJECTED);
-            let is_own =
-                status.store == store && status.base.split('/').any(|it| it == view.cluster.id.uid);
+            let is_own = replays_own_archive(view, status);
             (is_damage && is_own && !is_ahead(started, view.now)).then_some(Self { name, started })
         });
         failed.max_by_key(|it| it.started)
@@ -60,4 +65,9 @@ impl<'a> FailedReplay<'a> {
             .flat_map(|it| &it.started_at)
             .any(|it| it.0 > self.started)
     }
+}
+
+pub(super) fn replays_own_archive(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> bool {
+    Some(status.store.as_str()) == view.cluster.spec.backup_log_store()
+        && status.base.split('/').any(|it| it == view.cluster.id.uid)
 }

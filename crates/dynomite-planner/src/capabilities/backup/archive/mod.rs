@@ -3,11 +3,13 @@
 //! ```text
 //!  chains: order --> nodes --reports--> the end of each chain --+--> status: windows, LogArchived
 //!  windows: a task reads heads and manifests in the bucket -----+--> bases: a backup opens a window
+//!  rehearsal: a replay of the latest time ------------------------> status: LogReplayed
 //! ```
 
 mod bases;
 mod chains;
 mod failed_replay;
+mod rehearsal;
 mod status;
 mod windows;
 
@@ -20,6 +22,7 @@ use crate::ring::backup_store::place;
 pub(super) use bases::{is_base, take_base};
 pub(crate) use chains::{newest as newest_chain, order};
 pub(crate) use failed_replay::FailedReplay;
+pub(crate) use rehearsal::{condition as replay_condition, is_rehearsal, last_replay, rehearse};
 pub(crate) use status::{condition, shown_windows};
 
 /// Hands all nodes the credentials, and reads the windows. Neither changes the ring, so this also runs
@@ -27,7 +30,8 @@ pub(crate) use status::{condition, shown_windows};
 pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
     let store = view.cluster.spec.backup_log_store();
-    let store = store.filter(|_| !view.cluster.deleting);
+    let store =
+        store.filter(|_| !view.cluster.deleting && view.ring.all().any(|it| it.pod.is_some()));
     let Some(Ok(place)) = store.map(|it| place(view.cluster, view.observed, it)) else {
         return step;
     };

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::windows::{self, Growth, Reading};
-use super::{FailedReplay, bases, chains};
+use super::{FailedReplay, bases, chains, rehearsal};
 use crate::capabilities::backup::{BackupView, status_of};
 use crate::reason;
 use crate::turns::backups::{is_taken, phase};
@@ -23,16 +23,22 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
         return Vec::new();
     };
     let previous = &view.cluster.status_windows;
+    if chains::is_stopping(view) {
+        return previous.iter().map(|it| at_hibernation(view, it)).collect();
+    }
     let Reading::Done(all) = windows::last_read(view) else {
         return previous.clone();
     };
     let recent = view.now.as_second() - RENEWAL_SECONDS - i64::from(log.interval_seconds);
+    // Each report before a hibernation may be the last.
+    let is_recent =
+        |it: &RestoreWindow| it.until.0.as_second() > recent && !view.cluster.spec.hibernated;
     let newest = &all[all.len().saturating_sub(WINDOWS_MAX)..];
     let shown = newest.iter().filter_map(|window| {
         let mut is = shown(view, window)?;
         let was = previous.iter().find(|it| it.open && it.from == is.from);
         match (windows::growth(view.ring, window), was) {
-            (Growth::Reached(_), Some(was)) if was.until.0.as_second() > recent => is = was.clone(),
+            (Growth::Reached(_), Some(was)) if is_recent(was) => is = was.clone(),
             (Growth::Reached(_) | Growth::Unknown, Some(was)) => {
                 (is.until.0, is.open) = (is.until.0.max(was.until.0), true);
             }
@@ -41,6 +47,22 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
         Some(is).filter(|it| it.from <= it.until)
     });
     shown.collect()
+}
+
+/// No node is left to list the bucket, so the open window ends with the last reports.
+fn at_hibernation(view: &BackupView<'_>, window: &RestoreWindow) -> RestoreWindow {
+    let reached = windows::ends(view.ring)
+        .map(|it| Some(it?.reach().as_second()))
+        .min()
+        .flatten();
+    let reached = reached
+        .filter(|_| window.open)
+        .and_then(|it| Timestamp::from_second(it).ok());
+    RestoreWindow {
+        from: window.from.clone(),
+        until: Time(reached.map_or(window.until.0, |it| it.max(window.until.0))),
+        open: window.open && view.ring.all().any(|it| it.pod.is_some()),
+    }
 }
 
 /// A window in whole seconds, rounded inwards. A very short window then ends before it begins.
@@ -61,8 +83,8 @@ fn shown(view: &BackupView<'_>, window: &Window) -> Option<RestoreWindow> {
 pub(crate) fn condition(view: &BackupView<'_>) -> Option<(Option<bool>, &'static str, String)> {
     let obstacle = chains::obstacle(view, view.cluster.spec.backup_log()?);
     let (reason, message) = match (obstacle, windows::last_read(view)) {
-        (Some((reason::FOLLOWS_HOME, message)), _) => {
-            return Some((None, reason::FOLLOWS_HOME, message));
+        (Some((reason @ (reason::FOLLOWS_HOME | reason::HIBERNATED), message)), _) => {
+            return Some((None, reason, message));
         }
         (Some((reason, message)), Reading::Failed(why)) => (
             reason,
@@ -91,7 +113,8 @@ fn restorable(view: &BackupView<'_>, all: &[Window]) -> Result<String, String> {
         .and_then(|it| Some((&it.base, shown(view, it)?)))
         .filter(|(_, it)| it.from <= it.until)
         .ok_or("no window is open")?;
-    match FailedReplay::newest(view) {
+    // The outcome of a rehearsal is in `LogReplayed` alone.
+    match FailedReplay::newest_among(view, |it| !rehearsal::is_rehearsal(it)) {
         Some(failed) if failed.affects(base) => Err(format!(
             "DynomiteBackup {} could not replay the archive, so new writes need a new base",
             failed.name

@@ -93,7 +93,7 @@ pub(super) fn log_times(status: &DynomiteBackupStatus) -> impl Iterator<Item = T
     entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time))
 }
 
-fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a ChainEnd>> {
+pub(super) fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a ChainEnd>> {
     let groups = ring.tokens.by_ordinal.iter();
     groups.map(|it| chains::newest(ring, *it))
 }
@@ -117,7 +117,7 @@ pub(super) fn growth(ring: &Ring<'_>, window: &Window) -> Growth {
         if end.is_some_and(|it| it.name > name) {
             return Growth::Ended;
         }
-        ends.push(end.filter(|it| it.name == name).map(|it| it.until));
+        ends.push(end.filter(|it| it.name == name).map(ChainEnd::reach));
     }
     ends.into_iter()
         .min()

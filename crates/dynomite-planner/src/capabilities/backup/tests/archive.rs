@@ -5,6 +5,7 @@ use dynomite_snapshot::layout::base_number;
 use dynomite_snapshot::task::TaskOutput;
 
 use super::*;
+use crate::capabilities::backup::archive::{is_base, is_rehearsal};
 use crate::fake_cluster::summary;
 
 fn reason(world: &FakeCluster) -> &str {
@@ -323,4 +324,128 @@ fn a_log_that_outgrows_the_data_and_the_floor_gets_a_new_base() {
             is_due
         );
     }
+}
+
+fn replayed(world: &FakeCluster) -> (&str, &str) {
+    let conditions = &world.resource.status.as_ref().unwrap().conditions;
+    let found = condition(conditions, ConditionType::LogReplayed).unwrap();
+    (&found.reason, &found.message)
+}
+
+fn derive(world: &mut FakeCluster, name: &str, time: &str) {
+    let mut backup = new_backup(&world.cluster(), name);
+    backup.spec.time = Some(time.to_owned());
+    world.act(&Action::MakeBackup(Box::new(backup)));
+}
+
+fn rehearsals(world: &FakeCluster) -> usize {
+    let all = world.observed.backups.values();
+    all.filter(|it| is_rehearsal(it)).count()
+}
+
+#[test]
+fn the_last_window_ends_at_a_hibernation_without_an_alarm() {
+    let mut world = archiving(2);
+    run(&mut world, 31);
+    let stopped = world.now;
+    world.edit(|spec| spec.hibernated = true);
+    run(&mut world, 30);
+    skip(&mut world, 2);
+    world.observed.bucket_tasks.clear();
+    run(&mut world, 30);
+    assert_eq!((reason(&world), open(&world)), ("Hibernated", vec![false]));
+    assert_eq!(windows(&world)[0].until.0, stopped);
+}
+
+#[test]
+fn a_time_after_the_heads_of_an_idle_ring_can_be_restored() {
+    let mut world = archiving(2);
+    world.archive.rests = true;
+    let objects = world.storage.objects.clone();
+    run(&mut world, 50);
+    assert_eq!(world.storage.objects, objects);
+    assert_eq!(reason(&world), "Archiving");
+    let until = windows(&world)[0].until.0;
+    assert!(world.now.duration_since(until).as_secs() <= 80);
+    derive(&mut world, "then", &until.to_string());
+    run(&mut world, 30);
+    let status = status_of(&world.observed.backups["then"]);
+    assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:?}");
+}
+
+#[test]
+fn a_ring_without_verification_starts_no_pod_and_names_the_command() {
+    let mut world = archiving(1);
+    derive(&mut world, "wrong", "2020-01-01T00:00:00Z");
+    skip(&mut world, 48);
+    run(&mut world, 20);
+    assert_eq!(world.storage.scratches, 0);
+    let (reason, message) = replayed(&world);
+    assert_eq!(reason, "NeverReplayed");
+    assert!(message.ends_with("kubectl dynomite backup ring -n data --time latest"));
+
+    derive(&mut world, "try", "latest");
+    run(&mut world, 20);
+    world.observed.backups.remove("try");
+    run(&mut world, 2);
+    assert_eq!(replayed(&world).0, "ReplaySucceeded");
+}
+
+#[test]
+fn rehearsals_follow_the_interval_and_change_neither_ready_nor_log_archived() {
+    let mut world = archiving(2);
+    // A new generation would change Ready for a moment.
+    let backup = world.resource.spec.backup.as_mut().unwrap();
+    backup.verify = serde_json::from_value(json!({"interval": "12h"})).unwrap();
+    let mut after = |hours, damage| {
+        skip(&mut world, hours);
+        let mut made = 0;
+        for _ in 0..60 {
+            world.storage.damaged = Option::filter(damage, |_| rehearsals(&world) > 0);
+            let is_made = |it: &&Action| matches!(it, Action::MakeBackup(it) if is_rehearsal(it));
+            made += run(&mut world, 1).iter().filter(is_made).count();
+            let conditions = &world.resource.status.as_ref().unwrap().conditions;
+            for of in [ConditionType::Ready, ConditionType::LogArchived] {
+                let found = condition(conditions, of).unwrap();
+                assert_eq!(found.status, "True", "{found:?}");
+            }
+        }
+        (made, rehearsals(&world), replayed(&world).0.to_owned())
+    };
+    assert_eq!(after(0, None), (1, 0, "ReplaySucceeded".to_owned()));
+    assert_eq!(after(11, None), (0, 0, "ReplaySucceeded".to_owned()));
+    assert_eq!(
+        after(1, Some("WriteRejected")),
+        (1, 1, "ReplayFailed".to_owned())
+    );
+    assert_eq!(after(12, None), (1, 1, "ReplaySucceeded".to_owned()));
+    let bases = world.observed.backups.values().filter(|it| is_base(it));
+    assert_eq!(bases.count(), 2, "the damage costs one base");
+}
+
+#[test]
+fn a_rehearsal_yields_to_a_person_and_to_a_hibernation() {
+    let mut world = archiving(1);
+    world
+        .observed
+        .backups
+        .values_mut()
+        .for_each(|it| it.spec.verify = Some(false));
+    spec(&mut world).verify = serde_json::from_value(json!({})).unwrap();
+    world.storage.slow_loads.insert("ring-scratch".to_owned());
+    run(&mut world, 20);
+    assert_eq!((rehearsals(&world), world.storage.scratches), (1, 1));
+
+    let mut sleepy = world.clone();
+    sleepy.edit(|spec| spec.hibernated = true);
+    reach(&mut sleepy, "Hibernated");
+
+    derive(&mut world, "urgent", "latest");
+    run(&mut world, 10);
+    let pod = &world.observed.scratch.as_ref().unwrap().pod;
+    assert_eq!(
+        pod.metadata.owner_references.as_ref().unwrap()[0].name,
+        "urgent"
+    );
+    assert_eq!(rehearsals(&world), 0);
 }

@@ -3,19 +3,16 @@
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 
-use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{
     BucketAction, BucketAnswer, ObjectFacts, ReplayOrder, SnapshotOrder, SnapshotReport,
     SnapshotState, StoreKind,
 };
 use dynomite_snapshot::task::{NoAnswer, TaskBucket};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
-use crate::capabilities::restore::tests::next_version;
 use crate::fake_cluster::{FakeCluster, Life};
-use crate::observed::{Scratch, Seen};
-use crate::plan::{Action, AsSeen};
+use crate::observed::Seen;
+use crate::plan::Action;
 use crate::ring::backup_store::url;
 
 /// The objects, and the faults to simulate.
@@ -73,7 +70,7 @@ impl TaskBucket for Through<'_> {
     }
 }
 
-/// Carries out an action, as the operator does.
+/// The part of the nodes and of the scratch pod in an action.
 pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
     match action {
         Action::HandCredentials { node, .. } => {
@@ -101,68 +98,25 @@ pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
             world.storage.places.insert(url(place, ""));
             let mut bucket = Through(node, &mut world.storage);
             let mut context = Context::from_waker(Waker::noop());
-            let Poll::Ready(result) = std::pin::pin!(task.run(&mut bucket)).poll(&mut context)
+            let known = dynomite_snapshot::log::SegmentIndexes::default();
+            let Poll::Ready(result) =
+                std::pin::pin!(task.run(&mut bucket, &known)).poll(&mut context)
             else {
                 panic!("a bucket in memory never waits");
             };
             let state = world.observed.bucket_tasks.entry(id.clone()).or_default();
             state.end(result, world.now);
         }
-        Action::WriteBackup { seen, status } => {
-            if let Some(backup) = world.observed.backups.get_mut(&seen.name)
-                && AsSeen::of(&backup.metadata) == *seen
-            {
-                backup.metadata.resource_version = Some(next_version(seen));
-                backup.status = Some(*status.clone());
-            }
-        }
-        Action::MakeScratch(pod) => {
-            let mut pod = *pod.clone();
+        Action::MakeScratch(_) => {
             world.storage.scratches += 1;
-            pod.metadata.uid = Some(format!("scratch-{}", world.storage.scratches));
-            let address = Some("10.9.9.9".to_owned());
-            let status = k8s_openapi::api::core::v1::PodStatus {
-                pod_ip: address.filter(|_| !world.storage.no_scratch),
-                ..Default::default()
-            };
-            pod.status = Some(status);
-            let report = match world.observed.reports.values().find_map(Seen::known) {
-                Some(report) if !world.storage.no_scratch => Seen::Known(report.clone()),
-                _ => Seen::Unknown("it has no address yet".to_owned()),
-            };
-            assert!(world.observed.scratch.is_none(), "one at a time");
-            world.observed.scratch = Some(Scratch { pod, report });
-        }
-        Action::EndScratch { uid, .. } => {
-            let scratch = world.observed.scratch.take().expect("there is one");
-            assert_eq!(scratch.pod.metadata.uid.as_ref(), Some(uid));
-        }
-        Action::MakeBackup(made) => {
-            let name = made.metadata.name.clone().expect("it has one");
-            let mut made = made.clone();
-            made.metadata.uid = Some(format!("uid-{name}"));
-            made.metadata.creation_timestamp = Some(Time(world.now));
-            world.observed.backups.entry(name).or_insert(*made);
-        }
-        Action::AnnotateBackup {
-            name, annotations, ..
-        } => {
-            if let Some(backup) = world.observed.backups.get_mut(name) {
-                let held = backup.metadata.annotations.get_or_insert_default();
-                held.extend(annotations.clone());
-            }
-        }
-        Action::TakeAnnotation { annotation, .. } => {
-            let annotations = world.resource.metadata.annotations.as_mut();
-            annotations.expect("there are some").remove(*annotation);
-        }
-        Action::SetBackupFinalizer { name, present, .. } => {
-            let Some(backup) = world.observed.backups.get_mut(name) else {
-                return;
-            };
-            backup.metadata.finalizers = present.then(|| vec![BACKUP_FINALIZER.to_owned()]);
-            if !present && backup.metadata.deletion_timestamp.is_some() {
-                world.observed.backups.remove(name);
+            let report = world.observed.reports.values().find_map(Seen::known);
+            if let (Some(scratch), Some(report), false) = (
+                &mut world.observed.scratch,
+                report,
+                world.storage.no_scratch,
+            ) {
+                scratch.pod.status.get_or_insert_default().pod_ip = Some("10.9.9.9".to_owned());
+                scratch.report = Seen::Known(report.clone());
             }
         }
         _ => {}

@@ -228,6 +228,7 @@ fn a_wish_for_what_is_being_given_up_is_refused_until_that_has_ended() {
         let restore = restore.expect("it is there");
         restore.spec.abort = !deleted;
         restore.metadata.deletion_timestamp = deleted.then_some(Time(now));
+        restore.metadata.finalizers = Some(vec![dynomite_api::crd::RESTORE_FINALIZER.to_owned()]);
         annotate(&mut world, "monday");
         let (reason, message) = answered(&mut world);
         assert_eq!(reason, answer, "{at:?} {deleted}: {message}");

@@ -256,9 +256,8 @@ fn a_replay_may_last_while_it_makes_progress_and_gets_a_new_pod_otherwise() {
     }
     assert!(message(&world).contains("18.0Gi"), "{}", message(&world));
     world.now += SignedDuration::from_mins(61);
-    pass_until(&mut world, |it| {
-        derived(it).tokens[0].pod_uid == "scratch-2"
-    });
+    let first = derived(&world).tokens[0].pod_uid.clone();
+    pass_until(&mut world, |it| derived(it).tokens[0].pod_uid != first);
     world.observed.scratch = None;
     world.storage.slow_loads.clear();
 

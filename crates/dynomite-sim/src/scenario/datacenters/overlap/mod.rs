@@ -1,10 +1,13 @@
-//! The scenario in which two or three operations overlap. Nothing crashes, so nothing may be lost.
+//! The scenarios in which two or three operations overlap. Nothing may be lost.
 //!
-//! Consecutive seeds go through every ordered pair of [`OPERATIONS`].
+//! Consecutive seeds go through every ordered pair of [`OPERATIONS`]. The pairs with a backup or a restore have a
+//! scenario of their own, in which operators and one node also crash.
 
+mod backups;
 mod operations;
 mod person;
 
+use self::backups::Crashes;
 use self::operations::{OPERATIONS, Operation, Rings};
 use self::person::Person;
 use super::Configs;
@@ -20,8 +23,23 @@ pub(super) fn configure(configs: &mut Configs) {
     }
 }
 
-pub(super) fn overlap(all: &mut Federation, [home, side, _]: Configs) -> Result<(), String> {
-    let (operations, mut person) = (draw(all), Person::default());
+pub(super) fn overlap(all: &mut Federation, configs: Configs) -> Result<(), String> {
+    let operations = draw(all);
+    play(all, configs, operations, Crashes::default())
+}
+
+pub(super) fn with_backups(all: &mut Federation, configs: Configs) -> Result<(), String> {
+    let (operations, crashes) = (draw_with_backup(all), Crashes::some(all));
+    play(all, configs, operations, crashes)
+}
+
+fn play(
+    all: &mut Federation,
+    [home, side, _]: Configs,
+    operations: Vec<&Operation>,
+    mut crashes: Crashes,
+) -> Result<(), String> {
+    let mut person = Person::default();
     all.ring.needs_links = true;
     all.add(home);
     let needs = |rings| operations.iter().any(|it| it.needs == rings);
@@ -29,7 +47,15 @@ pub(super) fn overlap(all: &mut Federation, [home, side, _]: Configs) -> Result<
         all.add(side);
         all.link();
     }
-    person.settle(all)?;
+    if needs(Rings::WithBackups) {
+        let has_verification = all.random.one_in(3);
+        for ring in all.all() {
+            all.at(ring, |it| backups::declare(it, has_verification));
+        }
+        person.settle(all, |_| ())?;
+        backups::prepare(all)?;
+    }
+    person.settle(all, |_| ())?;
     all.steps(2000)?;
     hinder(all);
 
@@ -47,34 +73,56 @@ pub(super) fn overlap(all: &mut Federation, [home, side, _]: Configs) -> Result<
         let end = all.now + all.random.between(0, 12_000);
         all.until("the next operation is due", SETTLES_MS, |all| {
             person::copy_secrets(all);
+            crashes.step(all);
             all.now >= end
         })?;
     }
-    person.settle(all)?;
+    person.settle(all, |all| crashes.step(all))?;
     for (operation, target) in begun {
         if person.has_undone_a_change() && !(operation.is_done)(all, target) {
             (operation.begin)(all, target);
-            person.settle(all)?;
+            person.settle(all, |_| ())?;
         }
         check((operation.is_done)(all, target), || {
             format!("the rings have settled without {}", operation.name)
         })?;
+    }
+    for ring in all.all() {
+        all.at(ring, |it| it.check_backups_and_restores())?;
     }
     let lost = all.ledger.given_up;
     check(lost == 0, || format!("{lost} writes are lost"))
 }
 
 fn draw(all: &mut Federation) -> Vec<&'static Operation> {
-    let mut left = OPERATIONS.iter().collect::<Vec<_>>();
+    let mut left: Vec<_> = OPERATIONS
+        .iter()
+        .filter(|it| it.needs != Rings::WithBackups)
+        .collect();
+    let count = left.len() as u64;
     let mut take = |number: u64| {
         let index = usize::try_from(number % left.len() as u64).expect("few");
         left.remove(index)
     };
-    let mut drawn = vec![take(all.seed), take(all.seed / OPERATIONS.len() as u64)];
+    let mut drawn = vec![take(all.seed), take(all.seed / count)];
     if all.random.one_in(3) {
         drawn.push(take(all.random.below(u64::MAX)));
     }
     drawn
+}
+
+fn draw_with_backup(all: &mut Federation) -> Vec<&'static Operation> {
+    let pairs = OPERATIONS
+        .iter()
+        .flat_map(|first| OPERATIONS.iter().map(move |second| [first, second]));
+    let pairs: Vec<_> = pairs
+        .filter(|[first, second]| {
+            first.name != second.name && [first.needs, second.needs].contains(&Rings::WithBackups)
+        })
+        .collect();
+    // The step is prime, so that a few consecutive seeds already differ in both operations.
+    let index = usize::try_from(all.seed % pairs.len() as u64).expect("few") * 23 % pairs.len();
+    pairs[index].into()
 }
 
 /// Slows one machine, sets the clock of another, or does both or neither.

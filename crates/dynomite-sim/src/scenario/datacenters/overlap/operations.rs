@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::backups::{self, EARLIER};
 use crate::federation::Federation;
 use crate::store::NEWER_IMAGE;
 use crate::time::moment;
@@ -13,6 +14,7 @@ pub(super) enum Rings {
     Any,
     Linked,
     RoomForOneMore,
+    WithBackups,
 }
 
 /// Both functions get the ring that the person has chosen.
@@ -93,6 +95,28 @@ pub(super) const OPERATIONS: &[Operation] = &[
         begin: |all, ring| all.at(ring, recreate),
         is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
     },
+    Operation {
+        name: "a backup",
+        needs: Rings::WithBackups,
+        begin: |all, ring| all.at(ring, |it| backups::back_up(it, "backup")),
+        is_done: |all, _| backups::has_ended(all, "backup"),
+    },
+    Operation {
+        name: "a restore of a backup",
+        needs: Rings::WithBackups,
+        begin: |all, _| {
+            all.at(0, |it| {
+                backups::restore(it, "restore", &json!({"backup": EARLIER}));
+            });
+        },
+        is_done: |all, _| backups::has_ended(all, "restore"),
+    },
+    Operation {
+        name: "a restore to a time",
+        needs: Rings::WithBackups,
+        begin: |all, _| all.at(0, |it| backups::restore_recent_time(it, "rewind")),
+        is_done: |all, _| backups::has_ended(all, "rewind"),
+    },
 ];
 
 fn other_size(world: &World) -> u32 {
@@ -145,6 +169,9 @@ fn join(all: &mut Federation) {
 
 fn recreate(world: &mut World) {
     world.server.recreate(moment(world.now));
+    for pod in world.server.objects.pods.clone().keys() {
+        world.begin_deletion(pod);
+    }
     world.oracle.learn_new_resource(&world.server.resource);
     world.operator_dies(0);
 }

@@ -41,13 +41,21 @@ pub(super) struct Person {
 
 impl Person {
     /// Runs until all rings have settled.
-    pub(super) fn settle(&mut self, all: &mut Federation) -> Result<(), String> {
+    pub(super) fn settle(
+        &mut self,
+        all: &mut Federation,
+        mut meanwhile: impl FnMut(&mut Federation),
+    ) -> Result<(), String> {
         for ring in all.all() {
             all.at(ring, |world| world.operator.idle = 0);
         }
         all.until("settled with a person's help", 2 * SETTLES_MS, |all| {
             copy_secrets(all);
-            !self.follow_advice(all) && all.all().all(|it| all.is_settled(it))
+            meanwhile(all);
+            !self.follow_advice(all)
+                && all
+                    .all()
+                    .all(|it| all.is_settled(it) && !all.at(it, |it| it.has_open_work()))
         })
     }
 

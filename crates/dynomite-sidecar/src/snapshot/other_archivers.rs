@@ -1,0 +1,104 @@
+//! Asks the leaders of the datacenter how far their archives are. A bucket would bill each such question.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{ArchiveReport, NodeDesired};
+use dynomite_lifecycle::ArchiveRole;
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use tokio::time::timeout;
+
+use super::SnapshotService;
+
+/// A node that takes longer costs only a request to the bucket.
+const ANSWER: Duration = Duration::from_secs(1);
+const GROUPS_AT_A_TIME: usize = 16;
+
+pub(super) struct OtherArchivers {
+    snapshots: Arc<SnapshotService>,
+    /// The host of each group's last known leader, which is asked first.
+    leaders: BTreeMap<Token, String>,
+}
+
+/// All groups of the node's datacenter.
+pub(super) fn groups(desired: &NodeDesired) -> BTreeSet<Token> {
+    let peers = desired.peers.iter();
+    let own = peers.filter(|it| it.datacenter == desired.node.datacenter);
+    own.map(|it| it.token).chain([desired.node.token]).collect()
+}
+
+impl OtherArchivers {
+    pub(super) fn new(snapshots: &Arc<SnapshotService>) -> Self {
+        Self {
+            snapshots: Arc::clone(snapshots),
+            leaders: BTreeMap::new(),
+        }
+    }
+
+    /// The reports of those groups whose leader is another node, and answers.
+    pub(super) async fn reports(
+        &mut self,
+        desired: &NodeDesired,
+        groups: BTreeSet<Token>,
+    ) -> BTreeMap<Token, ArchiveReport> {
+        let this = &*self;
+        let asked = futures::stream::iter(groups).map(|group| this.ask(desired, group));
+        let answers: Vec<_> = asked.buffer_unordered(GROUPS_AT_A_TIME).collect().await;
+        let note = |(group, host, report)| {
+            self.leaders.insert(group, host);
+            (group, report)
+        };
+        answers.into_iter().flatten().map(note).collect()
+    }
+
+    async fn ask(
+        &self,
+        desired: &NodeDesired,
+        group: Token,
+    ) -> Option<(Token, String, ArchiveReport)> {
+        let (client, port) = (
+            self.snapshots.client.get()?,
+            self.snapshots.site.ports.secure,
+        );
+        let mut replicas: Vec<_> = desired.peers.iter().collect();
+        replicas.retain(|it| it.token == group && it.datacenter == desired.node.datacenter);
+        replicas.sort_by_key(|it| Some(&it.host) != self.leaders.get(&group));
+        for peer in replicas {
+            // Another node may have got the address.
+            if let Ok(Ok(report)) = timeout(ANSWER, client.report_of(peer, port)).await
+                && report
+                    .archive
+                    .as_ref()
+                    .is_some_and(|it| it.group == Some(group))
+                && ArchiveRole::of(&report, false) == ArchiveRole::Leader
+            {
+                return Some((group, peer.host.clone(), report.archive?));
+            }
+        }
+        None
+    }
+
+    /// Since when no group has had a write, for the leader of a group that has had none since `own`. Only the
+    /// first group asks all others, so that the questions grow no faster than the ring.
+    pub(super) async fn ring_idle_since(
+        &mut self,
+        desired: &NodeDesired,
+        own: Timestamp,
+    ) -> Option<Timestamp> {
+        let mut others = groups(desired);
+        let first = others.pop_first()?;
+        if first != desired.node.token {
+            let mut reports = self.reports(desired, [first].into()).await;
+            return reports.remove(&first)?.ring_idle_since;
+        }
+        let reports = self.reports(desired, others.clone()).await;
+        let since = |group| reports.get(group)?.idle_since;
+        others
+            .iter()
+            .map(since)
+            .try_fold(own, |last, it| Some(last.max(it?)))
+    }
+}

@@ -1,0 +1,52 @@
+//! The heads of an idle ring stay as they are, and one busy token keeps all heads recent.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use dynomite_rig::{Archive, SidecarRing, stores};
+use jiff::Timestamp;
+use serde_json::Value;
+
+/// The time up to which each head in the bucket says that its chain has all writes.
+fn heads(archive: &Archive) -> Vec<Timestamp> {
+    let until = |key: String| {
+        let head: Value = serde_json::from_slice(&fs::read(archive.file(&key)).unwrap()).unwrap();
+        head["chain"]["until"].as_str().unwrap().parse().unwrap()
+    };
+    archive.heads().into_iter().map(until).collect()
+}
+
+#[test]
+fn heads_rest_only_while_no_token_gets_writes() {
+    let Some(programs) = stores::first().and_then(|it| SidecarRing::programs(crate::SIDECAR, it))
+    else {
+        return;
+    };
+    let seconds = if test_tier::is_long() { 10 } else { 1 };
+    let interval = Duration::from_secs(seconds.into());
+    let mut ring = SidecarRing::start(programs, 3, |_| ());
+    let archive = Archive::start(&mut ring, seconds);
+    Archive::let_rest(&mut ring);
+    ring.wait_until("all leaders rest", |ring| {
+        let mut ends = ring.groups().map(|it| Archive::end(ring, it));
+        ends.all(|it| it.is_some_and(|it| it.reach() > it.until + 2 * interval))
+    });
+    let (resting, later) = (heads(&archive), Timestamp::now() + 3 * interval);
+    ring.wait_until("the reports go on", |ring| {
+        let mut ends = ring.groups().map(|it| Archive::end(ring, it));
+        ends.all(|it| it.is_some_and(|it| it.reach() > later))
+    });
+    assert_eq!(heads(&archive), resting);
+
+    // A ring that is lost now can be restored up to its earliest head.
+    let (first_write, began, mut client) = (Timestamp::now(), Instant::now(), ring.client(0));
+    let (most, mut worst) = (interval + Duration::from_secs(5), Duration::ZERO);
+    while began.elapsed() < most + 2 * interval {
+        client.expect("SET busy 1", "+OK");
+        let kept = heads(&archive).into_iter().min().unwrap().max(first_write);
+        worst = worst.max(Timestamp::now().duration_since(kept).unsigned_abs());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    println!("with uploads every {seconds} s, a lost ring would lack {worst:.1?} at most");
+    assert!(worst <= most, "{worst:?}");
+}

@@ -1,0 +1,158 @@
+//! Backups and restores among the operations that overlap, and the crashes that meet them.
+
+use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
+use dynomite_planner::Action;
+use serde_json::{Value, json};
+
+use crate::federation::Federation;
+use crate::ring::Node;
+use crate::scenario::SETTLES_MS;
+use crate::time::{moment, ms};
+use crate::world::World;
+
+pub(super) const EARLIER: &str = "earlier";
+
+/// The reasons for which other work may make a backup or a restore fail.
+const REFUSALS: &[&str] = &[
+    "NotTheHome",
+    "ClusterReplaced",
+    "NotLoaded",
+    "TimeNotArchived",
+];
+
+pub(super) fn declare(world: &mut World, has_verification: bool) {
+    let backup = json!({
+        "stores": [{"name": "main", "s3": {"bucket": "backups"}}], "compression": "None",
+        "log": {"intervalSeconds": 2}, "verify": has_verification.then(|| json!({})),
+    });
+    world.edit(|spec| spec.backup = serde_json::from_value(backup).expect("a field of the schema"));
+}
+
+/// Waits until the home has an open window, and a backup that is older than its data.
+pub(super) fn prepare(all: &mut Federation) -> Result<(), String> {
+    all.until("a window is open", SETTLES_MS, |all| {
+        all.has_condition(0, "LogArchived")
+    })?;
+    all.at(0, |it| back_up(it, EARLIER));
+    all.until("a backup is completed", SETTLES_MS, |all| {
+        all.at(0, |it| !it.has_open_work())
+    })
+}
+
+fn manifest(kind: &str, name: &str, spec: &Value) -> Value {
+    json!({"apiVersion": "dynomite.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+}
+
+pub(super) fn back_up(world: &mut World, name: &str) {
+    let backup = manifest("DynomiteBackup", name, &json!({"cluster": "ring"}));
+    let backup: DynomiteBackup = serde_json::from_value(backup).expect("a resource of the schema");
+    // The person may ask twice.
+    let _ = world.call_kubernetes(|it| it.act(&Action::MakeBackup(Box::new(backup))));
+}
+
+pub(super) fn restore(world: &mut World, name: &str, from: &Value) {
+    let restore = manifest(
+        "DynomiteRestore",
+        name,
+        &json!({"cluster": "ring", "from": from}),
+    );
+    let restore: DynomiteRestore =
+        serde_json::from_value(restore).expect("a resource of the schema");
+    let _ = world.call_kubernetes(|it| it.act(&Action::MakeRestore(Box::new(restore))));
+}
+
+pub(super) fn restore_recent_time(world: &mut World, name: &str) {
+    let time = moment(world.now - world.random.between(0, 1500));
+    restore(world, name, &json!({"time": time}));
+}
+
+/// Whether the backup or the restore with this name has succeeded, or was refused for other work.
+pub(super) fn has_ended(all: &mut Federation, name: &str) -> bool {
+    let end = all.all().find_map(|ring| {
+        all.at(ring, |world| {
+            let objects = &world.server.objects;
+            let backup = objects.backups.get(name).and_then(|it| it.status.clone());
+            let restore = objects.restores.get(name).and_then(|it| it.status.clone());
+            let backup = backup.map(|it| {
+                (
+                    it.phase == Some(BackupPhase::Completed),
+                    it.reason,
+                    it.message,
+                )
+            });
+            backup.or(restore.map(|it| {
+                (
+                    it.phase == Some(RestorePhase::Completed),
+                    it.reason,
+                    it.message,
+                )
+            }))
+        })
+    });
+    end.is_some_and(|(is_completed, reason, message)| {
+        let outcome = if is_completed { "succeeded" } else { "failed" };
+        all.ring
+            .say(format!("{name} has {outcome}: {reason}: {message}"));
+        is_completed || REFUSALS.contains(&reason.as_str())
+    })
+}
+
+/// Crashes of operators and of one node, which no write at quorum may suffer from.
+#[derive(Default)]
+pub(super) struct Crashes {
+    left: u64,
+    node: Option<String>,
+}
+
+impl Crashes {
+    pub(super) fn some(all: &mut Federation) -> Self {
+        Self {
+            left: all.random.between(0, 4),
+            node: None,
+        }
+    }
+
+    /// Crashes something now and then, while a backup or a restore runs.
+    pub(super) fn step(&mut self, all: &mut Federation) {
+        if self.left == 0 || !all.random.one_in(120) {
+            return;
+        }
+        if let Some(ring) = all
+            .all()
+            .find(|ring| all.at(*ring, |it| it.has_open_work()))
+        {
+            self.left -= 1;
+            all.at(ring, |it| self.crash(it));
+        }
+    }
+
+    fn crash(&mut self, world: &mut World) {
+        let kind = world.random.below(7);
+        if kind < 2 {
+            world.operator.dies_after = Some(world.operator.actions + 1 + usize::from(kind == 0));
+        } else if kind == 2 && world.server.objects.scratch.take().is_some() {
+            world.server.bump();
+            world.say("the scratch pod is evicted");
+        } else {
+            // The nodes that take snapshots and load backups are the most interesting ones.
+            let is_working = |it: &&Node| {
+                it.disk
+                    .desired
+                    .as_ref()
+                    .is_some_and(|it| it.snapshot.is_some() || it.restore.is_some())
+            };
+            let working = world.nodes().find(is_working).map(|it| it.name.clone());
+            let name = self
+                .node
+                .get_or_insert_with(|| working.unwrap_or_else(|| world.any_node()))
+                .clone();
+            let (node, process) = (world.index(&name), world.any_process());
+            match kind {
+                _ if world.node(&name).is_none() => {}
+                3 => world.ring.crash_sidecar(node, ms(1000)),
+                4 => world.remove_pod(&name),
+                _ => world.ring.kill_process(node, process),
+            }
+        }
+    }
+}
