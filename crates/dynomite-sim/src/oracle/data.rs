@@ -40,6 +40,7 @@ struct Write {
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     owed: BTreeMap<Token, Vec<Write>>,
+    undone: BTreeSet<String>,
     /// The epoch of the owners by which the writes are sorted.
     map_changed_at: u64,
     /// Writes at `DC_ONE` that are on their way to the replicas.
@@ -101,10 +102,16 @@ impl Ledger {
     }
 
     /// Owes no more the writes that a restore has undone.
-    pub(super) fn forget(&mut self, is_undone: impl Fn(&str) -> bool) {
+    pub(super) fn undo<'a>(&mut self, keys: impl Iterator<Item = &'a String>) {
+        self.undone.extend(keys.cloned());
         for owed in self.owed.values_mut() {
-            owed.retain(|it| !is_undone(&it.key));
+            owed.retain(|it| !self.undone.contains(&it.key));
         }
+    }
+
+    /// The data of a later time may have such a write or not.
+    pub(super) fn was_undone(&self, key: &str) -> bool {
+        self.undone.contains(key)
     }
 
     /// Excuses the loss of these writes.

@@ -29,8 +29,6 @@ pub(crate) struct Restores {
     loaded: BTreeSet<String>,
     /// The acknowledged writes that are gone by a restore, with that restore's UID.
     undone: BTreeMap<String, String>,
-    /// The writes that any restore has undone. The data of a later time may have them or not.
-    doubtful: BTreeSet<String>,
     /// The most that a clock has been off, milliseconds.
     skew_ms: u64,
 }
@@ -96,7 +94,6 @@ impl World {
             if node.keys().contains_key(&key) {
                 restores.undone.remove(&key);
             } else if write.is_acknowledged() {
-                restores.doubtful.insert(key.clone());
                 restores
                     .undone
                     .entry(key)
@@ -104,9 +101,7 @@ impl World {
             }
         }
         restores.loaded.insert(order.restore.clone());
-        self.oracle
-            .ledger
-            .forget(|key| restores.undone.contains_key(key));
+        self.oracle.ledger.undo(restores.undone.keys());
         self.application.races = None;
         Ok(())
     }
@@ -145,7 +140,7 @@ impl World {
             let (key, sent) = (write.word(1), shown(write.called, 0));
             let is_owed = write.is_acknowledged()
                 && shown(write.returned, 0) < period.from
-                && !self.oracle.restores.doubtful.contains(key);
+                && !self.oracle.ledger.was_undone(key);
             match keys.get(key).map(|it| &it.value) {
                 None => check(!is_owed, || {
                     format!("lacks {key} of {sent}, which is before {}", period.from)

@@ -205,7 +205,7 @@ fn left(tally: &RecoveryTally) -> String {
         (tally.existing, existing.as_str()),
         (
             tally.overtaken,
-            "with other writes since --time, which may be an earlier undo",
+            "with other writes since --time, such as an undo",
         ),
         (tally.undamaged, "untouched by the damage"),
         (
@@ -225,6 +225,9 @@ fn left(tally: &RecoveryTally) -> String {
     let advice = match tally.still_damaged.join(" ").as_str() {
         "" if tally.existing == 0 => String::new(),
         "" => " --replace overwrites the existing keys.".to_owned(),
+        names if tally.existing == 0 => format!(
+            " If `writes` has printed a further command, run it next. Otherwise check those keys, such as {names}."
+        ),
         names => format!(
             " Check the damaged keys among them, such as {names}; --replace overwrites them."
         ),

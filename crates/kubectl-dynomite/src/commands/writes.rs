@@ -168,6 +168,9 @@ fn advice(ring: &Ring, asked: &WritesArguments, listing: &Listing) -> Vec<String
             counted(found.inseparable, "key")
         ));
     }
+    if asked.pattern != "*" && found.writes.iter().any(|it| it.key_count == 0) {
+        lines.push("A flush has also deleted the keys that do not match this pattern, and they stay away. For those, search again with the pattern '*'.".to_owned());
+    }
     let commands: Vec<_> = asked
         .command
         .iter()

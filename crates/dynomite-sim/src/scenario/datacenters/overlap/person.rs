@@ -1,6 +1,6 @@
 //! A person who does what a ring's status says. None of these steps may lose data.
 
-use dynomite_api::annotations::ANNOTATION_MAINTENANCE_UNTIL;
+use dynomite_api::annotations::{ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL};
 
 use super::super::growth::copy_secret;
 use crate::federation::Federation;
@@ -14,7 +14,8 @@ const LOOKS_MS: u64 = 5000;
 type Remedy = fn(&mut Federation, usize);
 
 /// Words of a wait's reason or message, each with the step that the message names.
-const REMEDIES: [(&str, Remedy); 6] = [
+const REMEDIES: [(&str, Remedy); 7] = [
+    (ANNOTATION_LOAD_AGAIN, |all, ring| all.at(ring, load_again)),
     ("ClockDiffers", |all, ring| {
         all.at(ring, World::synchronise_clocks);
     }),
@@ -103,6 +104,22 @@ fn open_window(world: &mut World) {
         .annotations
         .get_or_insert_default();
     annotations.insert(ANNOTATION_MAINTENANCE_UNTIL.to_owned(), end);
+    world.server.bump();
+}
+
+/// The only node with the restored data has crashed. Alone, it has acknowledged no write at quorum.
+fn load_again(world: &mut World) {
+    for restore in world.server.objects.restores.values_mut() {
+        let message = restore.status.as_ref().map_or("", |it| &it.message);
+        let advice = message.split_once(&format!("{ANNOTATION_LOAD_AGAIN}="));
+        if let Some(word) = advice
+            .and_then(|it| it.1.split(')').next())
+            .map(str::to_owned)
+        {
+            let annotations = restore.metadata.annotations.get_or_insert_default();
+            annotations.insert(ANNOTATION_LOAD_AGAIN.to_owned(), word);
+        }
+    }
     world.server.bump();
 }
 
