@@ -148,8 +148,10 @@ impl Replicas {
             let unproven = report.unproven.as_ref();
             unproven.is_some_and(|it| report.at.duration_since(it.since) >= grace)
         };
-        let has_all =
-            missing.is_empty() || 2 * witnesses(&volumes) > self.0.len() && heard().any(has_waited);
+        // Large files take longer than the grace, and two followers may then elect without a copy.
+        let is_loading = |it: &NodeReport| it.store.as_ref().is_some_and(|it| it.loading);
+        let is_patient = !heard().any(has_waited) || self.reports().any(is_loading);
+        let has_all = missing.is_empty() || 2 * witnesses(&volumes) > self.0.len() && !is_patient;
         let Some(fullest) = fullest.filter(|_| has_all || accepts_loss) else {
             return Verdict::Missing(missing);
         };
@@ -294,6 +296,10 @@ mod tests {
                 unproven.since -= SignedDuration::from_secs(waited);
                 Some(report)
             });
+            let mut loading = waiting(0, None);
+            loading.store.as_mut().unwrap().loading = true;
+            let verdict = decide([first.clone(), second.clone(), Some(loading)], true, false);
+            assert!(matches!(verdict, Verdict::Missing(_)), "{verdict:?}");
             assert_eq!(decide([first, second, None], true, false), expected);
         }
     }
