@@ -301,6 +301,9 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - message: 'className is the name of a StorageClass (`kubectl get storageclass`), such as gp3: lower-case letters, digits, ''-'' and ''.'''
+                          rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                     type: object
                   serviceAccountName:
                     description: |-

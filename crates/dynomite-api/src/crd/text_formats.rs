@@ -64,7 +64,7 @@ const FORMS: &[Form] = &[
         message: "zone is a value of the nodes' label topology.kubernetes.io/zone, such as eu-west-1a: letters, digits, '-', '_' and '.'",
     },
     Form {
-        fields: &[".storage.className"],
+        fields: &[".storage.className", ".scratchVolume.className"],
         check: Pattern(DNS_NAME),
         message: "className is the name of a StorageClass (`kubectl get storageclass`), such as gp3: lower-case letters, digits, '-' and '.'",
     },

@@ -1,5 +1,6 @@
 //! A ring that is closed, rotated and opened while applications use it.
 
+mod denied_traffic;
 mod scene;
 mod strangers;
 

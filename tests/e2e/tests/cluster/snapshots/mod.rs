@@ -2,7 +2,6 @@
 //!
 //! All tests share one ring and one server.
 
-mod denied_traffic;
 mod interrupted;
 mod point_in_time;
 mod policies;
@@ -23,7 +22,7 @@ use dynomite_e2e::{
 use serde_json::{Value, json};
 
 /// How long a backup or a restore of little data may take.
-const DONE_WITHIN: Duration = Duration::from_mins(2);
+pub(crate) const DONE_WITHIN: Duration = Duration::from_mins(2);
 /// Keys of one kind that each filling writes, besides those of every type.
 const KEYS: usize = 500;
 
@@ -163,7 +162,7 @@ fn now() -> Result<String> {
 }
 
 /// The bucket of the server, as `spec.backup` names it.
-fn stores() -> Value {
+pub(crate) fn stores() -> Value {
     json!([{
         "name": "main",
         "prefix": "team/backups",

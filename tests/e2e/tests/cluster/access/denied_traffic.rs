@@ -8,8 +8,8 @@ use dynomite_e2e::{
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{DONE_WITHIN, stores};
 use crate::plugin::programs::Plugin;
+use crate::snapshots::{DONE_WITHIN, stores};
 
 const NAMESPACE: &str = "e2e-denied";
 
