@@ -91,6 +91,10 @@ pub const NO_COUNTS: &[u8] =
 pub const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
 pub const NO_INTEGER: &str = "ERR value is not an integer or out of range";
 
+/// Follows a store's error for the unknown command `SENTINEL`.
+pub(crate) const NO_SENTINEL: &str = "; Dynomite: a ring fails over by itself: drop the client's \
+    settings for Sentinel, and give it the ring's address as that of a single server";
+
 /// The node has reached one of its limits.
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";
 

@@ -101,7 +101,7 @@ mod session;
 mod store;
 mod users;
 
-pub use command::STORE_GREETING;
+pub use command::Greeting;
 pub use dynomite_order::{
     Backlog, BacklogJob, Bottleneck, Files, ProcessorUse, VolumeCondition, VolumeEvent, VolumeJob,
 };

@@ -74,9 +74,6 @@ pub const SHARE_INTERVAL: Duration = Duration::from_secs(10);
 /// Clients leave only if a node has more than this many above another node.
 pub const SHARE_MIN: u64 = 4;
 
-/// How long a client must be idle before sharing may close its connection without a request.
-pub const SHARE_IDLE: Duration = Duration::from_secs(10);
-
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a node must have had no work to count as idle. It spans two rounds of probes.

@@ -18,6 +18,7 @@
 //! | `cursor`, `archive` | a reader's place in a log, and the entries that an archive keeps |
 //! | `home` | datacenters that follow a home: epochs, and an engine's report |
 //! | `ring_map`, `rescale` | a ring that changes its size: who owns a key, moves, and an engine's report |
+//! | `refusals` | the requests that an engine has refused |
 //! | `replication` | the replication stream between a donor and its replica |
 //! | `store` | a store's `INFO`, and differences between releases of Redis and Valkey |
 //! | `rdb/` | values in the RDB format, and the payloads of `DUMP` |
@@ -52,6 +53,7 @@ pub mod memcached;
 pub mod order;
 pub mod rdb;
 pub mod received;
+pub mod refusals;
 pub mod replication;
 pub mod rescale;
 pub mod resp;

@@ -229,11 +229,11 @@ impl Driver {
             DriverEvent::Handshake(id, port, end) => self.end_handshake(id, port, end),
             DriverEvent::StoreLimits(limits) => self.enforce(limits),
             DriverEvent::StoreUnfit(attempt, why) => self.reject_store(attempt, why),
-            DriverEvent::StoreUp(attempt, socket, answer, limits) => {
+            DriverEvent::StoreUp(attempt, socket, greeting, limits) => {
                 if let Some(limits) = limits {
                     self.enforce(limits);
                 }
-                if let Err(why) = self.engine.handle_store_greeting(&answer) {
+                if let Err(why) = self.engine.handle_store_greeting(&greeting) {
                     return self.reject_store(attempt, why);
                 }
                 self.add_clear_link(LinkId::STORE, attempt, socket, ClearLinkTo::Store);

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use dynomite_engine::{Attempt, LinkId, SessionId, VolumeEvent};
+use dynomite_engine::{Attempt, Greeting, LinkId, SessionId, VolumeEvent};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::store::lifted_limits::ClientLimits;
 use tokio::sync::{mpsc, oneshot};
@@ -19,7 +18,7 @@ use crate::tls_handshake::{HandshakeError, Port, Secured};
 pub(crate) enum DriverEvent {
     Handshake(SessionId, Port, HandshakeEnd),
     /// The store is connected, and has answered the greeting.
-    StoreUp(Attempt, Socket, Bytes, Option<ClientLimits>),
+    StoreUp(Attempt, Socket, Box<Greeting>, Option<ClientLimits>),
     /// The store answers, but cannot be used for this reason.
     StoreUnfit(Attempt, String),
     StoreLimits(ClientLimits),

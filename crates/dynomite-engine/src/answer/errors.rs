@@ -21,6 +21,42 @@ const ELSEWHERE: &[&[u8]] = &[
 /// client sees them, and the write is not on that node.
 const NOT_WRITTEN: &[&[u8]] = &[b"-OOM", b"-MISCONF", b"-NOREPLICAS"];
 
+/// Why a ring refuses a request that a single server takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RingLimit {
+    SeveralNodes,
+    Unsupported,
+}
+
+/// Words of the errors that come again whenever the client repeats its request. The guard of a script
+/// fails inside the store, so only the text tells.
+const RING_LIMITS: &[(&str, RingLimit)] = &[
+    ("CROSSSLOT Dynomite", RingLimit::SeveralNodes),
+    ("cannot span multiple nodes", RingLimit::SeveralNodes),
+    ("access the undeclared key", RingLimit::SeveralNodes),
+    ("keys that may be on other nodes", RingLimit::SeveralNodes),
+    ("reaches one node of the ring only", RingLimit::SeveralNodes),
+    ("cannot cross between database 0", RingLimit::SeveralNodes),
+    ("with several nodes in a rack", RingLimit::SeveralNodes),
+    (" is refused: ", RingLimit::Unsupported),
+    (" not supported", RingLimit::Unsupported),
+    ("consistency.order to One", RingLimit::Unsupported),
+    ("this ring has one database", RingLimit::Unsupported),
+    (error_text::NO_SENTINEL, RingLimit::Unsupported),
+];
+
+/// The rest of a longer error is the text of a script.
+const SEARCHED_BYTES: usize = 1024;
+
+#[inline]
+pub(crate) fn ring_limit(reply: &[u8]) -> Option<RingLimit> {
+    let error = reply[..reply.len().min(SEARCHED_BYTES)].strip_prefix(b"-")?;
+    let has = |words: &str| memchr::memmem::find(error, words.as_bytes()).is_some();
+    let is_ours = has("Dynomite: ") || has(error_text::NO_SUCH_DATABASE);
+    let found = RING_LIMITS.iter().find(|(words, _)| is_ours && has(words));
+    found.map(|(_, limit)| *limit)
+}
+
 /// Whether a reply says that the node did not execute the request and another one may.
 pub(crate) fn is_refusal(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && ELSEWHERE.iter().any(|text| reply.starts_with(text))

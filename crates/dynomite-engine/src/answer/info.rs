@@ -3,6 +3,8 @@
 //! Clients use `INFO` as a health check. So it is answered while a token has no replica in service,
 //! but without key counts; and by another replica while the own store is away.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::{reply, write};
@@ -81,17 +83,33 @@ fn is_count(line: &str) -> bool {
     line.starts_with("db") && line.contains(":keys=")
 }
 
+/// A line of the section `keysizes` with the clients' number for its database; `None` for a database
+/// of the engine.
+fn renumbered(line: &str) -> Option<Cow<'_, str>> {
+    let parts = line
+        .strip_prefix("db")
+        .and_then(|it| it.split_once("_distrib_"));
+    let Some((number, rest)) = parts else {
+        return Some(line.into());
+    };
+    let database = Database::of_store(number.parse::<u32>().ok()?)?;
+    Some(format!("db{database}_distrib_{rest}").into())
+}
+
 /// A store's `INFO` without its part in the ring's replication. Clients that see a follower's role
 /// refuse to write. A leader's store counts its engine, and some clients would `WAIT` for that replica.
 pub(crate) fn as_primary(info: &Bytes) -> Bytes {
-    let text = reply::string(info).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let Some((before, rest)) = text.split_once("# Replication\r\n") else {
+    let Some(text) = reply::string(info) else {
         return info.clone();
     };
-    let lines = rest.split_inclusive('\n');
-    let after: String = lines.skip_while(|line| line.contains(':')).collect();
-    write::bulk_reply(format!("{before}{REPLICATION}{after}").as_bytes())
+    let text = String::from_utf8_lossy(&text);
+    let mut text: String = text.split_inclusive('\n').filter_map(renumbered).collect();
+    if let Some((before, rest)) = text.split_once("# Replication\r\n") {
+        let lines = rest.split_inclusive('\n');
+        let after: String = lines.skip_while(|line| line.contains(':')).collect();
+        text = format!("{before}{REPLICATION}{after}");
+    }
+    write::bulk_reply(text.as_bytes())
 }
 
 /// An answer to `INFO` with another line of key counts, or without that section.

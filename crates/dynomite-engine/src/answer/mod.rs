@@ -19,9 +19,10 @@ pub(crate) use self::cursor::{
     Continuation, MAX_PLACES, PREFIX_SHIFT, PREFIXES, ScannedNode, digest,
 };
 pub(crate) use self::errors::{
-    is_lost_write, is_missed_write, is_refusal, is_unknown_outcome, is_wrong_type,
+    RingLimit, is_lost_write, is_missed_write, is_refusal, is_unknown_outcome, is_wrong_type,
+    ring_limit,
 };
 pub(crate) use self::info::{KeyCounts, as_primary, with_clients_databases, with_counts};
 pub(crate) use self::merge::{AnswerSource, ExecLayout, Merge};
 pub(crate) use self::resp3::Shape;
-pub(crate) use self::store_question::StoreQuestion;
+pub(crate) use self::store_question::{Asked, StoreQuestion};

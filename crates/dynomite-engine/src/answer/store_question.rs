@@ -1,74 +1,155 @@
 //! The answers to `CONFIG` and `COMMAND` that come from the contacted node's store.
 
-use bytes::{Bytes, BytesMut};
-use dynomite_protocol::resp::{reply, write};
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, reply, write};
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, BULK_LIMIT, ClientClass, ClientLimits, MAX_CLIENTS, QUERY_LIMIT, TIMEOUT,
-    UnreadLimit,
+    UnreadLimit, parse_bytes,
 };
 
 use super::errors::is_refusal;
+use crate::error_text::shown;
 
-/// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
+/// Settings in which a ring differs from its store. A follower's store is a replica of its engine, and
+/// each store has its own files.
 const OF_RING: &[(&str, &str)] = &[
     ("replica-priority", "100"),
     ("slave-priority", "100"),
     ("replicaof", ""),
     ("slaveof", ""),
+    ("dir", "."),
+    ("dbfilename", "dump.rdb"),
+    ("logfile", ""),
+    ("pidfile", ""),
+    ("unixsocket", ""),
 ];
 
 /// Parts of the names of secret settings. Modules and later stores add settings, so no list of whole
 /// names would stay complete.
 const SECRET: &[&str] = &["pass", "auth", "secret", "token", "credential"];
 
+/// The classes of keyspace events for which the letter `A` stands.
+const ALL_EVENTS: &str = "g$lshzxetd";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Settings,
+    /// A `CONFIG SET`. The store is only asked for these settings: a request that changes nothing
+    /// succeeds, because libraries set what they need whenever they start.
+    Change {
+        request: Request,
+        is_before_redis_7: bool,
+    },
+    Other,
+}
+
 /// A question to the store, and the engine's own answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreQuestion {
-    pub are_settings: bool,
+    pub asked: Asked,
     pub databases: u8,
+    pub port: u16,
     pub limits: ClientLimits,
     pub without_store: Bytes,
 }
 
 impl StoreQuestion {
+    /// What the store gets for a client's request.
+    pub(crate) fn for_store(&self, request: &Request) -> Request {
+        if !matches!(self.asked, Asked::Change { .. }) {
+            return request.clone();
+        }
+        let start: [&[u8]; 2] = [b"CONFIG", b"GET"];
+        let words = start.into_iter().chain(request.args_from(2).step_by(2));
+        Request::from_args(&words.collect::<Vec<_>>())
+    }
+
     pub(crate) fn answer(&self, of_store: &Bytes) -> Bytes {
         // Stores before Redis 7 lack some of these subcommands, or their forms.
         let is_unknown = of_store
             .get(..23)
             .is_some_and(|it| it.eq_ignore_ascii_case(b"-ERR unknown subcommand"));
         if is_unknown || is_refusal(of_store) {
-            self.without_store.clone()
-        } else if self.are_settings && !reply::is_error(of_store) {
-            public_settings(of_store, &self.limits, self.databases)
-        } else {
-            of_store.clone()
+            return self.without_store.clone();
+        }
+        match &self.asked {
+            Asked::Change { .. } if reply::is_error(of_store) => self.without_store.clone(),
+            Asked::Change {
+                request,
+                is_before_redis_7,
+            } => self.answer_change(request, *is_before_redis_7, of_store),
+            Asked::Settings if !reply::is_error(of_store) => {
+                write::strings_reply(self.public_settings(of_store).into_iter().flatten())
+            }
+            _ => of_store.clone(),
+        }
+    }
+
+    fn answer_change(&self, request: &Request, is_before_redis_7: bool, of_store: &Bytes) -> Bytes {
+        let settings = self.public_settings(of_store);
+        for at in (2..request.len()).step_by(2) {
+            let (name, wanted) = (request.arg(at), request.arg(at + 1));
+            match settings.iter().find(|it| it[0].eq_ignore_ascii_case(name)) {
+                Some([name, value]) if is_same(name, value, wanted) => {}
+                // The answer must not confirm a guess at a secret.
+                None if !is_secret(name) => {
+                    let name = shown(name);
+                    return write::error_reply(&if is_before_redis_7 {
+                        format!("ERR Unsupported CONFIG parameter: {name}")
+                    } else {
+                        format!(
+                            "ERR Unknown option or number of arguments for CONFIG SET - '{name}'"
+                        )
+                    });
+                }
+                _ => return self.without_store.clone(),
+            }
+        }
+        write::OK
+    }
+
+    /// Names, each with its value.
+    fn public_settings(&self, of_store: &Bytes) -> Vec<[Bytes; 2]> {
+        let elements = reply::elements(of_store).unwrap_or_default();
+        let text = |element| reply::string(element).unwrap_or_default();
+        let pairs = elements.chunks_exact(2);
+        let pairs = pairs.map(|pair| (text(&pair[0]), text(&pair[1])));
+        let public = pairs.filter(|(name, _)| !is_secret(name));
+        let setting = |(name, value): (Bytes, Bytes)| {
+            let lower = String::from_utf8_lossy(&name).to_ascii_lowercase();
+            let of_ring = self.value_of_ring(&lower, &String::from_utf8_lossy(&value));
+            [name, of_ring.map_or(value, Bytes::from)]
+        };
+        public.map(setting).collect()
+    }
+
+    fn value_of_ring(&self, name: &str, of_store: &str) -> Option<String> {
+        match (name, OF_RING.iter().find(|(own, _)| *own == name)) {
+            ("databases", _) => Some(self.databases.to_string()),
+            ("port", _) => Some(self.port.to_string()),
+            (_, Some((_, value))) => Some((*value).to_owned()),
+            _ => shown_limit(&self.limits, name, of_store),
         }
     }
 }
 
-fn public_settings(answer: &Bytes, limits: &ClientLimits, databases: u8) -> Bytes {
-    let (mut pairs, mut count) = (BytesMut::new(), 0);
-    for pair in reply::elements(answer).unwrap_or_default().chunks_exact(2) {
-        let name = reply::string(&pair[0]).unwrap_or_default();
-        let name = String::from_utf8_lossy(&name).to_ascii_lowercase();
-        if SECRET.iter().any(|part| name.contains(part)) {
-            continue;
-        }
-        count += 2;
-        pairs.extend_from_slice(&pair[0]);
-        let of_store = reply::string(&pair[1]).unwrap_or_default();
-        let limit = shown_limit(limits, &name, &String::from_utf8_lossy(&of_store));
-        let limit = limit.or_else(|| (name == "databases").then(|| databases.to_string()));
-        let of_ring = OF_RING.iter().find(|(own, _)| *own == name);
-        match limit.as_deref().or(of_ring.map(|(_, value)| *value)) {
-            Some(value) => write::bulk(&mut pairs, value.as_bytes()),
-            None => pairs.extend_from_slice(&pair[1]),
-        }
+fn is_secret(name: &[u8]) -> bool {
+    let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+    SECRET.iter().any(|part| name.contains(part))
+}
+
+/// Whether two spellings of a setting's value mean the same.
+fn is_same(name: &[u8], one: &[u8], other: &[u8]) -> bool {
+    let [one, other] = [one, other].map(String::from_utf8_lossy);
+    if name.eq_ignore_ascii_case(b"notify-keyspace-events") {
+        let classes =
+            |flags: &str| -> BTreeSet<char> { flags.replace('A', ALL_EVENTS).chars().collect() };
+        return classes(&one) == classes(&other);
     }
-    let mut out = BytesMut::new();
-    write::array(&mut out, count);
-    out.extend_from_slice(&pairs);
-    out.freeze()
+    let bytes = parse_bytes(&one);
+    one.eq_ignore_ascii_case(&other) || bytes.is_some() && bytes == parse_bytes(&other)
 }
 
 /// The value of a limit in `CONFIG GET`, where the store has answered with its lifted value.

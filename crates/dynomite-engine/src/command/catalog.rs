@@ -4,16 +4,12 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use dynomite_protocol::resp::{Request, reply, write};
+use dynomite_protocol::resp::{Request, reply};
 
-use super::refusal::{Refusal, unknown};
+use super::refusal::Refusal;
 use super::table::row;
-use super::{Access, Class, Command, Keys, MAX_NAME, Vocabulary};
-use crate::error_text::wrong_arity;
+use super::{Access, Class, Command, Greeting, Keys, MAX_NAME, Vocabulary, Wording};
 use crate::limits::MAX_LEARNED_COMMANDS;
-
-/// The first request over a new connection to the store. A store answers it even while it loads.
-pub const STORE_GREETING: &[u8] = b"*1\r\n$7\r\nCOMMAND\r\n";
 
 /// Something that not every store can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +35,7 @@ pub(crate) struct Catalog {
     by_name: HashMap<Vec<u8>, &'static Command>,
     /// A store that does not list its commands is presumed to lack nothing.
     lacks: Vec<StoreAbility>,
-    is_before_redis_7: bool,
+    wording: Wording,
     has_touch: bool,
 }
 
@@ -83,7 +79,7 @@ impl Catalog {
             vocabulary,
             by_name: HashMap::new(),
             lacks: Vec::new(),
-            is_before_redis_7: false,
+            wording: Wording::default(),
             has_touch: false,
         }
     }
@@ -92,13 +88,13 @@ impl Catalog {
         self.vocabulary
     }
 
-    /// Takes the store's answer to [`STORE_GREETING`].
-    pub(crate) fn take_greeting(&mut self, answer: &[u8]) {
+    pub(crate) fn take_greeting(&mut self, greeting: &Greeting) {
         self.lacks.clear();
-        let Some(commands) = reply::elements(&Bytes::copy_from_slice(answer)) else {
+        let Some(commands) = reply::elements(&greeting.commands) else {
             return;
         };
         if self.has(StoreAbility::Descriptions) {
+            self.wording = Wording::new(&commands, greeting);
             self.learn(&commands);
         }
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
@@ -114,8 +110,6 @@ impl Catalog {
 
     /// Takes the elements of a store's answer to `COMMAND`.
     pub(crate) fn learn(&mut self, descriptions: &[Bytes]) {
-        let has = |name: &str| descriptions.iter().filter_map(name_of).any(|it| it == name);
-        self.is_before_redis_7 = has("eval") && !has("eval_ro");
         for description in descriptions {
             let is_new =
                 |name: &String| name.len() <= MAX_NAME && self.find(name.as_bytes()).is_none();
@@ -143,8 +137,8 @@ impl Catalog {
         !self.lacks.contains(&ability) && !self.vocabulary.lacks.contains(&ability)
     }
 
-    pub(crate) fn is_before_redis_7(&self) -> bool {
-        self.is_before_redis_7
+    pub(crate) fn wording(&self) -> &Wording {
+        &self.wording
     }
 
     pub(crate) fn has_touch(&self) -> bool {
@@ -153,19 +147,22 @@ impl Catalog {
 
     pub(crate) fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let Some(command) = self.find(request.arg(0)) else {
-            return Err(unknown(request));
+            return Err(self.wording.unknown(request));
         };
+        if (!command.subcommands.is_empty() || matches!(command.class, Class::Refused(_)))
+            && let Some(error) = self.wording.objection(command, request)
+        {
+            return Err(error);
+        }
         let command = command.for_request(request);
+        if let Some(error) = command.objection(request) {
+            return Err(error);
+        }
         if !command.accepts(request.len()) {
-            return Err(wrong_arity(command.name));
+            return Err(self.wording.wrong_arity(command, request));
         }
-        match command.objection(request) {
-            Some(why) => Err(write::error_reply(&why)),
-            None => self
-                .vocabulary
-                .review
-                .map_or(Ok(command), |review| review(command, request)),
-        }
+        let review = self.vocabulary.review;
+        review.map_or(Ok(command), |review| review(command, request))
     }
 
     pub(crate) fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {

@@ -89,6 +89,9 @@ pub fn key_error(command: &Command, request: &Request) -> Bytes {
                  must be specified."
             ));
         }
+        Class::Keyed(Keys::CountedPairs) if request.number(1).is_none_or(|it| it < 1) => {
+            return write::error_reply("ERR invalid numkeys value");
+        }
         _ => return write::error_reply("ERR syntax error"),
     };
     let is_script = command.class == Class::Script;

@@ -4,6 +4,7 @@ mod catalog;
 mod deterministic;
 mod effect_keys;
 pub(crate) mod glob;
+mod greeting;
 mod in_database;
 mod keys;
 mod netflix;
@@ -13,29 +14,31 @@ mod table;
 mod vocabulary;
 mod weight;
 mod wire;
+mod wording;
 
 use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-pub use self::catalog::STORE_GREETING;
 pub(crate) use self::catalog::{Catalog, StoreAbility, name_of};
 pub(crate) use self::deterministic::{
     StreamClock, absolute_times, parse_if_named, rewrite, without_pxat,
 };
 pub(crate) use self::effect_keys::{KEYLESS_EFFECTS, without_sources};
+pub use self::greeting::Greeting;
 pub(crate) use self::in_database::{in_database, split_database};
 pub(crate) use self::keys::{
     all_keys_of, is, key_args, key_error, keys_of, sort_pattern, stream_option, target_database,
 };
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::plain::{may_be_local, plain_kind};
-pub(crate) use self::refusal::{Refusal, unknown, unknown_subcommand};
+pub(crate) use self::refusal::Refusal;
 pub(crate) use self::table::row;
 pub(crate) use self::vocabulary::Vocabulary;
 pub(crate) use self::weight::is_heavy;
 pub(crate) use self::wire::{first_words, is_named, name_in};
+pub(crate) use self::wording::Wording;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
@@ -170,32 +173,34 @@ pub struct Command {
     pub compare: Compare,
     /// Whether one store must decide it for all racks.
     pub needs_decider: bool,
-    /// The subcommands that may reach a store, in lower case; empty if there is no restriction.
+    /// The subcommands that a ring serves, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
 }
 
 impl Command {
     /// Whether a request of `count` arguments, the name included, can be this command.
     pub fn accepts(&self, count: usize) -> bool {
-        let wanted = usize::from(self.arity.unsigned_abs());
-        if self.arity < 0 {
-            count >= wanted
-        } else {
-            count == wanted
-        }
+        fits(self.arity, count)
     }
 
-    /// The command for this request: some subcommands of `FUNCTION` are writes, and any store
+    /// Whether this is one of its listed subcommands.
+    fn serves(&self, word: &[u8]) -> bool {
+        let mut known = self.subcommands.iter();
+        known.any(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+    }
+
+    /// The command for this request: some subcommands have a row of their own, and any store
     /// answers `HELP`.
     pub fn for_request(&'static self, request: &Request) -> &'static Self {
-        let is = |word: &&str| request.arg_is(1, word);
-        if !self.subcommands.is_empty() && is(&"help") {
+        if self.subcommands.is_empty() {
+            return self;
+        }
+        if request.arg_is(1, "help") {
             return &table::HELP;
         }
-        if self.class == Class::Function && table::FUNCTION_WRITES.subcommands.iter().any(is) {
-            return &table::FUNCTION_WRITES;
-        }
-        self
+        let mut variants = table::VARIANTS.iter();
+        let found = variants.find(|it| it.name == self.name && it.serves(request.arg(1)));
+        found.unwrap_or(self)
     }
 
     /// Whether a store would hold back the answer until it has data.
@@ -215,6 +220,15 @@ impl Command {
             "set" if request.len() == 3 || keys::is_set_with_expiry(request) => Effect::Replaces,
             _ => Effect::Changes,
         }
+    }
+}
+
+fn fits(arity: i16, count: usize) -> bool {
+    let wanted = usize::from(arity.unsigned_abs());
+    if arity < 0 {
+        count >= wanted
+    } else {
+        count == wanted
     }
 }
 

@@ -1,4 +1,4 @@
-//! The commands that a ring refuses, and why; also unknown commands.
+//! The commands that a ring refuses, and why. Where a store refuses too, `wording.rs` has its words.
 //!
 //! A command with subcommands names the allowed ones in `table.rs`. All others are refused.
 //!
@@ -7,7 +7,7 @@
 //! - `command/catalog`: a command of the store that the table lacks and that a ring cannot route
 //! - `store/kvrocks/vocabulary`: commands that a ring of Kvrocks cannot support
 //! - `route/databases`: `SELECT`, `MOVE` and `COPY` for a database that they cannot reach
-//! - `feature/description`: `CONFIG SET` and `REWRITE`
+//! - `feature/description`: a `CONFIG SET` that would change something
 //! - `route/whole_ring`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
 //! - `route/decider`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `feature/transaction/`: commands that cannot be part of a transaction
@@ -15,14 +15,13 @@
 //! - `users/`: commands that the client's user may not run
 
 use bytes::Bytes;
+use dynomite_protocol::resp::Request;
 use dynomite_protocol::resp::write::error_reply;
-use dynomite_protocol::resp::{Request, write};
 
 use self::Refusal::{Dangerous, Databases, NoCluster, OneNode};
 use super::table::row;
 use super::{Access, Class, Command};
 use crate::error_text;
-use crate::error_text::shown;
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -31,7 +30,8 @@ pub(super) const COMMANDS: &[Command] = &[
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", OneNode),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("save", OneNode),
     no("swapdb", Databases),
-    no("asking", NoCluster), no("cluster", NoCluster), no("pfdebug", Dangerous), no("pfselftest", OneNode),
+    no("asking", NoCluster), no("cluster", NoCluster), no("clusterscan", NoCluster),
+    no("pfdebug", Dangerous), no("pfselftest", OneNode),
 ];
 
 /// Refused commands and subcommands, and what to do instead. A subcommand has a `|`, or else shares
@@ -48,14 +48,12 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
     ("pfselftest script|debug", "use a store outside the ring"),
     ("swapdb", "give the clients the other database, or rename keys in a transaction"),
-    ("client|pause client|unpause", "to stop writes, take that right from the users in spec.access"),
+    ("client|pause", "to stop writes, take that right from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
-    ("acl|genpass", "use `openssl rand -hex 32`"),
     ("memory", "use INFO memory or the ring's metrics"),
     ("module", "choose the store of all nodes in spec.store"),
     ("commandlog", "use SLOWLOG"),
     ("hotkeys", "use redis-cli --hotkeys"),
-    ("clusterscan", "use SCAN"),
 ];
 
 /// The end of the error for a name such as `client pause`; empty if it has no alternative.
@@ -72,16 +70,12 @@ const fn no(name: &'static str, reason: Refusal) -> Command {
     row(name, -1, Access::Write, Class::Refused(reason))
 }
 
-/// Arguments that an error message repeats.
-const SHOWN_ARGS: usize = 4;
-
 impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
     /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
-    pub fn objection(&self, request: &Request) -> Option<String> {
+    pub fn objection(&self, request: &Request) -> Option<Bytes> {
         let word = request.arg(1);
-        let is_word = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
-        let allowed = self.subcommands.is_empty() || self.subcommands.iter().any(is_word);
+        let allowed = self.subcommands.is_empty() || request.len() == 1 || self.serves(word);
         (!allowed).then(|| subcommand(self, word))
     }
 }
@@ -90,20 +84,15 @@ impl Command {
 const SHOWN: usize = 32;
 
 /// The error for a subcommand that must not reach a store.
-fn subcommand(command: &Command, word: &[u8]) -> String {
-    let name = command.name.to_ascii_uppercase();
-    let word = String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).to_ascii_uppercase();
-    if command.class == Class::Function {
-        return format!("ERR unknown subcommand '{word}'. Try FUNCTION HELP.");
+fn subcommand(command: &Command, word: &[u8]) -> Bytes {
+    let word = String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).to_ascii_lowercase();
+    let name = format!("{} {word}", command.name);
+    match (command.name, word.as_str()) {
+        ("acl", "setuser" | "deluser" | "load" | "save") => Refusal::Users,
+        ("config", _) => Refusal::StoreSettings,
+        _ => OneNode,
     }
-    if name == "ACL"
-        && let Some(text) = refused_change(&word)
-    {
-        return text;
-    }
-    let known = command.subcommands.join(", ").to_ascii_uppercase();
-    let advice = alternative(&format!("{name} {word}"));
-    format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}{advice}")
+    .reply(&name)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,9 +105,11 @@ pub enum Refusal {
     OneNode,
     /// The resource of the ring decides the settings of all stores.
     StoreSettings,
+    /// The resource of the ring decides its users.
+    Users,
     /// It would exchange whole databases.
     Databases,
-    /// It belongs to Redis Cluster.
+    /// It belongs to Redis Cluster. Clients recognise a single server by the exact text.
     NoCluster,
     /// A command of the store that a ring cannot route.
     NotBuilt,
@@ -139,8 +130,9 @@ impl Refusal {
                 "is refused: it would change one store of the ring only; use spec.store.settings"
             }
             Self::Databases => "is not supported: replicas could undo it only by a whole copy",
+            Self::Users => "is refused: it would change one node of the ring only; use spec.access",
             Self::NoCluster => {
-                "is not supported: a ring has cluster support disabled; connect as to a single Redis"
+                return error_reply("ERR This instance has cluster support disabled");
             }
             Self::NotBuilt if advice.is_empty() => {
                 "is not supported: a ring cannot choose a node for it; use commands that begin with \
@@ -151,31 +143,6 @@ impl Refusal {
         };
         error_text::about(name, &format!("{why}{advice}"))
     }
-}
-
-pub(crate) fn unknown(request: &Request) -> Bytes {
-    let name = shown(request.arg(0));
-    let mut text = format!("ERR unknown command '{name}', with args beginning with: ");
-    for arg in request.args_from(1).take(SHOWN_ARGS) {
-        text.push('\'');
-        text.push_str(&shown(arg));
-        text.push_str("' ");
-    }
-    write::error_reply(&text)
-}
-
-/// The error for a subcommand of `ACL`, in upper case, that would change users.
-fn refused_change(word: &str) -> Option<String> {
-    let why = "it would change one node of the ring only; use spec.access";
-    let is_change = ["SETUSER", "DELUSER", "LOAD", "SAVE"].contains(&word);
-    is_change.then(|| format!("ERR Dynomite: ACL {word} is refused: {why}"))
-}
-
-pub(crate) fn unknown_subcommand(command: &Command, request: &Request) -> Bytes {
-    let word = String::from_utf8_lossy(request.arg(1));
-    let word: String = word.chars().take(64).collect();
-    let name = command.name;
-    error_reply(&format!("ERR unknown subcommand '{word}' of '{name}'"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The supported commands. The refused commands are in `refused.rs`.
+//! The supported commands. The refused commands are in `refusal.rs`.
 
 use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 
@@ -33,7 +33,7 @@ const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -
     }
 }
 
-/// Lets only these subcommands reach a store.
+/// A ring serves only these subcommands.
 const fn only(subcommands: &'static [&'static str], command: Command) -> Command {
     Command {
         subcommands,
@@ -67,10 +67,13 @@ const fn varying(command: Command) -> Command {
 
 pub(super) static HELP: Command = row("help", -2, Read, Store);
 
-pub(super) static FUNCTION_WRITES: Command = only(
-    &["delete", "flush", "load", "restore"],
-    row("function", -2, Write, Function),
-);
+/// Subcommands that take another way than the rest of their command.
+#[rustfmt::skip]
+pub(super) static VARIANTS: &[Command] = &[
+    only(&["delete", "flush", "load", "restore"], row("function", -2, Write, Function)),
+    only(&["genpass"], row("acl", -2, Read, Store)),
+    only(&["doctor", "malloc-stats"], row("memory", 2, Read, Store)),
+];
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
@@ -217,8 +220,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     // Answered by the engine
     only(&["cat", "dryrun", "getuser", "list", "users", "whoami"], row("acl", -2, Read, Own)),
     only(&["list"], row("module", -2, Read, Own)),
-    row("auth", -2, Read, Own), row("client", -2, Read, Own), row("command", -1, Read, Own),
-    row("config", -2, Read, Own), row("dyno_config:conn_consistency", 2, Read, Own),
+    only(&["caching", "capa", "getname", "getredir", "id", "info", "kill", "list", "maint_notifications",
+        "no-evict", "no-touch", "reply", "setinfo", "setname", "tracking", "trackinginfo", "unblock", "unpause"],
+        row("client", -2, Read, Own)),
+    only(&["count", "docs", "getkeys", "getkeysandflags", "info", "list"], row("command", -1, Read, Own)),
+    only(&["get", "resetstat", "set"], row("config", -2, Read, Own)),
+    row("auth", -2, Read, Own), row("dyno_config:conn_consistency", 2, Read, Own),
     row("echo", 2, Read, Own), row("hello", -1, Read, Own), row("quit", -1, Read, Own),
     row("reset", 1, Read, Own), row("select", 2, Read, Own), row("role", 1, Read, Own),
     row("readonly", 1, Read, Own), row("readwrite", 1, Read, Own),

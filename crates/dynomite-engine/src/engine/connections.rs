@@ -3,7 +3,7 @@
 use dynomite_order::ProcessorUse;
 
 use super::Engine;
-use crate::command::StoreAbility;
+use crate::command::{Greeting, StoreAbility};
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::link::{LinkEvent, UnknownPeer};
 use crate::session::{Refused, SessionKind};
@@ -70,7 +70,7 @@ impl Engine {
         let (replication, cx) = self.replication(now);
         replication.end_session(&cx, id);
         let (features, mut cx) = self.features(now);
-        features.forget_peer(&mut cx, id);
+        features.forget_session(&mut cx, id);
     }
 
     pub(super) fn remove_session(&mut self, now: Now, id: SessionId) {
@@ -151,12 +151,11 @@ impl Engine {
         is_wanted
     }
 
-    /// Takes the store's answer to [`STORE_GREETING`](crate::STORE_GREETING), before the store gets a request.
-    /// Fails with the reason if the store must not be used.
-    pub fn handle_store_greeting(&mut self, answer: &[u8]) -> Result<(), String> {
-        check_greeting(self.settings.store_kind, answer)?;
-        self.catalog.take_greeting(answer);
-        self.features.note_store(&self.catalog);
+    /// Call it before the store gets a request. Fails with the reason if the store must not be used.
+    pub fn handle_store_greeting(&mut self, greeting: &Greeting) -> Result<(), String> {
+        check_greeting(self.settings.store_kind, &greeting.commands)?;
+        self.catalog.take_greeting(greeting);
+        self.features.note_store(&self.catalog, greeting);
         Ok(())
     }
 

@@ -269,7 +269,7 @@ impl Engine {
             self.links.flush_store_pipe();
         } else {
             self.links.move_if_drained(&self.settings, id, |links| {
-                self.features.announce_topics(now, links, id);
+                self.features.greet(now, links, id);
             });
         }
         self.settle(now);

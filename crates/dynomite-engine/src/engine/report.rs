@@ -6,6 +6,7 @@ use dynomite_order::Bottleneck;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
+use dynomite_protocol::refusals::RefusedRequests;
 use dynomite_protocol::topology::Datacenter;
 
 use super::Engine;
@@ -53,6 +54,7 @@ pub struct Report<'a> {
     pub sources: usize,
     /// Connections to the store that were closed for a missing, surplus or misfitting answer.
     pub store_out_of_step: u64,
+    pub refused: Vec<RefusedRequests>,
     /// Counters since the start.
     pub counters: &'a Counters,
     /// Latency of requests in microseconds.
@@ -96,6 +98,7 @@ impl Engine {
             missing_writes: self.replication.missing_writes(),
             sources: self.replication.classical().sources(),
             store_out_of_step: self.links.store_faults() + order.store().faults(),
+            refused: self.features.refused_requests(),
             counters: &self.counters,
             latency: self.jobs.latency(),
             latency_by_kind: CommandKind::ALL.map(|kind| (kind, self.jobs.latency_of(kind))),

@@ -1,10 +1,10 @@
-//! What all features together know about this node's clients, for `CLIENT LIST`, `CLIENT KILL` and `INFO`.
+//! What all features together know about this node's clients, for `CLIENT` and `INFO`.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::Features;
-use super::client_list::{ClientQuery, peers_with_lists};
+use super::client_list::{Action, ClientQuery, asks_other_nodes};
 use super::context::Context;
 use crate::error_text;
 use crate::interface::SessionId;
@@ -41,13 +41,34 @@ impl Features {
             .collect()
     }
 
-    /// Disconnects the clients of this node that a query selects, and returns their lines.
-    fn kill_clients(&self, cx: &mut Context<'_>, asker: SessionId, query: &ClientQuery) -> String {
+    /// Does this node's share of a query, and returns the lines of the clients that it has reached.
+    fn run_query(&mut self, cx: &mut Context<'_>, asker: SessionId, query: &ClientQuery) -> String {
+        let reached = match *query.action() {
+            Action::List(_) => return self.client_lines(cx),
+            Action::Kill(ref filter) => return self.kill(cx, asker, |line| filter.accepts(line)),
+            Action::Unblock { number, with_error } => {
+                cx.sessions.client_with_number(number).filter(|client| {
+                    self.waits.end_wait(cx, *client, with_error)
+                        || self.blocking.end_wait(cx, *client, with_error)
+                })
+            }
+            Action::Redirect(number) => self.tracker.add_target(cx, number),
+        };
+        let line = reached.and_then(|client| self.client_line(cx, client));
+        line.unwrap_or_default()
+    }
+
+    fn kill(
+        &self,
+        cx: &mut Context<'_>,
+        asker: SessionId,
+        selects: impl Fn(&str) -> bool,
+    ) -> String {
         let mut lines = String::new();
         for id in cx.sessions.ids() {
             // No client may interrupt the sidecar's work.
             if !cx.sessions.is_in(id, Mode::Trusted)
-                && let Some(line) = self.client_line(cx, id).filter(|it| query.selects(it))
+                && let Some(line) = self.client_line(cx, id).filter(|it| selects(it))
             {
                 lines.push_str(&line);
                 if id == asker {
@@ -61,8 +82,8 @@ impl Features {
     }
 
     /// The peer has checked its client's rights.
-    pub(super) fn kill_for_peer(
-        &self,
+    pub(super) fn control_for_peer(
+        &mut self,
         cx: &mut Context<'_>,
         peer: SessionId,
         number: u64,
@@ -72,37 +93,26 @@ impl Features {
             .next()
             .and_then(|it| ClientQuery::of_peer(&it))
         {
-            let lines = self.kill_clients(cx, peer, &query);
+            let lines = self.run_query(cx, peer, &query);
             cx.sessions
                 .notify(peer, Notice::Clients(number, lines.into()));
         }
     }
 
-    /// Does this node's share of a query.
-    fn run_query(&self, cx: &mut Context<'_>, id: SessionId, query: &ClientQuery) -> String {
-        if query.kills() {
-            self.kill_clients(cx, id, query)
-        } else {
-            self.client_lines(cx)
-        }
-    }
-
     /// The answer without waiting for peers, as a transaction needs it.
     pub(super) fn query_clients_at_once(
-        &self,
+        &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
         request: &Request,
     ) -> Bytes {
         match ClientQuery::of_client(cx, id, request) {
             Err(error) => error,
-            Ok(query) if peers_with_lists(cx).is_empty() => {
-                query.answer(&self.run_query(cx, id, &query))
-            }
-            Ok(query) => error_text::about(
+            Ok(query) if asks_other_nodes(cx, request) => error_text::about(
                 query.name(),
                 "asks all nodes: send it outside the transaction",
             ),
+            Ok(query) => query.answer(&self.run_query(cx, id, &query)),
         }
     }
 
@@ -112,19 +122,25 @@ impl Features {
         id: SessionId,
         request: &Request,
     ) -> RequestPlan {
-        if peers_with_lists(cx).is_empty() {
-            return RequestPlan::Answer(self.query_clients_at_once(cx, id, request));
-        }
         if let Err(error) = self.client_lists.enqueue(cx, id, request) {
             return RequestPlan::Answer(error);
         }
-        self.begin_list_round(cx);
+        self.advance_list_rounds(cx);
         RequestPlan::Later
     }
 
-    pub(super) fn begin_list_round(&mut self, cx: &mut Context<'_>) {
+    /// Ends a round that is over, and begins the next.
+    pub(super) fn advance_list_rounds(&mut self, cx: &mut Context<'_>) {
+        if let Some((asked, node)) = self.client_lists.finish_round(cx)
+            && cx.sessions.client(asked.session).is_some()
+            && let Ok(RequestPlan::Answer(answer)) | Err(answer) =
+                self.tracker
+                    .switch(cx, asked.session, asked.query.request(), node)
+        {
+            cx.sessions.answer(asked.session, asked.sequence, answer);
+        }
         if let Some((id, query)) = self.client_lists.due_query() {
-            let lines = self.run_query(cx, id, query);
+            let lines = self.run_query(cx, id, &query);
             self.client_lists.begin_round(cx, lines);
         }
     }
@@ -142,18 +158,20 @@ impl Features {
         })
     }
 
-    /// An answer to `INFO` with this engine's figures about clients. A store counts only the
-    /// connections of its engine.
-    pub(super) fn with_client_counts(&self, cx: &Context<'_>, info: Bytes) -> Bytes {
+    /// An answer to `INFO` with the ring's identity, and this engine's figures about clients. A store
+    /// counts only the connections of its engine.
+    pub(super) fn with_own_info(&self, cx: &Context<'_>, info: Bytes) -> Bytes {
         let Some(text) = reply::string(&info) else {
             return info;
         };
+        let text = String::from_utf8_lossy(&text);
+        let text = self.identity.in_info(cx, &text).map_or(text, Into::into);
         let own = |line: &str| {
             let (name, _) = line.split_once(':')?;
             Some(format!("{name}:{}\r\n", self.count_for(cx, name)?))
         };
         let mut out = String::with_capacity(text.len());
-        for line in String::from_utf8_lossy(&text).split_inclusive('\n') {
+        for line in text.split_inclusive('\n') {
             out.push_str(own(line).as_deref().unwrap_or(line));
         }
         write::bulk_reply(out.as_bytes())

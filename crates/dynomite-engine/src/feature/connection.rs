@@ -8,10 +8,10 @@ use dynomite_protocol::resp::{Request, write};
 
 use super::context::Context;
 use super::description::{config, describe_commands};
+use super::identity::Identity;
 use super::{Features, wait};
-use crate::command::{Catalog, Command, Refusal, StoreAbility, unknown_subcommand};
-use crate::error_text;
-use crate::error_text::wrong_arity;
+use crate::command::Command;
+use crate::error_text::shown;
 use crate::interface::SessionId;
 use crate::job::RequestPlan;
 use crate::session::{Client, Mode, ReplyMode};
@@ -19,12 +19,6 @@ use crate::session::{Client, Mode, ReplyMode};
 const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate \
     the client and select the RESP protocol version at the same time";
-
-const CLIENT_HELP: [&str; 3] = [
-    "A ring knows these subcommands of CLIENT:",
-    "CACHING GETNAME GETREDIR ID INFO KILL LIST REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK",
-    "CAPA, MAINT_NOTIFICATIONS, NO-EVICT and NO-TOUCH have no effect.",
-];
 
 impl Features {
     pub(super) fn answer_own(
@@ -42,20 +36,22 @@ impl Features {
             // Every node takes writes, and `INFO` names the same role.
             "role" => Bytes::from_static(b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"),
             "select" => select(cx, id, request),
-            "module" if request.len() > 2 => wrong_arity(command.name),
-            "module" => Bytes::from_static(b"*0\r\n"),
-            "acl" => cx.users.answer_acl(cx.database, cx.catalog, id, request),
+            "module" if request.len() > 2 => cx.catalog.wording().wrong_arity(command, request),
+            "module" => self.identity.product(cx).modules,
+            "acl" => cx
+                .users
+                .answer_acl(cx.database, cx.catalog, id, (command, request)),
             "reset" => self.reset(cx, id),
             "wait" | "waitaof" => wait::answer_at_once(cx, id, request),
             "monitor" => return self.topics.plan_monitor(cx, id),
-            "hello" => hello(cx, id, request),
+            "hello" => hello(cx, id, request, &self.identity),
             "client" if request.len() > 2 && request.arg_is(1, "tracking") => {
-                let plan = self.tracker.switch(cx, id, request);
+                let plan = self.tracker.switch(cx, id, request, None);
                 return plan.unwrap_or_else(RequestPlan::Answer);
             }
             "client" => self.client_command(cx, id, command, request),
-            "command" => describe_commands(cx.catalog.vocabulary(), command, request),
-            "config" => config(command, request, cx.ring.databases()),
+            "command" => describe_commands(cx.catalog, command, request),
+            "config" => config(cx, command, request),
             OBSTACLES_COMMAND => self.name_obstacles(cx),
             "dyno_config:conn_consistency" => connection_consistency(cx, id, request),
             _ => authenticate(cx, id, request).err().unwrap_or(write::OK),
@@ -95,8 +91,9 @@ impl Features {
                 let line = self.client_line(cx, id);
                 write::bulk_reply(line.unwrap_or_default().as_bytes())
             }
-            (b"list" | b"kill", _) => self.query_clients_at_once(cx, id, request),
-            (b"unblock", 3 | 4) => self.unblock_client(cx, request),
+            (b"list", _) | (b"kill", 3..) | (b"unblock", 3 | 4) => {
+                self.query_clients_at_once(cx, id, request)
+            }
             (b"reply", 3) => set_replies(cx, id, request.arg(2)),
             (b"caching", 3) => self.tracker.set_caching(id, request),
             (b"getredir", 2) => write::integer_reply(self.tracker.redirection(id)),
@@ -105,9 +102,8 @@ impl Features {
                 .sessions
                 .client_mut(id)
                 .map_or(write::OK, |client| client.set_library(request)),
-            // A ring never redirects a client.
-            (b"capa", 3..) => write::OK,
-            (b"help", 2) => write::strings_reply(CLIENT_HELP),
+            // A ring never redirects a client, and never pauses its clients.
+            (b"capa", 3..) | (b"unpause", 2) => write::OK,
             // These have no effect: no store sees the client, and a ring announces no maintenance.
             (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
                 match request.arg(2).to_ascii_lowercase().as_slice() {
@@ -115,33 +111,14 @@ impl Features {
                     _ => error_reply("ERR syntax error"),
                 }
             }
-            (b"pause" | b"unpause", _) => {
-                Refusal::OneNode.reply(&format!("client {}", String::from_utf8_lossy(&word)))
+            (b"unblock", 5..) if !cx.catalog.wording().is_before_redis_7() => {
+                error_reply(&format!(
+                    "ERR unknown subcommand or wrong number of arguments for '{}'. Try CLIENT HELP.",
+                    shown(request.arg(1))
+                ))
             }
-            _ => unknown_subcommand(command, request),
+            _ => cx.catalog.wording().wrong_arity(command, request),
         }
-    }
-
-    fn unblock_client(&mut self, cx: &mut Context<'_>, request: &Request) -> Bytes {
-        let with_error = match request.arg(3).to_ascii_lowercase().as_slice() {
-            b"" | b"timeout" => false,
-            b"error" => true,
-            _ => return error_reply("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
-        };
-        let Some(number) = request.number(2).map(i64::cast_unsigned) else {
-            return error_reply(error_text::NO_INTEGER);
-        };
-        if cx.sessions.is_foreign_number(number) {
-            return error_reply(
-                "ERR Dynomite: That client is at another node of the ring: ask that node, at the laddr in CLIENT LIST",
-            );
-        }
-        let client = cx.sessions.client_with_number(number);
-        let has_waited = client.is_some_and(|client| {
-            self.waits.end_wait(cx, client, with_error)
-                || self.blocking.end_wait(cx, client, with_error)
-        });
-        write::integer_reply(has_waited.into())
     }
 }
 
@@ -184,10 +161,11 @@ fn connection_consistency(cx: &mut Context<'_>, id: SessionId, request: &Request
     }
 }
 
-fn hello(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
+fn hello(cx: &mut Context<'_>, id: SessionId, request: &Request, identity: &Identity) -> Bytes {
     let version = match (request.len(), request.number(1)) {
         (1, _) => None,
         (_, Some(version @ (2 | 3))) => Some(version),
+        (_, None) => return error_reply("ERR Protocol version is not an integer or out of range"),
         _ => return error_reply("NOPROTO unsupported protocol version"),
     };
     if let Err(answer) = take_hello_options(cx, id, request) {
@@ -200,14 +178,15 @@ fn hello(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
     let resp3 = cx.sessions.is_in(id, Mode::Resp3);
     let mut out = BytesMut::new();
     write::array(&mut out, 14);
+    let product = identity.product(cx);
     for word in [
-        "server",
-        "redis",
-        "version",
-        redis_version(cx.catalog),
-        "proto",
+        b"server",
+        &product.server[..],
+        b"version",
+        &product.version,
+        b"proto",
     ] {
-        write::bulk(&mut out, word.as_bytes());
+        write::bulk(&mut out, word);
     }
     write::integer(&mut out, if resp3 { 3 } else { 2 });
     write::bulk(&mut out, b"id");
@@ -215,7 +194,7 @@ fn hello(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
     for word in ["mode", "standalone", "role", "master", "modules"] {
         write::bulk(&mut out, word.as_bytes());
     }
-    write::array(&mut out, 0);
+    out.extend_from_slice(&product.modules);
     out.freeze()
 }
 
@@ -225,7 +204,12 @@ fn take_hello_options(cx: &mut Context<'_>, id: SessionId, request: &Request) ->
         match request.arg(at).to_ascii_lowercase().as_slice() {
             b"auth" if at + 2 < request.len() => (login, at) = (Some(at + 1), at + 3),
             b"setname" if at + 1 < request.len() => (name, at) = (Some(at + 1), at + 2),
-            _ => return Err(error_reply("ERR syntax error in HELLO")),
+            _ => {
+                let option = shown(request.arg(at));
+                return Err(error_reply(&format!(
+                    "ERR Syntax error in HELLO option '{option}'"
+                )));
+            }
         }
     }
     if let Some(at) = login {
@@ -248,16 +232,4 @@ fn set_replies(cx: &mut Context<'_>, id: SessionId, word: &[u8]) -> Bytes {
     };
     cx.sessions.set_replies(id, replies);
     write::OK
-}
-
-/// The version in the answer to `HELLO`. Clients choose their commands by it, so it is never
-/// above the store's.
-fn redis_version(catalog: &Catalog) -> &'static str {
-    if !catalog.has(StoreAbility::AbsoluteExpiry) {
-        "6.0.0"
-    } else if catalog.has(StoreAbility::MultiPop) {
-        "7.0.0"
-    } else {
-        "6.2.0"
-    }
 }

@@ -7,12 +7,12 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
+use super::context::Context;
+use crate::answer::{Asked, StoreQuestion};
 use crate::command;
 use crate::command::{
     Access, Catalog, Class, Command, Keys, Refusal, Scanned, Split, StoreAbility, Vocabulary,
-    unknown_subcommand,
 };
-use crate::error_text::wrong_arity;
 
 /// Settings that clients ask for, for when the store cannot be asked.
 const CONFIG: &[(&str, &str)] = &[
@@ -22,36 +22,56 @@ const CONFIG: &[(&str, &str)] = &[
     ("timeout", "0"),
 ];
 
-/// Whether the store is asked, although the engine has an answer.
-pub(super) fn is_for_store(catalog: &Catalog, command: &Command, request: &Request) -> bool {
+/// The question for the store, if it is asked although the engine has the answer `own`.
+pub(super) fn store_question(
+    cx: &Context<'_>,
+    command: &Command,
+    request: &Request,
+    own: &Bytes,
+) -> Option<StoreQuestion> {
     let is = |word: &str| request.arg_is(1, word);
-    match command.name {
-        "config" => is("get") && request.len() > 2 || is("resetstat") || is("help"),
-        "command" if catalog.has(StoreAbility::Descriptions) => {
-            is("docs") || is("help") || request.len() > 2
-        }
-        _ => false,
-    }
+    let asked = match command.name {
+        "config" if is("get") && request.len() > 2 => Asked::Settings,
+        "config" if is("set") && has_pairs(request) => Asked::Change {
+            request: request.copy_from(0),
+            is_before_redis_7: cx.catalog.wording().is_before_redis_7(),
+        },
+        "config" if is("resetstat") => Asked::Other,
+        "command" if cx.catalog.has(StoreAbility::Descriptions) => Asked::Other,
+        _ => return None,
+    };
+    Some(StoreQuestion {
+        asked,
+        databases: cx.ring.databases(),
+        port: cx.settings.client_port,
+        limits: cx.sessions.limits_in_force(cx.settings),
+        without_store: own.clone(),
+    })
 }
 
-pub(crate) fn config(command: &Command, request: &Request, databases: u8) -> Bytes {
-    let get = request.arg_is(1, "get") && request.len() > 2;
-    if !get {
-        let word = String::from_utf8_lossy(request.arg(1)).to_ascii_uppercase();
-        let word: String = word.chars().take(64).collect();
-        return match word.as_str() {
-            "RESETSTAT" => error_reply(
+fn has_pairs(request: &Request) -> bool {
+    request.len() > 2 && request.len().is_multiple_of(2)
+}
+
+pub(super) fn config(cx: &Context<'_>, command: &Command, request: &Request) -> Bytes {
+    let wording = cx.catalog.wording();
+    match request.arg(1).to_ascii_lowercase().as_slice() {
+        b"get" if request.len() > 2 => {}
+        b"resetstat" => {
+            return error_reply(
                 "ERR Dynomite: CONFIG RESETSTAT needs the node's store: send it outside a transaction, or later",
-            ),
-            "SET" | "REWRITE" => Refusal::StoreSettings.reply(&format!("config {word}")),
-            "GET" => wrong_arity("config|get"),
-            _ => unknown_subcommand(command, request),
-        };
+            );
+        }
+        b"set" if has_pairs(request) => return Refusal::StoreSettings.reply("config set"),
+        b"set" if request.len() > 4 && !wording.is_before_redis_7() => {
+            return error_reply("ERR syntax error");
+        }
+        _ => return wording.wrong_arity(command, request),
     }
     let is_wanted = |name: &str| {
         (2..request.len()).any(|at| request.arg_is(at, "*") || request.arg_is(at, name))
     };
-    let count = databases.to_string();
+    let count = cx.ring.databases().to_string();
     let databases = [("databases", count.as_str())];
     let found = CONFIG
         .iter()
@@ -60,11 +80,8 @@ pub(crate) fn config(command: &Command, request: &Request, databases: u8) -> Byt
     write::strings_reply(found.flat_map(|(name, value)| [name, value]))
 }
 
-pub(super) fn describe_commands(
-    vocabulary: &Vocabulary,
-    command: &Command,
-    request: &Request,
-) -> Bytes {
+pub(super) fn describe_commands(catalog: &Catalog, command: &Command, request: &Request) -> Bytes {
+    let vocabulary = catalog.vocabulary();
     let usable = || vocabulary.usable();
     let mut out = BytesMut::new();
     if request.len() == 1 || request.len() == 2 && request.arg_is(1, "info") {
@@ -78,7 +95,9 @@ pub(super) fn describe_commands(
             write::integer(&mut out, i64::try_from(usable().count()).unwrap_or(0));
         }
         b"docs" => write::array(&mut out, 0),
-        b"list" => write::strings(&mut out, usable().map(|command| command.name)),
+        b"list" if request.len() == 2 => {
+            write::strings(&mut out, usable().map(|command| command.name));
+        }
         b"info" => {
             write::array(&mut out, request.len() - 2);
             for name in request.args_from(2) {
@@ -88,8 +107,8 @@ pub(super) fn describe_commands(
                 }
             }
         }
-        b"getkeys" => return keys_of_request(vocabulary, request),
-        _ => return unknown_subcommand(command, request),
+        b"getkeys" if request.len() > 2 => return keys_of_request(vocabulary, request),
+        _ => return catalog.wording().wrong_arity(command, request),
     }
     out.freeze()
 }

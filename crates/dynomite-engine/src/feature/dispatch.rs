@@ -5,11 +5,12 @@ use dynomite_protocol::dnode::Header;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::Features;
-use super::client_list::asks_all_nodes;
+use super::client_list::asks_other_nodes;
 use super::context::Context;
-use super::description::is_for_store;
+use super::description::store_question;
 use super::pubsub::answer_subscriber;
 use super::refusals::refuse_other_protocol;
+use super::refused_requests::name_for_status;
 use super::script::{is_digest, note_refused_debugger, plan_function};
 use super::wait::is_wait;
 use crate::command;
@@ -17,7 +18,7 @@ use crate::command::{Access, Class, Command, may_send, split_database};
 use crate::error_text::not_for_netflix;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
-use crate::route::{Reach, store_only};
+use crate::route::{Reach, plan_question, store_only};
 use crate::store::{command_of_block, is_block};
 
 fn uses_database(command: &Command) -> bool {
@@ -35,6 +36,21 @@ impl Features {
         id: SessionId,
         request: &Request,
     ) -> RequestPlan {
+        let plan = self.plan_request(cx, id, request);
+        if let RequestPlan::Answer(answer) = &plan {
+            self.refused
+                .note(cx, id, answer, |cx| name_for_status(cx, id, request));
+        }
+        plan
+    }
+
+    #[inline]
+    fn plan_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        request: &Request,
+    ) -> RequestPlan {
         if let Some(error) = refuse_other_protocol(cx, id, request) {
             return RequestPlan::AnswerAndClose(error);
         }
@@ -43,8 +59,7 @@ impl Features {
             Ok(command) => command,
             Err(answer) => {
                 note_refused_debugger(cx, id, request);
-                self.transactions.fail(id);
-                return RequestPlan::Answer(answer);
+                return RequestPlan::Answer(self.transactions.reject(cx, id, request, answer));
             }
         };
         cx.database = cx.sessions.database(id);
@@ -126,14 +141,15 @@ impl Features {
         self.count_separable(cx, command, request);
         cx.count_request(command.access);
         match command.class {
-            Class::Own if command.name == "client" && asks_all_nodes(request) => {
+            Class::Own if command.name == "client" && asks_other_nodes(cx, request) => {
                 self.plan_client_query(cx, id, request)
             }
             Class::Own if is_wait(command) => self.waits.plan(cx, id, request),
             Class::Own => match self.answer_own(cx, id, command, request) {
-                RequestPlan::Answer(own) if is_for_store(cx.catalog, command, request) => {
-                    RequestPlan::Ask(cx.router().plan_question(command, request, own))
-                }
+                RequestPlan::Answer(own) => match store_question(cx, command, request, &own) {
+                    Some(question) => RequestPlan::Ask(plan_question(command, request, question)),
+                    None => RequestPlan::Answer(own),
+                },
                 plan => plan,
             },
             Class::PubSub => self.topics.plan(cx, id, command, request),
@@ -183,7 +199,7 @@ impl Features {
             Class::Split(split) => cx.router().plan_split(command, split, request, reach),
             Class::Script => self.scripts.plan(cx, command, request, reach),
             Class::Everywhere => self.scripts.plan_everywhere(cx, command, request),
-            _ => Err(command::unknown(request)),
+            _ => Err(cx.catalog.wording().unknown(request)),
         }?;
         job.may_be_local = cx.database.is_zero()
             && cx.replication.order().is_local(command.access)
@@ -256,7 +272,7 @@ impl Features {
         match command.class {
             Class::Refused(reason) => return Err(reason.reply(command.name)),
             Class::Own | Class::Transaction | Class::PubSub => {
-                return Err(command::unknown(request));
+                return Err(cx.catalog.wording().unknown(request));
             }
             Class::Flush => cx.router().check_flush(command)?,
             _ if cx.links.is_urgent(command, request) => is_urgent = true,

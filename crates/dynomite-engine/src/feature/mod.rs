@@ -8,8 +8,10 @@
 //! | `memcached` | the same in a ring of memcached, which has none of the other features |
 //! | `context` | the lower parts, as a feature may use them |
 //! | `refusals` | requests that a client's rights or earlier refusals forbid |
+//! | `refused_requests` | counts of the requests that only a ring refuses |
 //! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
 //! | `connection`, `description` | commands that the engine answers itself |
+//! | `identity` | the ring's version and id, which are the same at every node |
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
 //! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, monitor, or cache |
 //! | `wait` | clients that wait for replicas |
@@ -23,10 +25,12 @@ mod context;
 mod description;
 mod dispatch;
 mod hold;
+mod identity;
 mod memcached;
 mod protocol;
 mod pubsub;
 mod refusals;
+mod refused_requests;
 mod script;
 mod separable;
 mod tracking;
@@ -42,15 +46,17 @@ use dynomite_protocol::resp::{reply, write};
 use self::blocking::Blocking;
 use self::client_list::ClientLists;
 use self::context::Correspondent as _;
+use self::identity::Identity;
 use self::pubsub::Topics;
+use self::refused_requests::Refused;
 use self::script::Scripts;
 use self::tracking::Tracker;
-use self::transaction::{Transactions, exec_answer};
+use self::transaction::{OwnPart, Transactions, exec_answer};
 use self::used_items::UsedItems;
 use self::used_keys::UsedKeys;
 use self::wait::Waits;
 use crate::answer::Merge;
-use crate::command::{Catalog, Class};
+use crate::command::{Catalog, Class, Greeting};
 use crate::guard::without_guards;
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::job::RequestPlan;
@@ -71,6 +77,8 @@ pub(crate) struct Features {
     used_keys: UsedKeys,
     used_items: UsedItems,
     separable: separable::Separable,
+    identity: Identity,
+    refused: Refused,
 }
 
 impl Features {
@@ -86,6 +94,8 @@ impl Features {
             used_keys: UsedKeys::new(store.clone()),
             used_items: UsedItems::default(),
             separable: separable::Separable::default(),
+            identity: Identity::default(),
+            refused: Refused::default(),
         }
     }
 
@@ -97,19 +107,25 @@ impl Features {
         merge: Merge,
         answer: Bytes,
     ) -> Option<Bytes> {
+        let what = match merge {
+            Merge::Question(_) => "config|set",
+            _ => refused_requests::SCRIPT,
+        };
+        self.refused.note(cx, id, &answer, |_| what);
         Some(match merge {
-            Merge::Transaction(layout) => exec_answer(
-                *layout,
-                &answer,
-                cx.ring.first_group().is_some(),
-                |command, request| match command.class {
-                    Class::Transaction => RequestPlan::Answer(write::OK),
-                    Class::PubSub => self.topics.plan(cx, id, command, request),
-                    _ => self.answer_own(cx, id, command, request),
-                },
-            ),
+            Merge::Transaction(layout) => {
+                let has_databases = cx.ring.first_group().is_some();
+                exec_answer(*layout, &answer, has_databases, |part| match part {
+                    OwnPart::Info(info) => RequestPlan::Answer(self.with_own_info(cx, info)),
+                    OwnPart::Command(command, request) => match command.class {
+                        Class::Transaction => RequestPlan::Answer(write::OK),
+                        Class::PubSub => self.topics.plan(cx, id, command, request),
+                        _ => self.answer_own(cx, id, command, request),
+                    },
+                })
+            }
             Merge::Libraries if !reply::is_error(&answer) => without_guards(&answer),
-            Merge::Info(..) => self.with_client_counts(cx, answer),
+            Merge::Info(..) => self.with_own_info(cx, answer),
             Merge::Attempt(ticket) => {
                 self.blocking.take_attempt(cx, ticket, answer);
                 return None;
@@ -148,11 +164,16 @@ impl Features {
                 self.blocking.take_notice(cx, Some(peer), notice);
             }
             Notice::Listen(..) | Notice::Sync(_) => self.topics.take_notice(cx, Some(peer), notice),
-            Notice::Track(_) => self.tracker.take_notice(cx, Some(peer), notice),
+            Notice::Track(_) | Notice::Invalidate(..) => {
+                self.tracker.take_notice(cx, Some(peer), notice);
+            }
+            Notice::Store(server, hello) => self.identity.take(Some(peer), &server, &hello),
             Notice::Used(keys) if cx.settings.speaks_memcached() => used_items::touch(cx, &keys),
             Notice::Used(keys) => self.used_keys.touch(cx, &keys),
             Notice::UsedForHome(keys) => self.used_keys.send_home(cx, keys),
-            Notice::KillClients(number, request) => self.kill_for_peer(cx, peer, number, &request),
+            Notice::ControlClients(number, request) => {
+                self.control_for_peer(cx, peer, number, &request);
+            }
             Notice::ListClients(number) => {
                 let lines = self.client_lines(cx);
                 cx.sessions
@@ -179,11 +200,12 @@ impl Features {
             Notice::Synced(_) | Notice::Message(_) | Notice::Dropped(_) => {
                 self.topics.take_notice_back(cx, node, notice);
             }
-            Notice::Reporting(_) | Notice::Changed(_) => {
+            Notice::Reporting(_) | Notice::Changed(_) | Notice::Gone { .. } => {
                 self.tracker.take_notice_back(cx, node, notice);
             }
             Notice::Clients(number, lines) => {
-                self.client_lists.take_clients(cx, node, number, &lines);
+                self.client_lists.take_clients(node, number, &lines);
+                self.advance_list_rounds(cx);
             }
             _ => {}
         }
@@ -191,12 +213,9 @@ impl Features {
 
     /// Tells a peer what it must know again, over a new connection.
     pub(crate) fn greet(&self, now: Now, links: &mut Links, peer: LinkId) {
-        self.announce_topics(now, links, peer);
-        self.tracker.announce(now, links, peer);
-    }
-
-    pub(crate) fn announce_topics(&self, now: Now, links: &mut Links, peer: LinkId) {
         self.topics.announce_all(now, links, peer);
+        self.tracker.announce(now, links, peer);
+        self.identity.announce(now, links, peer);
     }
 
     pub(crate) fn note_link_down(&mut self, cx: &mut Context<'_>, id: LinkId) {
@@ -205,8 +224,9 @@ impl Features {
         }
     }
 
-    pub(crate) fn note_store(&mut self, catalog: &Catalog) {
+    pub(crate) fn note_store(&mut self, catalog: &Catalog, greeting: &Greeting) {
         self.used_keys.note_store(catalog.has_touch());
+        self.identity.note_store(greeting);
     }
 
     /// An event on a feature's connection to the store. Returns whether that connection is still wanted.
@@ -226,11 +246,12 @@ impl Features {
         }
     }
 
-    /// Forgets what a peer has said over a session that has ended.
-    pub(crate) fn forget_peer(&mut self, cx: &mut Context<'_>, id: SessionId) {
+    /// A session has ended: forgets what a peer has said over it, or tells the peers of a client.
+    pub(crate) fn forget_session(&mut self, cx: &mut Context<'_>, id: SessionId) {
+        self.tracker.forget_session(cx, id);
         if cx.sessions.peer(id).is_some() {
             self.topics.forget_peer(id);
-            self.tracker.take_notice(cx, Some(id), Notice::Track(false));
+            self.identity.forget_peer(id);
             self.blocking.forget_peer(cx, id);
         }
     }
@@ -260,8 +281,9 @@ impl Features {
         self.topics.tick(cx);
         self.used_keys.tick(cx);
         self.used_items.tick(cx);
-        self.client_lists.tick(cx);
-        self.begin_list_round(cx);
+        self.advance_list_rounds(cx);
+        self.identity.tick(cx);
+        self.refused.tick(cx.now);
         self.tracker.tick(cx);
     }
 }

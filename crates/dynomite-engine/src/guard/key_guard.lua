@@ -60,7 +60,8 @@ local function checked(call, fail)
     for _, k in ipairs(R.pcall('COMMAND', 'GETKEYS', ...)) do
       if not own[hashed(k)] then
         return fail('Dynomite: Script attempted to access the undeclared key ' .. string.format('%q', k:sub(1, 64)) ..
-          ', which may be on another node: pass it in KEYS, or give it the hash tag of a key in KEYS')
+          ', which may be on another node: pass it in KEYS, give it the hash tag of a key in KEYS, ' ..
+          'or run EVAL in one of the databases 1 to 15')
       end
     end
     return call(...)

@@ -35,6 +35,9 @@ pub struct Counters {
     pub refused_anonymous: u64,
     /// Answers with `NOPERM`, without those within scripts.
     pub refused_permissions: u64,
+    /// Requests that a single server would take.
+    pub refused_for_several_nodes: u64,
+    pub refused_as_unsupported: u64,
 }
 
 /// Requests to the store, and their answers.

@@ -26,6 +26,8 @@ pub struct Settings {
     pub host: String,
     /// Own peer port.
     pub port: u16,
+    /// The port for clients; 0 if they connect to a Unix socket.
+    pub client_port: u16,
     pub store: Endpoint,
     pub store_kind: StoreKind,
     /// Whether the known faults of the store's release are corrected.
@@ -75,6 +77,10 @@ impl Settings {
             token: config.token,
             host,
             port,
+            client_port: match config.listen {
+                Endpoint::Tcp(_, port) => port,
+                Endpoint::Unix(_) => 0,
+            },
             store: config.server.clone(),
             store_kind: config.store_kind,
             store_corrections: true,

@@ -50,9 +50,19 @@ pub(crate) enum Notice {
     Touched(u64),
     /// Asks for `Clients` with this number, which has the receiver's lines of `CLIENT LIST`.
     ListClients(u64),
-    /// A client's whole `CLIENT KILL`. `Clients` with this number has the lines of the killed clients.
-    KillClients(u64, Bytes),
+    /// A `CLIENT` request that acts on other clients. `Clients` with this number has the lines of those
+    /// that it has reached.
+    ControlClients(u64, Bytes),
     Clients(u64, Bytes),
+    /// Changed keys for the receiver's client with this number. An empty list means all keys.
+    Invalidate(u64, Vec<Bytes>),
+    /// Back to a node with tracking clients: the client with this number has disconnected.
+    Gone {
+        number: u64,
+        has_missed_keys: bool,
+    },
+    /// The answers of the sender's store to `INFO server` and `HELLO`.
+    Store(Bytes, Bytes),
     /// A node may have failed, so an idle receiver must probe all its peers.
     Alarm,
 }
@@ -68,6 +78,7 @@ impl Notice {
             Ability::Effects,
             Ability::ClientControl,
             Ability::Alarms,
+            Ability::OneServer,
         ]
         .into_iter()
         .chain(flush);
@@ -101,8 +112,18 @@ impl Notice {
             Self::Evicts(EvictionBasis::Frequency) => ("evicts-lfu", 0, Vec::new()),
             Self::Touched(bytes) => ("touched", bytes, Vec::new()),
             Self::ListClients(number) => ("list-clients", number, Vec::new()),
-            Self::KillClients(number, request) => ("kill-clients", number, vec![request]),
+            Self::ControlClients(number, request) => ("kill-clients", number, vec![request]),
             Self::Clients(number, lines) => ("clients", number, vec![lines]),
+            Self::Invalidate(number, keys) => ("invalidate", number, keys),
+            Self::Gone {
+                number,
+                has_missed_keys,
+            } => (
+                if has_missed_keys { "missed" } else { "gone" },
+                number,
+                Vec::new(),
+            ),
+            Self::Store(server, hello) => ("store", 0, vec![server, hello]),
             Self::Alarm => ("alarm", 0, Vec::new()),
             Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
@@ -147,8 +168,14 @@ impl Notice {
             (b"evicts-lfu", _) => Self::Evicts(EvictionBasis::Frequency),
             (b"touched", _) => Self::Touched(number),
             (b"list-clients", _) => Self::ListClients(number),
-            (b"kill-clients", [request, ..]) => Self::KillClients(number, request.clone()),
+            (b"kill-clients", [request, ..]) => Self::ControlClients(number, request.clone()),
             (b"clients", [lines, ..]) => Self::Clients(number, lines.clone()),
+            (b"invalidate", keys) => Self::Invalidate(number, keys.to_vec()),
+            (b"gone" | b"missed", _) => Self::Gone {
+                number,
+                has_missed_keys: name == "missed",
+            },
+            (b"store", [server, hello, ..]) => Self::Store(server.clone(), hello.clone()),
             (b"alarm", _) => Self::Alarm,
             (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
@@ -181,6 +208,8 @@ pub(crate) enum Ability {
     ClientControl = 32,
     /// It sends [`Notice::Alarm`] for the peers that it watches.
     Alarms = 64,
+    /// It introduces its store, and finds its clients by their numbers for other nodes.
+    OneServer = 128,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -30,10 +30,12 @@ impl Router<'_> {
     pub(crate) fn database_at(&self, request: &Request, at: usize) -> Result<Database, Bytes> {
         let number = request.number(at);
         let number = number.ok_or_else(|| write::error_reply(error_text::NO_INTEGER))?;
-        if number != 0 {
+        let database = Database::new(number);
+        let database = database.ok_or_else(|| write::error_reply(error_text::NO_SUCH_DATABASE))?;
+        if !database.is_zero() {
             self.check_has_databases()?;
         }
-        Database::new(number).ok_or_else(|| write::error_reply(error_text::NO_SUCH_DATABASE))
+        Ok(database)
     }
 
     /// Fails with the client's error unless databases 1 to 15 take requests now.

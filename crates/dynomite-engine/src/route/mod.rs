@@ -174,23 +174,17 @@ impl Router<'_> {
     fn is_trusted(&self, node: LinkId) -> bool {
         self.replication.is_trusted(self.links, node)
     }
+}
 
-    pub(crate) fn plan_question(
-        &self,
-        command: &Command,
-        request: &Request,
-        without_store: Bytes,
-    ) -> JobPlan {
-        let mut plan = store_only(command, request);
-        plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
-        plan.merge = Merge::Question(Box::new(StoreQuestion {
-            are_settings: request.arg_is(1, "get"),
-            databases: self.ring.databases(),
-            limits: self.sessions.limits_in_force(self.settings),
-            without_store,
-        }));
-        plan
-    }
+pub(crate) fn plan_question(
+    command: &Command,
+    request: &Request,
+    question: StoreQuestion,
+) -> JobPlan {
+    let mut plan = store_only(command, &question.for_store(request));
+    plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
+    plan.merge = Merge::Question(Box::new(question));
+    plan
 }
 
 pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {

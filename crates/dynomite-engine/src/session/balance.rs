@@ -4,23 +4,31 @@
 //! and the other none. The node with clearly more clients closes a few connections now and then.
 //! Some of those clients reconnect to the other node.
 //!
-//! No client may see an error, so a connection never closes during a request. It closes right after
-//! an answer, and pools check a connection before they reuse it. A pipelining client always has a
-//! request in flight, so it is closed only when idle.
+//! No client may see an error, so a connection closes only right after an answer, and pools check a
+//! connection before they reuse it. Only a pool is sure to do that: a program with one quiet
+//! connection may end when that connection closes. So only busy connections leave, and only if their
+//! address has several. A rack may stay uneven for that.
 
-use std::time::Duration;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::Sessions;
 use super::client::{Client, Mode};
 use super::connection::Session;
 use super::protocol::Protocol;
 use crate::interface::{Now, RunState, SessionId, Settings};
-use crate::limits::{SHARE_IDLE, SHARE_INTERVAL, SHARE_MIN};
+use crate::limits::{SHARE_INTERVAL, SHARE_MIN};
 use crate::link::{Link, Links};
 
 /// For how many rounds a new connection stays. Short connections spread without help, and their
 /// clients, such as `redis-benchmark`, have no pool that connects again.
 const SPARED_ROUNDS: u8 = 3;
+
+/// A connection is busy from this many requests in one round on. Health checks are rarer.
+const BUSY_REQUESTS: u64 = 20;
+
+/// So many busy connections of one address count as a pool.
+const POOL: usize = 8;
 
 /// How many of `own` clients leave at once when another node has `fewest`.
 fn leaving(own: u64, fewest: u64) -> u64 {
@@ -32,16 +40,12 @@ fn leaving(own: u64, fewest: u64) -> u64 {
 }
 
 impl Session {
-    fn is_quiet(&self) -> bool {
-        self.in_flight() == 0 && self.inbox.is_empty()
-    }
-
     /// Ends the connection of a client that is to leave, when it has all its answers.
     pub(super) fn leave_if_answered(&mut self) {
-        let is_quiet = self.is_quiet();
+        let is_answered = self.in_flight() == 0 && self.inbox.is_empty();
         if let Some(client) = self.client_mut() {
             self.closing |=
-                is_quiet && client.leaves && !client.overlaps && !client.needs_connection();
+                is_answered && client.leaves && !client.overlaps && !client.needs_connection();
         }
     }
 }
@@ -69,45 +73,51 @@ impl Sessions {
         let serves = state == RunState::Normal && Protocol::may_move_clients(settings);
         let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
-        let leaving = self.choose_leaving(now.since_start, count);
-        for (id, client) in &mut self.by_id {
-            if let Some(client) = client.client_mut() {
+        let leaving = self.choose_leaving(count);
+        for (id, session) in &mut self.by_id {
+            let answered = session.answered();
+            if let Some(client) = session.client_mut() {
                 client.leaves = leaving.contains(&id);
                 client.overlaps = false;
                 client.share_rounds = client.share_rounds.saturating_add(1);
-            }
-        }
-        for id in leaving {
-            let is_idle = |it: &Client| now.since_start.saturating_sub(it.heard) >= SHARE_IDLE;
-            let session = self.by_id.get(id).filter(|it| it.is_quiet());
-            if session.and_then(Session::client).is_some_and(is_idle) {
-                self.close_after_answers(id);
+                client.answered_before_round = answered;
             }
         }
     }
 
-    /// Picks the longest idle clients, which notice it least.
-    fn choose_leaving(&self, now: Duration, count: u64) -> Vec<SessionId> {
-        let may_leave = |client: &Client| {
-            // A client with its own consistency level stays: reconnecting would silently reset the
-            // level.
-            let silent = now.saturating_sub(client.heard) >= SHARE_IDLE;
-            client.consistency().is_none()
-                && !client.is_in(Mode::Trusted)
-                && !client.needs_connection()
-                && client.share_rounds >= SPARED_ROUNDS
-                && (silent || !client.overlaps)
-        };
-        let mut clients: Vec<(Duration, SessionId)> = self
-            .by_id
-            .iter()
-            .filter_map(|(id, session)| {
-                let client = session.client().filter(|client| may_leave(client))?;
-                Some((client.heard, id))
-            })
-            .collect();
-        clients.sort_unstable();
-        let count = usize::try_from(count).unwrap_or(usize::MAX);
-        clients.into_iter().take(count).map(|(_, id)| id).collect()
+    /// Picks the busiest connections of pools, because they are the surest to be a pool's.
+    fn choose_leaving(&self, count: u64) -> Vec<SessionId> {
+        let mut pools: BTreeMap<&str, Vec<(u64, SessionId, &Client)>> = BTreeMap::new();
+        for (id, session) in self.by_id.iter().filter(|_| count > 0) {
+            let Some(client) = session.client().filter(|it| !it.is_in(Mode::Trusted)) else {
+                continue;
+            };
+            let requests = session.answered() - client.answered_before_round;
+            if requests >= BUSY_REQUESTS {
+                let host = client.address().rsplit_once(':').unwrap_or_default().0;
+                pools.entry(host).or_default().push((requests, id, client));
+            }
+        }
+        let mut leaving = Vec::new();
+        for mut pool in pools.into_values() {
+            let spare = (pool.len() + 1).saturating_sub(POOL);
+            pool.retain(|(.., client)| client.may_leave());
+            pool.sort_unstable_by_key(|(requests, id, _)| (Reverse(*requests), *id));
+            leaving.extend(pool.into_iter().take(spare));
+        }
+        leaving.sort_unstable_by_key(|(requests, id, _)| (Reverse(*requests), *id));
+        leaving.truncate(usize::try_from(count).unwrap_or(usize::MAX));
+        leaving.into_iter().map(|(_, id, _)| id).collect()
+    }
+}
+
+impl Client {
+    /// A pipelining client always has a request in flight. And a new connection would silently reset
+    /// a client's own consistency level.
+    fn may_leave(&self) -> bool {
+        !self.overlaps
+            && self.consistency().is_none()
+            && !self.needs_connection()
+            && self.share_rounds >= SPARED_ROUNDS
     }
 }

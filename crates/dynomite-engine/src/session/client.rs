@@ -37,6 +37,8 @@ pub(crate) enum Mode {
     /// It has sent `MONITOR`, which also makes it a subscriber.
     Monitor,
     Tracking,
+    /// Another client has redirected its invalidations to it.
+    RedirectTarget,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
     RefusedTransaction,
     /// Its last `SELECT` was refused.
@@ -68,6 +70,7 @@ pub(crate) struct Client {
     pub(super) leaves: bool,
     /// How often the node has shared its clients since this client connected.
     pub(super) share_rounds: u8,
+    pub(super) answered_before_round: u64,
 }
 
 impl Client {
@@ -156,6 +159,7 @@ impl Client {
                 Mode::RefusedTransaction,
                 Mode::Transaction,
                 Mode::Watch,
+                Mode::RedirectTarget,
                 Mode::Tracking,
                 Mode::Subscriber,
             ])

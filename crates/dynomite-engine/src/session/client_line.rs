@@ -10,7 +10,8 @@ use super::Sessions;
 use super::client::{Client, Mode};
 use super::connection::Session;
 use super::parking::Parked;
-use crate::command::{Class, Command};
+use crate::command::Command;
+use crate::error_text::shown;
 use crate::interface::{Now, SessionId};
 use crate::limits::MAX_CLIENT_NAME;
 
@@ -62,16 +63,17 @@ impl Client {
 
     /// Carries out `CLIENT SETINFO`.
     pub(crate) fn set_library(&mut self, request: &Request) -> Bytes {
+        let option = shown(request.arg(2));
         let place = match request.arg(2).to_ascii_lowercase().as_slice() {
             b"lib-name" => &mut self.details.library,
             b"lib-ver" => &mut self.details.library_version,
-            _ => return write::error_reply("ERR Unrecognized option of CLIENT SETINFO"),
+            _ => return write::error_reply(&format!("ERR Unrecognized option '{option}'")),
         };
         let value = request.arg(3);
         if !value.iter().all(u8::is_ascii_graphic) {
-            return write::error_reply(
-                "ERR The value cannot contain spaces, newlines or special characters.",
-            );
+            return write::error_reply(&format!(
+                "ERR {option} cannot contain spaces, newlines or special characters."
+            ));
         }
         *place = value
             .iter()
@@ -84,7 +86,7 @@ impl Client {
 
     pub(crate) fn note_command(&mut self, command: &Command, request: &Request) {
         self.details.last_command = Some(command.name);
-        if command.class == Class::Own || !command.subcommands.is_empty() {
+        if !command.subcommands.is_empty() {
             let parent = AclCommand::named(command.name.as_bytes()).filter(|it| it.has_subcommands);
             if let Some(named) = parent.and_then(|it| it.subcommand(request.arg(1))) {
                 self.details.last_command = Some(named.name);

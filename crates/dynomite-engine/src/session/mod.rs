@@ -25,7 +25,7 @@ mod parser;
 mod peer;
 mod protocol;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -72,10 +72,11 @@ pub enum SessionKind {
 #[derive(Debug)]
 pub(crate) struct Sessions {
     by_id: SlotMap<SessionId, Session>,
-    clients: usize,
+    /// The clients, by their numbers.
+    by_number: BTreeMap<u64, SessionId>,
     trusted_clients: usize,
-    /// Its upper half differs between engines, so that a `REDIRECT` to a client of another node names
-    /// no client here. Numbers stay below 2^53, which JavaScript can count.
+    /// Its upper half differs between engines, so that a number names one client in the whole
+    /// datacenter. Numbers stay below 2^53, which JavaScript can count.
     last_client_number: u64,
     /// Requests that have not been parsed.
     input: Budget,
@@ -100,9 +101,9 @@ impl Sessions {
     pub(crate) fn new(incarnation: &str) -> Self {
         Self {
             by_id: SlotMap::with_key(),
-            clients: 0,
+            by_number: BTreeMap::new(),
             trusted_clients: 0,
-            last_client_number: (identify_bytes(incarnation.as_bytes()) % (1 << 20)) << 32,
+            last_client_number: (1 + identify_bytes(incarnation.as_bytes()) % (1 << 20)) << 32,
             input: Budget::new(MAX_PARTIAL_BYTES),
             unread: Budget::new(MAX_ALL_OUTPUT_BYTES),
             kept: Budget::new(MAX_KEPT_BYTES),
@@ -128,17 +129,18 @@ impl Sessions {
         let role = match kind {
             SessionKind::Client(_) if self.is_full(settings) => return Err(Refused),
             SessionKind::Client(address) | SessionKind::Local(address) => {
-                self.clients += 1;
                 self.last_client_number += 1;
                 Role::Client(Client::new(self.last_client_number, address))
             }
-            _ if self.by_id.len() - self.clients >= MAX_PEER_SESSIONS => return Err(Refused),
+            _ if self.by_id.len() - self.clients() >= MAX_PEER_SESSIONS => return Err(Refused),
             SessionKind::Peer => Role::Peer(Peer::default()),
             SessionKind::Store => Role::Store,
         };
-        Ok(self
-            .by_id
-            .insert(Session::new(settings, role, &self.input, &self.unread)))
+        let session = Session::new(settings, role, &self.input, &self.unread);
+        let number = session.client().map(Client::number);
+        let id = self.by_id.insert(session);
+        self.by_number.extend(number.map(|it| (it, id)));
+        Ok(id)
     }
 
     pub(crate) fn get(&self, id: SessionId) -> Option<&Session> {
@@ -208,12 +210,12 @@ impl Sessions {
     }
 
     pub(crate) fn clients(&self) -> usize {
-        self.clients
+        self.by_number.len()
     }
 
     /// The clients without the programs of this node.
     pub(crate) fn outside_clients(&self) -> usize {
-        self.clients - self.trusted_clients
+        self.clients() - self.trusted_clients
     }
 
     pub(crate) fn is_full(&self, settings: &Settings) -> bool {
@@ -221,10 +223,7 @@ impl Sessions {
     }
 
     pub(crate) fn client_with_number(&self, number: u64) -> Option<SessionId> {
-        let found = self
-            .iter()
-            .find(|(_, it)| it.client().is_some_and(|it| it.number() == number));
-        found.map(|(id, _)| id)
+        self.by_number.get(&number).copied()
     }
 
     /// Whether another engine has given out this number of a client.
@@ -464,8 +463,8 @@ impl Sessions {
 
     pub(crate) fn remove(&mut self, id: SessionId) {
         self.set_mode(id, Mode::Trusted, false);
-        if let Some(session) = self.by_id.remove(id) {
-            self.clients -= usize::from(session.is_client());
+        if let Some(client) = self.by_id.remove(id).as_ref().and_then(Session::client) {
+            self.by_number.remove(&client.number());
         }
     }
 

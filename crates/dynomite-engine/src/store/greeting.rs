@@ -8,8 +8,7 @@ use dynomite_protocol::store::StoreKind;
 use super::kind::StoreProfile;
 use crate::command::{Class, name_of};
 
-/// Checks the answer to [`STORE_GREETING`](crate::STORE_GREETING). Fails with the reason not to use
-/// the store.
+/// Checks the answer to `COMMAND`. Fails with the reason not to use the store.
 pub(crate) fn check_greeting(kind: StoreKind, answer: &[u8]) -> Result<(), String> {
     let listed = reply::elements(&Bytes::copy_from_slice(answer));
     let names: Vec<String> = listed.iter().flatten().filter_map(name_of).collect();

@@ -4,24 +4,21 @@ use std::time::Duration;
 
 use super::world::{World, ring};
 
-/// A pool of clients that each ask once a second. A client that finds its connection closed
+/// A pool of clients that each ask three times a second. A client that finds its connection closed
 /// reconnects to any node.
 fn spread(world: &mut World, clients: usize, seconds: usize) -> [usize; 2] {
     let mut pool: Vec<(usize, usize)> = (0..clients).map(|_| (0, world.connect(0))).collect();
     let mut next = 0;
-    for second in 0..seconds {
-        for (at, (node, client)) in pool.iter_mut().enumerate() {
+    for _ in 0..seconds * 3 {
+        for (node, client) in &mut pool {
             if world.is_closed(*client) {
                 next += 1;
                 *node = next % 2;
                 *client = world.connect(*node);
             }
-            // Some of them are silent most of the time.
-            if at % 3 > 0 || second % 30 == 0 {
-                assert_eq!(world.ask(*client, "SET k v"), "+OK\r\n");
-            }
+            assert_eq!(world.ask(*client, "SET k v"), "+OK\r\n");
         }
-        world.pass(Duration::from_secs(1));
+        world.pass(Duration::from_secs(1) / 3);
     }
     [0, 1].map(|node| world.nodes[node].engine.report().clients)
 }
@@ -66,6 +63,50 @@ fn a_client_that_does_not_wait_for_answers_or_has_chosen_a_level_stays() {
     }
     assert!(!clients.iter().any(|&client| world.is_closed(client)));
     assert!(!world.is_closed(chosen));
+}
+
+#[test]
+fn a_quiet_connection_stays_and_so_do_a_few_busy_connections_of_one_address() {
+    let mut world = ring(1, 2);
+    let [silent, checked] = [world.connect(0), world.connect(0)];
+    let mut from = |host: &str, count| -> Vec<usize> {
+        let connect = |port| world.connect_from(0, &format!("{host}:{port}"));
+        (0..count).map(connect).collect()
+    };
+    let (few, pool) = (from("10.0.0.1", 7), from("10.0.0.2", 20));
+    let beside_pool = from("10.0.0.2", 1)[0];
+    for step in 0..1500 {
+        let quiet = [checked, beside_pool].into_iter().filter(|_| step % 5 == 0);
+        for client in few.iter().chain(&pool).copied().chain(quiet) {
+            if !world.is_closed(client) {
+                assert_eq!(world.ask(client, "PING"), "+PONG\r\n");
+            }
+        }
+        world.pass(Duration::from_millis(200));
+    }
+    let open = |clients: &[usize]| clients.iter().filter(|it| !world.is_closed(**it)).count();
+    let quiet = [silent, checked, beside_pool];
+    assert_eq!([open(&quiet), open(&few), open(&pool)], [3, 7, 7]);
+}
+
+#[test]
+fn the_target_of_a_redirect_stays() {
+    let mut world = ring(1, 2);
+    let clients: Vec<usize> = (0..20).map(|_| world.connect(0)).collect();
+    for (node, target) in clients.iter().enumerate() {
+        let number = world.ask(*target, "CLIENT ID");
+        let cache = world.connect(usize::from(node < 4));
+        world.ask(
+            cache,
+            &format!("CLIENT TRACKING ON REDIRECT {}", number[1..].trim()),
+        );
+    }
+    for _ in 0..400 {
+        for client in &clients {
+            assert_eq!(world.ask(*client, "PING"), "+PONG\r\n");
+        }
+        world.pass(Duration::from_millis(200));
+    }
 }
 
 #[test]

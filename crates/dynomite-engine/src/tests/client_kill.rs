@@ -36,8 +36,8 @@ fn a_refused_kill_closes_no_connection() {
         ("CLIENT KILL", "wrong number"),
         ("CLIENT KILL other:1", "No such client"),
         ("CLIENT KILL TYPE normal USER", "syntax"),
-        ("CLIENT KILL ID x", "syntax"),
-        ("CLIENT KILL MAXAGE 0", "above 0"),
+        ("CLIENT KILL ID x", "greater than 0"),
+        ("CLIENT KILL MAXAGE 0", "greater than 0"),
     ] {
         assert!(world.once(0, request).contains(error), "{request}");
     }

@@ -127,7 +127,14 @@ fn a_client_in_a_transaction_is_not_sent_to_another_node() {
     for client in &clients[1..] {
         world.ask(*client, "MULTI");
     }
-    world.pass(SHARE_INTERVAL * 6);
+    for _ in 0..6 * 30 {
+        for client in &clients {
+            if !world.is_closed(*client) {
+                world.ask(*client, "PING");
+            }
+        }
+        world.pass(SHARE_INTERVAL / 30);
+    }
     let closed: Vec<_> = clients.iter().filter(|it| world.is_closed(**it)).collect();
     assert_eq!(closed, [&clients[0]]);
 }

@@ -53,7 +53,7 @@ fn a_monitor_sees_no_password() {
         ("AUTH app pw", "AUTH ? ?"),
         ("HELLO 3 AUTH app pw", "HELLO 3 ? ? ?"),
         ("HELLO pw", "HELLO ?"),
-        ("CONFIG SETT requirepass pw", "CONFIG SETT ? ?"),
+        ("CONFIG SETT requirepass pw", ""),
         ("COMMAND GETKEYS AUTH pw", "COMMAND GETKEYS ? ?"),
         ("AUHT pw", ""),
         ("CONFIG SET requirepass pw", ""),

@@ -1,13 +1,14 @@
 //! A ring in which one store is older than Redis 6.2.
 
 use super::world::ring;
+use crate::Greeting;
 
 #[test]
 fn only_the_store_without_pxat_gets_relative_times() {
     let mut world = ring(2, 1);
     world.nodes[1]
         .engine
-        .handle_store_greeting(b"*1\r\n$-1\r\n")
+        .handle_store_greeting(&Greeting::new(["*1\r\n$-1\r\n".into()]))
         .unwrap();
     for node in 0..2 {
         for (sent, new, old) in [

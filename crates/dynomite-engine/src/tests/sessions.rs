@@ -171,19 +171,20 @@ fn an_unsupported_request_gets_an_error_and_the_connection_stays() {
         "PSYNC a 0",
         "MIGRATE a",
         "SCRIPT DEBUG SYNC",
-        "SCRIPT NOSUCH",
         "MEMORY PURGE",
-        "OBJECT NOSUCH a",
     ] {
         let answer = world.ask(client, words);
         assert!(answer.starts_with("-ERR Dynomite: "), "{words}: {answer}");
     }
-    assert!(
-        world
-            .nodes
-            .iter()
-            .all(|node| node.store.log.iter().all(|line| line == "PING"))
-    );
+    for words in ["SCRIPT NOSUCH", "OBJECT NOSUCH a"] {
+        assert!(
+            world
+                .ask(client, words)
+                .starts_with("-ERR unknown subcommand")
+        );
+    }
+    let mut asked = world.nodes.iter().flat_map(|node| &node.store.log);
+    assert!(asked.all(|line| line == "PING" || line == "CONFIG GET a"));
     assert_eq!(world.ask(client, "PING"), "+PONG\r\n");
 }
 
@@ -373,7 +374,7 @@ fn nobody_keeps_or_changes_the_connection_to_a_store() {
         "SCRIPT DEBUG SYNC",
         "script debug yes",
         "SCRIPT NOSUCH",
-        "MEMORY DOCTOR",
+        "MEMORY PURGE",
         "OBJECT NOSUCH k",
         "XGROUP NOSUCH k",
         "XINFO NOSUCH k",

@@ -54,7 +54,12 @@ fn expect(world: &mut World, client: usize, table: &[(&str, &str)]) {
 fn rules_can_name_every_command() {
     for command in command::all() {
         let named = AclCommand::named(command.name.as_bytes()).expect(command.name);
-        for word in command.subcommands {
+        // No store has this subcommand, so the rule for `CLIENT` decides.
+        for word in command
+            .subcommands
+            .iter()
+            .filter(|it| **it != "maint_notifications")
+        {
             assert!(named.subcommand(word.as_bytes()).is_some(), "{word}");
         }
     }

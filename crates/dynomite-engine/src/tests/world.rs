@@ -132,7 +132,11 @@ impl World {
     }
 
     pub(super) fn connect(&mut self, node: usize) -> usize {
-        let kind = SessionKind::Client("test".to_owned());
+        self.connect_from(node, "test")
+    }
+
+    pub(super) fn connect_from(&mut self, node: usize, address: &str) -> usize {
+        let kind = SessionKind::Client(address.to_owned());
         let id = self.nodes[node]
             .engine
             .handle_accept(kind)
@@ -530,6 +534,7 @@ pub(super) fn settings(own: &Seed, seeds: &[Seed]) -> Settings {
         token: own.token,
         host: own.host.clone(),
         port: own.port,
+        client_port: CLIENT_PORT,
         store: Endpoint::Unix("/store".to_owned()),
         placement: Placement::default(),
         timeout: TIMEOUT,

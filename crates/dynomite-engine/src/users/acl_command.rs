@@ -7,7 +7,7 @@ use dynomite_protocol::resp::{Request, write};
 
 use super::Users;
 use super::permission::denial;
-use crate::command::Catalog;
+use crate::command::{Catalog, Command};
 use crate::error_text::{shown, wrong_arity};
 use crate::interface::SessionId;
 
@@ -56,12 +56,16 @@ fn describe_user(user: &User) -> Bytes {
 }
 
 impl Users {
+    pub(crate) fn exists(&self, name: &str) -> bool {
+        self.accounts.by_name.contains_key(name.as_bytes())
+    }
+
     pub(crate) fn answer_acl(
         &self,
         database: Database,
         catalog: &Catalog,
         id: SessionId,
-        request: &Request,
+        (command, request): (&Command, &Request),
     ) -> Bytes {
         let word = shown(request.arg(1)).to_ascii_lowercase();
         let users = self.accounts.by_name.values().map(|it| &it.user);
@@ -76,7 +80,11 @@ impl Users {
                 None => Bytes::from_static(b"$-1\r\n"),
             },
             ("dryrun", 4..) => self.dry_run(database, catalog, request),
-            _ => wrong_arity(&format!("acl|{word}")),
+            ("cat", _) if !catalog.wording().is_before_redis_7() => write::error_reply(&format!(
+                "ERR unknown subcommand or wrong number of arguments for '{}'. Try ACL HELP.",
+                shown(request.arg(1))
+            )),
+            _ => catalog.wording().wrong_arity(command, request),
         }
     }
 

@@ -187,7 +187,7 @@ impl Users {
             Rights::Of(account) => account,
             Rights::None => return Err(write::error_reply(NO_LOGIN)),
         };
-        if catalog.is_before_redis_7() {
+        if catalog.wording().is_before_redis_7() {
             return Err(write::error_reply(OLD_STORE));
         }
         let sandbox = account

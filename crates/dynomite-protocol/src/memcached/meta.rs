@@ -59,7 +59,7 @@ impl Verb {
     fn flags(self) -> &'static str {
         match self {
             Self::Get => "b c f h k l q s t u v N O R T",
-            Self::Set => "b c k q C F M O T",
+            Self::Set => "b c k q C F I M O T",
             Self::Delete => "b k q C I O T",
             Self::Arithmetic => "b c k q t v C D J M N O T",
         }
@@ -126,13 +126,18 @@ fn request(verb: Verb, args: &[&[u8]], length: Option<usize>) -> Result<Request,
 
 /// Checks a flag, and appends its plainest spelling if the store needs the flag.
 fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Result<(), Bytes> {
+    // These are hints for a proxy, which memcached ignores too.
+    if matches!(letter, 'P' | 'L') {
+        return Ok(());
+    }
     if !verb.flags().contains(letter) {
         return Err(verb.refusal(letter));
     }
     let plain = match (verb, letter, token) {
         (_, 'O', _) if token.len() > MAX_OPAQUE => return Err(LONG_OPAQUE.into()),
         // Replicas and warm-ups would lose the mark of a stale item, and serve the item as fresh. So
-        // `md` deletes the item in spite of `I`, as if the store had then evicted it.
+        // `md` deletes the item in spite of `I`, as if the store had then evicted it. And `ms`
+        // stores nothing if its CAS number is old.
         (_, 'O', _) | (_, 'b' | 'k' | 'q' | 'I', []) => return Ok(()),
         (Verb::Delete, 'T', _) if lifetime_of(token).is_some() => return Ok(()),
         (_, 'N' | 'R' | 'T', _) => lifetime_of(token).map(|it| it.to_string()),

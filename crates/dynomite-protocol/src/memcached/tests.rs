@@ -79,7 +79,7 @@ fn the_value_of_a_refused_line_is_never_a_command() {
         "set a 4294967296 0 9",
         "cas a 0 0 9",
         "set a 0 99999999999x 9",
-        "ms a 9 I",
+        "ms a 9 E1",
         "ms a 9 b",
         "ms a 9 MI",
         "ms a 9 T1 T1",

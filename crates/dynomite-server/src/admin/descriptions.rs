@@ -45,6 +45,7 @@ order                         one order of writes: this replica's role, leader a
 access                        the access file in force, why a newer one is refused, and the peers without TLS
 unreached                     nodes of other datacenters that get nothing, and why
 forwarding                    by datacenter: writes of this incarnation that it has missed, or may have missed
+refused                       by command: recent requests that a single server would take
 missing_writes                numbered writes that did not reach this node
 late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
 ";

@@ -148,6 +148,7 @@ fn health_fields(
     let peers = sum(report.links.iter().filter(|link| link.peer.is_some()), &[]);
     put("peers_connected", json!(peers.connected));
     put("unreached", unreached(report, now));
+    put("refused", json!(report.refused));
     put(
         "forwarding",
         json!({"incarnation": report.settings.incarnation, "missed": report.counters.missed_by_datacenter}),

@@ -93,6 +93,16 @@ impl Page {
             "Denied requests, by reason: wrong_password, not_authenticated or not_permitted.",
             &refused.map(|(reason, count)| (format!("{{reason=\"{reason}\"}}"), count)),
         );
+        let limits = [
+            ("several_nodes", counters.refused_for_several_nodes),
+            ("unsupported", counters.refused_as_unsupported),
+        ];
+        self.family(
+            "client_requests_refused_total",
+            "counter",
+            "Refused requests that a single server would take, by reason: several_nodes or unsupported.",
+            &limits.map(|(reason, count)| (format!("{{reason=\"{reason}\"}}"), count)),
+        );
         self.counter(
             "read_failovers_total",
             "Reads asked of another rack.",

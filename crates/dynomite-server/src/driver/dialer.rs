@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_engine::{Attempt, LinkId, STORE_GREETING};
+use dynomite_engine::{Attempt, Greeting, LinkId};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ReplyParser, Request};
 use tokio::time::timeout;
@@ -45,11 +45,14 @@ pub(super) async fn store(
             .await?;
             limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
         }
-        let answer = ask(&socket, STORE_GREETING).await?;
+        let mut answers = Vec::new();
+        for words in Greeting::QUESTIONS {
+            answers.push(ask(&socket, Request::from_args(words).raw()).await?);
+        }
         Ok(DriverEvent::StoreUp(
             attempt,
             socket.into_socket()?,
-            answer,
+            Greeting::new(answers).into(),
             limits,
         ))
     });

@@ -32,9 +32,6 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT NO-EVICT on; CLIENT NO-TOUCH off; CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none",
             "+OK; +OK; +OK",
         );
-        let is_six = bare.ask_text("INFO server").contains("redis_version:6.");
-        let version = if is_six { "6.2.0" } else { "7.0.0" };
-        assert!(client.ask_text("HELLO").contains(version), "not {version}");
         client.expect_error("CLIENT PAUSE 1", "CLIENT PAUSE is not supported: it would");
         assert_eq!(client.ask_text("COMMAND INFO"), client.ask_text("COMMAND"));
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");

@@ -15,6 +15,8 @@ mod functions;
 mod kvrocks;
 mod line_ends;
 mod moving_in;
+mod one_server;
+mod own_answers;
 mod pubsub;
 mod scan;
 mod script_guard;

@@ -56,7 +56,7 @@ fn a_refusal_says_what_to_do_instead() {
         for (request, advice) in [
             (script.as_str(), "a common hash tag"),
             ("BGSAVE", "DynomiteBackup"),
-            ("CLUSTER SLOTS", "as to a single Redis"),
+            ("SENTINEL masters", "settings for Sentinel"),
             ("CLIENT PAUSE 1", "spec.access"),
             ("SCRIPT DEBUG yes", "outside the ring"),
             ("MEMORY STATS", "INFO memory"),

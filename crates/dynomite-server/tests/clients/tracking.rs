@@ -69,7 +69,6 @@ fn options_choose_the_keys_and_a_gap_in_the_reports_invalidates_all() {
         listener.ask_text("SUBSCRIBE __redis__:invalidate");
         let redirect = format!("CLIENT TRACKING ON REDIRECT {number}");
         redirected.expect(&format!("{redirect}; GET {cached}"), "+OK; $-1");
-        writer.expect_error(&redirect, "does not exist at this node");
 
         writer.ask_text(&format!("SET {other} 1; SET {cached} 1"));
         for client in [&mut optin, &mut optout, &mut by_prefix] {

@@ -32,6 +32,9 @@ fn cas_numbers_and_the_right_to_recache_hold_at_every_node() {
 
         let second = cas_of(&mut one, &format!("ms {key} 1 c C{first}\r\n2"));
         assert_eq!(one.ask(&format!("ms {key} 1 C{first} q\r\n9")), "EX\r\n");
+        // meta-memcache's `mark_stale_on_cas_mismatch`, and the hints for a proxy.
+        assert_eq!(one.ask(&format!("ms {key} 1 C{first} I\r\n9")), "EX\r\n");
+        assert_eq!(one.ask(&format!("mg {key} Ppath/ v Lx")), "VA 1\r\n2\r\n");
         assert_eq!(one.ask(&format!("md {key} C{first}")), "EX\r\n");
         assert_eq!(one.ask(&format!("ma {key} v C{second}")), "VA 1\r\n3\r\n");
         let third = other.gets(key).1;

@@ -44,7 +44,7 @@ fn a_refused_command_says_why_and_changes_nothing() {
     client.set("k", "1");
     for (request, why) in [
         ("md k x", "md does not support the flag x"),
-        ("ms k 8 I\r\ndelete k", "ms does not support the flag I"),
+        ("ms k 8 E1\r\ndelete k", "ms does not support the flag E"),
         ("flush_all noreply\r\nflush_all", "set allow_flush"),
         ("flush_all 10", "without a delay"),
         ("shutdown", "only one store"),

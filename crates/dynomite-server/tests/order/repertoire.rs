@@ -126,7 +126,11 @@ pub fn missing_writes(client: &mut Connection) -> Vec<String> {
             .flat_map(|it| it.cases.split([' ', '\'']));
         words.any(|word| word.eq_ignore_ascii_case(name))
     };
-    let commands = client.ask(&["COMMAND"]);
+    // Inside a transaction, the engine lists its own table.
+    let answers = client
+        .pipeline(&[&["MULTI"], &["COMMAND"], &["EXEC"]])
+        .unwrap();
+    let commands = &answers[2].list()[0];
     let writes = commands.list().iter().map(Reply::list);
     let writes = writes.filter(|it| it[2].list().contains(&Reply::of("write")));
     let mut names: Vec<String> = writes.map(|it| it[0].text()).collect();

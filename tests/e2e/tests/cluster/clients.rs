@@ -270,7 +270,7 @@ fn readme_example_leaves_a_stopped_node(ring: &TestRing, python: &Path) -> Resul
     const GUIDE_SECRET: &str = "/bindings/ring";
     const AFTERWARDS: &str = r#"
 import signal, sys
-print(ring.info("server")["run_id"], flush=True)
+print(len(ring.lolwut()), flush=True)
 sys.stdin.read()
 signal.alarm(45)
 assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
@@ -289,16 +289,17 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut run_id = String::new();
-    BufReader::new(client.stdout.take().context("Python has an output")?).read_line(&mut run_id)?;
-    ensure!(!run_id.is_empty(), "the guide's example failed");
+    let mut line = String::new();
+    BufReader::new(client.stdout.take().context("Python has an output")?).read_line(&mut line)?;
+    ensure!(!line.is_empty(), "the guide's example failed");
+    // Only the contacted node's store gets that command.
     let is_contacted = |pod: &str| {
-        let info = ring.redis_cli(pod, &["INFO", "server"]);
-        info.is_ok_and(|info| info.contains(run_id.trim()))
+        let info = ring.redis_cli(pod, &["INFO", "commandstats"]);
+        info.is_ok_and(|info| info.contains("cmdstat_lolwut"))
     };
     let uids = ring.pod_uids()?;
     let contacted = uids.iter().find(|(pod, _)| is_contacted(pod));
-    let (_, uid) = contacted.context("no store has the client's run_id")?;
+    let (_, uid) = contacted.context("no store has got the client's command")?;
 
     let engine = harm::processes(uid, ENGINE)?;
     harm::signal_all([uid].into_iter(), "STOP")?;

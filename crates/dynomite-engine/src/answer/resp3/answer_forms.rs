@@ -19,6 +19,9 @@ static KEY_AND_SCORED_MEMBERS: Form = EndsWith(&List(&EndsWith(&Double)));
 static STREAM: Form = Record(&[("groups", &STREAM_PARTS), ("consumers", &STREAM_PARTS)]);
 static STREAM_PARTS: Form = List(&STREAM);
 
+static MODULES: Form = List(&MAP);
+static HELLO: Form = Record(&[("modules", &MODULES)]);
+
 static USER: Form = Record(&[("flags", &SET), ("selectors", &List(&MAP))]);
 
 static FUNCTION: Form = Record(&[("flags", &SET)]);
@@ -68,7 +71,8 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
         keys.is_some_and(|keys| has_from(keys.saturating_add(2), word))
     };
     Some(match name {
-        b"hgetall" | b"hello" => &MAP,
+        b"hgetall" => &MAP,
+        b"hello" => &HELLO,
         b"lcs" if has(b"idx") => &MAP,
         b"hrandfield" if has(b"withvalues") => &Pairs(&Plain),
         b"smembers" | b"sinter" | b"sunion" | b"sdiff" => &SET,
@@ -99,7 +103,8 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
         b"xread" | b"xreadgroup" => &MapOfPairs,
         b"info" | b"lolwut" => &Text,
         b"command" if request.len() == 1 => &COMMANDS,
-        b"acl" | b"client" | b"command" | b"config" | b"function" | b"latency" | b"xinfo" => {
+        b"acl" | b"client" | b"command" | b"config" | b"function" | b"latency" | b"memory"
+        | b"module" | b"xinfo" => {
             return form_of_subcommand(name, &request.arg(1).to_ascii_lowercase());
         }
         _ => return None,
@@ -108,7 +113,10 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
 
 fn form_of_subcommand(name: &[u8], subcommand: &[u8]) -> Option<&'static Form> {
     Some(match (name, subcommand) {
-        (b"client", b"list" | b"info") | (b"latency", b"doctor" | b"graph") => &Text,
+        (b"client", b"list" | b"info")
+        | (b"latency", b"doctor" | b"graph")
+        | (b"memory", b"doctor" | b"malloc-stats") => &Text,
+        (b"module", b"list") => &MODULES,
         (b"acl", b"getuser") => &USER,
         (b"command", b"info") => &COMMANDS,
         (b"command", b"docs") => &DOCS,

@@ -14,6 +14,8 @@ const MAX_FILTER_BYTES: usize = 64 * 1024;
 
 const MAX_TESTS: usize = 16;
 
+const NO_NUMBER: &str = "ERR client-id should be greater than 0";
+
 #[derive(Debug)]
 enum FieldTest {
     Equals(String),
@@ -60,9 +62,15 @@ impl ClientFilter {
             let word = shown(request.arg(at)).to_ascii_lowercase();
             let name = word.strip_prefix("not-").unwrap_or(&word);
             let value = String::from_utf8_lossy(request.arg(at + 1)).into_owned();
-            let given = number(at + 1).ok_or_else(syntax);
+            let given = number(at + 1).ok_or_else(|| match name {
+                "id" if kills => write::error_reply(NO_NUMBER),
+                "id" => write::error_reply("ERR Invalid client ID"),
+                _ => write::error_reply(&format!("ERR {name} is not an integer or out of range")),
+            });
+            let is_positive = request.number(at + 1).is_none_or(|it| it > 0);
             at += 2;
             let (field, test, result) = match (name, value.to_ascii_lowercase().as_str()) {
+                ("id", _) if kills && !is_positive => return Err(write::error_reply(NO_NUMBER)),
                 ("id", _) => {
                     let mut numbers = BTreeSet::from([given?]);
                     while let Some(next) = number(at) {
@@ -74,6 +82,10 @@ impl ClientFilter {
                 ("type", kind @ ("normal" | "pubsub")) => ("flags", letters("P"), kind == "pubsub"),
                 ("type", "master" | "primary") => ("flags", letters("M"), true),
                 ("type", "replica" | "slave") => ("flags", letters("S"), true),
+                ("type", _) => {
+                    let text = format!("ERR Unknown client type '{}'", shown(value.as_bytes()));
+                    return Err(write::error_reply(&text));
+                }
                 ("skipme", choice @ ("yes" | "no")) if name == word => {
                     skips_own = choice == "yes";
                     continue;
@@ -82,8 +94,9 @@ impl ClientFilter {
                 (_, "") if kills => {
                     return Err(write::error_reply("ERR give each filter a value"));
                 }
-                ("maxage" | "idle", _) if kills && given == Ok(0) => {
-                    return Err(write::error_reply(&format!("ERR {name} must be above 0")));
+                ("maxage" | "idle", _) if kills && !is_positive => {
+                    let text = format!("ERR {name} should be greater than 0");
+                    return Err(write::error_reply(&text));
                 }
                 ("maxage", _) => ("age", FieldTest::AtLeast(given?), true),
                 ("idle", _) => (name, FieldTest::AtLeast(given?), true),
@@ -104,7 +117,15 @@ impl ClientFilter {
             .ok_or_else(syntax)
     }
 
-    pub(super) fn accepts(&self, line: &str) -> bool {
+    /// The users that it names.
+    pub(super) fn users(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|(field, test, _)| match test {
+            FieldTest::Equals(name) if field == "user" => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn accepts(&self, line: &str) -> bool {
         self.0.iter().all(|(name, test, result)| {
             let mut fields = line.split_ascii_whitespace();
             let value = fields.find_map(|it| it.strip_prefix(name.as_str())?.strip_prefix('='));

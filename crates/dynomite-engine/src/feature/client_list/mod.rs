@@ -1,25 +1,27 @@
-//! `CLIENT LIST` and `CLIENT KILL`: the clients of all nodes of the datacenter.
+//! The `CLIENT` requests that concern the clients of all nodes of the datacenter.
 //!
 //! A node's list may have megabytes. So an engine asks its peers in one round at a time, and several
-//! requests share the next round. A kill has a round of its own, in which each node lists the clients
-//! that it has disconnected.
+//! requests share the next round. A request that acts on clients has a round of its own, in which each
+//! node lists the clients that it has reached.
 
 mod filter;
 mod query;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
 use super::context::Context;
+use crate::budget::Charge;
 use crate::error_text;
 use crate::interface::{LinkId, SessionId};
 use crate::link::Ability;
 use crate::session::Parked;
 
-pub(super) use self::query::{ClientQuery, asks_all_nodes};
+pub(super) use self::query::{Action, ClientQuery, asks_other_nodes};
 
 /// Requests that one round answers. Each gets its own copy of the list.
 const MAX_ROUND_REQUESTS: usize = 16;
@@ -28,10 +30,11 @@ const MAX_ROUND_REQUESTS: usize = 16;
 const MAX_WAITING_REQUESTS: usize = 1024;
 
 #[derive(Debug)]
-struct ListRequest {
-    session: SessionId,
-    sequence: u64,
-    query: ClientQuery,
+pub(super) struct ListRequest {
+    pub session: SessionId,
+    pub sequence: u64,
+    pub query: Arc<ClientQuery>,
+    _charge: Charge,
 }
 
 #[derive(Debug)]
@@ -39,6 +42,8 @@ struct ListRound {
     requests: Vec<ListRequest>,
     awaited: Vec<LinkId>,
     lines: String,
+    /// The last peer that had lines.
+    source: Option<LinkId>,
     deadline: Duration,
 }
 
@@ -50,7 +55,7 @@ pub(crate) struct ClientLists {
     number: u64,
 }
 
-pub(super) fn peers_with_lists(cx: &Context<'_>) -> Vec<LinkId> {
+fn peers_with_lists(cx: &Context<'_>) -> Vec<LinkId> {
     cx.links
         .ids_where(|link| link.takes_order_messages() && link.is_able(Ability::ClientList))
 }
@@ -63,27 +68,29 @@ impl ClientLists {
         id: SessionId,
         request: &Request,
     ) -> Result<(), Bytes> {
-        if self.waiting.len() >= MAX_WAITING_REQUESTS {
+        let charge = cx.sessions.kept().charge(request.raw().len());
+        if self.waiting.len() >= MAX_WAITING_REQUESTS || !cx.sessions.kept().has_room(0) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
         self.waiting.push_back(ListRequest {
             session: id,
             sequence: cx.sessions.newest(id),
-            query: ClientQuery::of_client(cx, id, request)?,
+            query: ClientQuery::of_client(cx, id, request)?.into(),
+            _charge: charge,
         });
         cx.sessions.park(id, Parked::Answers);
         Ok(())
     }
 
     /// The first query of the next round, if that round may begin.
-    pub(super) fn due_query(&self) -> Option<(SessionId, &ClientQuery)> {
+    pub(super) fn due_query(&self) -> Option<(SessionId, Arc<ClientQuery>)> {
         let first = self.waiting.front().filter(|_| self.round.is_none())?;
-        Some((first.session, &first.query))
+        Some((first.session, Arc::clone(&first.query)))
     }
 
     /// Asks the peers for their lines. `lines` are those of this node.
     pub(super) fn begin_round(&mut self, cx: &mut Context<'_>, lines: String) {
-        let lists = self.waiting.iter().take_while(|it| !it.query.kills());
+        let lists = self.waiting.iter().take_while(|it| !it.query.acts());
         let count = lists.count().clamp(1, MAX_ROUND_REQUESTS);
         self.number += 1;
         let awaited = peers_with_lists(cx);
@@ -95,55 +102,50 @@ impl ClientLists {
             requests: self.waiting.drain(..count).collect(),
             awaited,
             lines,
+            source: None,
             deadline: cx.now.since_start + cx.timeout,
         });
     }
 
-    pub(super) fn take_clients(
-        &mut self,
-        cx: &mut Context<'_>,
-        peer: LinkId,
-        number: u64,
-        lines: &[u8],
-    ) {
-        if let Some(round) = &mut self.round
-            && number == self.number
-        {
-            round.awaited.retain(|awaited| *awaited != peer);
+    pub(super) fn take_clients(&mut self, peer: LinkId, number: u64, lines: &[u8]) {
+        let Some(round) = self.round.as_mut().filter(|_| number == self.number) else {
+            return;
+        };
+        round.awaited.retain(|awaited| *awaited != peer);
+        if !lines.is_empty() {
             round.lines.push_str(&String::from_utf8_lossy(lines));
-            if round.awaited.is_empty() {
-                self.finish_round(cx);
+            round.source = Some(peer);
+            if round.requests[0].query.names_one_client() {
+                round.awaited.clear();
             }
         }
     }
 
-    fn finish_round(&mut self, cx: &mut Context<'_>) {
-        let Some(round) = self.round.take() else {
-            return;
-        };
+    /// Answers the requests of a round that is over. Returns a `CLIENT TRACKING` instead, with the node
+    /// that has its target.
+    pub(super) fn finish_round(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Option<(ListRequest, Option<LinkId>)> {
+        let round = self.round.as_mut()?;
+        // A node that has left the ring has no clients of the ring. But an action that may have got lost
+        // with its connection must not look complete.
+        if !round.requests[0].query.acts() {
+            let peers = peers_with_lists(cx);
+            round.awaited.retain(|peer| peers.contains(peer));
+        }
+        let is_over = round.awaited.is_empty() || round.deadline <= cx.now.since_start;
+        let round = self.round.take_if(|_| is_over)?;
         let silent = round.awaited.first().and_then(|peer| cx.links.get(*peer));
         for request in round.requests {
-            let answer = match silent {
-                Some(link) => request.query.error_for_silence(link),
-                None => request.query.answer(&round.lines),
+            let answer = match (silent, request.query.action()) {
+                (Some(link), _) => request.query.error_for_silence(link),
+                (None, Action::Redirect(_)) => return Some((request, round.source)),
+                (None, _) => request.query.answer(&round.lines),
             };
             cx.sessions
                 .answer(request.session, request.sequence, answer);
         }
-    }
-
-    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        let Some(round) = &mut self.round else {
-            return;
-        };
-        // A node that has left the ring has no clients of the ring. But a kill that may have got lost
-        // with its connection must not look complete.
-        if !round.requests.iter().any(|it| it.query.kills()) {
-            let peers = peers_with_lists(cx);
-            round.awaited.retain(|peer| peers.contains(peer));
-        }
-        if round.awaited.is_empty() || round.deadline <= cx.now.since_start {
-            self.finish_round(cx);
-        }
+        None
     }
 }

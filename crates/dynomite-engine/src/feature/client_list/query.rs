@@ -1,11 +1,14 @@
-//! One `CLIENT LIST` or `CLIENT KILL`: what it asks of each node, and its answer.
+//! One `CLIENT` request about other clients: what it asks of each node, and its answer.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
 
 use super::filter::ClientFilter;
+use super::peers_with_lists;
 use crate::error_text;
+use crate::error_text::shown;
 use crate::feature::context::Context;
+use crate::feature::tracking::redirect_number;
 use crate::interface::SessionId;
 use crate::link::{Ability, Link, Notice};
 use crate::session::Client;
@@ -13,16 +16,39 @@ use crate::session::Client;
 /// No client has this number.
 const NO_CLIENT: u64 = 0;
 
-/// Whether a `CLIENT` request is a query.
-pub(crate) fn asks_all_nodes(request: &Request) -> bool {
-    request.arg_is(1, "list") || request.arg_is(1, "kill")
+/// Whether a `CLIENT` request may concern a client of another node.
+pub(crate) fn asks_other_nodes(cx: &Context<'_>, request: &Request) -> bool {
+    let is_foreign = |number| cx.sessions.is_foreign_number(number);
+    let names_others = match request.arg(1).to_ascii_lowercase().as_slice() {
+        b"list" => true,
+        b"kill" => request.len() > 2,
+        b"unblock" => request.len() < 5 && number_at(request, 2).is_some_and(is_foreign),
+        b"tracking" => redirect_number(request).is_some_and(is_foreign),
+        _ => false,
+    };
+    names_others && !peers_with_lists(cx).is_empty()
+}
+
+fn number_at(request: &Request, at: usize) -> Option<u64> {
+    request.number(at).map(i64::cast_unsigned)
+}
+
+#[derive(Debug)]
+pub(crate) enum Action {
+    List(ClientFilter),
+    Kill(ClientFilter),
+    Unblock {
+        number: u64,
+        with_error: bool,
+    },
+    /// Finds the client with this number, which is to get invalidations.
+    Redirect(u64),
 }
 
 #[derive(Debug)]
 pub(crate) struct ClientQuery {
-    filter: ClientFilter,
-    /// The request, if it is a `CLIENT KILL`.
-    kill: Option<Request>,
+    action: Action,
+    request: Request,
 }
 
 /// `CLIENT KILL ADDRESS` has other answers than the form with filters.
@@ -30,20 +56,34 @@ fn has_only_address(request: &Request) -> bool {
     request.len() == 3
 }
 
+fn unblocking(request: &Request) -> Result<Action, Bytes> {
+    let with_error = match request.arg(3).to_ascii_lowercase().as_slice() {
+        _ if request.len() == 3 => false,
+        b"timeout" => false,
+        b"error" => true,
+        _ => {
+            let text = "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR";
+            return Err(write::error_reply(text));
+        }
+    };
+    let number = number_at(request, 2).ok_or_else(|| write::error_reply(error_text::NO_INTEGER))?;
+    Ok(Action::Unblock { number, with_error })
+}
+
 impl ClientQuery {
     fn new(request: &Request, own: u64) -> Result<Self, Bytes> {
-        let kills = request.arg_is(1, "kill");
-        if kills && request.len() == 2 {
-            return Err(error_text::wrong_arity("client|kill"));
-        }
-        let filter = if kills && has_only_address(request) {
-            let words: [&[u8]; 4] = [b"client", b"kill", b"addr", request.arg(2)];
-            ClientFilter::new(&Request::from_args(&words), NO_CLIENT)?
-        } else {
-            ClientFilter::new(request, own)?
+        let action = match request.arg(1).to_ascii_lowercase().as_slice() {
+            b"list" => Action::List(ClientFilter::new(request, own)?),
+            b"kill" if has_only_address(request) => {
+                let words: [&[u8]; 4] = [b"client", b"kill", b"addr", request.arg(2)];
+                Action::Kill(ClientFilter::new(&Request::from_args(&words), NO_CLIENT)?)
+            }
+            b"kill" if request.len() > 2 => Action::Kill(ClientFilter::new(request, own)?),
+            b"unblock" => unblocking(request)?,
+            _ => Action::Redirect(redirect_number(request).unwrap_or(NO_CLIENT)),
         };
-        let kill = kills.then(|| request.copy_from(0));
-        Ok(Self { filter, kill })
+        let request = request.copy_from(0);
+        Ok(Self { action, request })
     }
 
     pub(crate) fn of_client(
@@ -53,58 +93,79 @@ impl ClientQuery {
     ) -> Result<Self, Bytes> {
         let own = cx.sessions.client(id).map_or(NO_CLIENT, Client::number);
         let query = Self::new(request, own)?;
-        if query.kills() {
-            cx.router()
-                .check_ability(query.name(), Ability::ClientControl)?;
+        let ability = match &query.action {
+            Action::List(_) => None,
+            Action::Kill(filter) => {
+                if let Some(user) = filter.users().find(|it| !cx.users.exists(it)) {
+                    let text = format!("ERR No such user '{}'", shown(user.as_bytes()));
+                    return Err(write::error_reply(&text));
+                }
+                Some(Ability::ClientControl)
+            }
+            _ => asks_other_nodes(cx, request).then_some(Ability::OneServer),
+        };
+        if let Some(ability) = ability {
+            cx.router().check_ability(query.name(), ability)?;
         }
         Ok(query)
     }
 
-    /// `None` unless it is a kill whose filters this release knows.
+    /// `None` unless it acts on clients, in a form that this release knows.
     pub(crate) fn of_peer(request: &Request) -> Option<Self> {
-        Self::new(request, NO_CLIENT).ok().filter(Self::kills)
+        Self::new(request, NO_CLIENT).ok().filter(Self::acts)
     }
 
-    pub(crate) fn kills(&self) -> bool {
-        self.kill.is_some()
+    pub(crate) fn action(&self) -> &Action {
+        &self.action
+    }
+
+    pub(crate) fn request(&self) -> &Request {
+        &self.request
+    }
+
+    pub(super) fn acts(&self) -> bool {
+        !matches!(self.action, Action::List(_))
+    }
+
+    /// Whether the first node that has a line for it has the whole answer.
+    pub(super) fn names_one_client(&self) -> bool {
+        matches!(self.action, Action::Unblock { .. } | Action::Redirect(_))
     }
 
     pub(crate) fn name(&self) -> &'static str {
-        if self.kills() {
-            "client kill"
-        } else {
-            "client list"
+        match self.action {
+            Action::List(_) => "client list",
+            Action::Kill(_) => "client kill",
+            Action::Unblock { .. } => "client unblock",
+            Action::Redirect(_) => "client tracking",
         }
     }
 
-    pub(crate) fn selects(&self, line: &str) -> bool {
-        self.filter.accepts(line)
-    }
-
     pub(super) fn notice(&self, round: u64) -> Notice {
-        match &self.kill {
-            Some(request) => Notice::KillClients(round, request.raw().clone()),
-            None => Notice::ListClients(round),
+        if self.acts() {
+            Notice::ControlClients(round, self.request.raw().clone())
+        } else {
+            Notice::ListClients(round)
         }
     }
 
     /// The answer from the lines of all nodes.
     pub(crate) fn answer(&self, lines: &str) -> Bytes {
-        let Some(request) = &self.kill else {
-            return self.filter.answer(lines);
-        };
-        match (has_only_address(request), lines.lines().count()) {
-            (true, 0) => write::error_reply("ERR No such client"),
-            (true, _) => write::OK,
-            (false, count) => write::integer_reply(i64::try_from(count).unwrap_or(i64::MAX)),
+        match (&self.action, lines.lines().count()) {
+            (Action::List(filter), _) => filter.answer(lines),
+            (Action::Kill(_), 0) if has_only_address(&self.request) => {
+                write::error_reply("ERR No such client")
+            }
+            (Action::Kill(_), _) if has_only_address(&self.request) => write::OK,
+            (_, count) => write::integer_reply(i64::try_from(count).unwrap_or(i64::MAX)),
         }
     }
 
     pub(super) fn error_for_silence(&self, silent: &Link) -> Bytes {
-        let outcome = if self.kills() {
-            ", but has run at the nodes that answered"
-        } else {
-            ""
+        let outcome = match self.action {
+            Action::Kill(_) => ", but has run at the nodes that answered",
+            Action::Unblock { .. } => ", and may yet take effect there",
+            _ => "",
         };
         let node = silent.endpoint();
         let text = format!("got no answer from the node at {node}{outcome}: try again");

@@ -68,11 +68,7 @@ pub(crate) fn answer_subscriber(
     if command.name == "ping" {
         return Some(Request::from_args(&[b"pong", request.arg(1)]).raw().clone());
     }
-    Some(write::error_reply(&format!(
-        "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
-             are allowed in this context",
-        command.name
-    )))
+    Some(cx.catalog.wording().not_for_subscribers(command, request))
 }
 
 impl Topics {

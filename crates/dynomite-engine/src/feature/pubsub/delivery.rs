@@ -107,9 +107,8 @@ impl Topics {
             let is_hidden = event.is_some_and(|event| {
                 // The copy of a move and the deletions of a sweep are no news for clients.
                 let is_foreign = || {
-                    owned
-                        .as_ref()
-                        .is_some_and(|it| !it.contains(event.key(payload)))
+                    let place = owned.as_ref().zip(event.key(payload));
+                    place.is_some_and(|(owned, key)| !owned.contains(key))
                 };
                 event
                     .database()
@@ -134,7 +133,7 @@ impl Topics {
                 }
             } else if let Some(channel) = &renumbered {
                 // Any other topic has matched the store's number.
-                if topic.name == events::RENUMBERED {
+                if events::RENUMBERED.contains(&&topic.name[..]) {
                     self.publish(cx, Topic::new(TopicKind::Channel, channel), payload, racks);
                 }
             } else if !is_marker {

@@ -10,33 +10,73 @@ use dynomite_protocol::database::Database;
 use crate::command::glob;
 use crate::link::{Topic, TopicKind};
 
-/// A store's events for the clients' databases 1 and 2.
-pub(super) const RENUMBERED: &[u8] = b"__key?????@1[67]__:*";
+/// A store's events for the clients' databases 1 and 2. No channel matches two of these patterns.
+pub(super) const RENUMBERED: [&[u8]; 4] = [
+    b"__key?????@1[67]__:*",
+    b"__subkey?????@1[67]__:*",
+    b"__subkeyspaceitem@1[67]__:*",
+    b"__subkeyspaceevent@1[67]__:*",
+];
 
-/// A store's events without those of the engine's databases. No channel matches both patterns.
-pub(super) const OF_CLIENTS: [&[u8]; 2] = [b"__key?????@[03-9]__:*", b"__key?????@1[0-7]__:*"];
+/// A store's events without those of the engine's databases. No channel matches two patterns.
+pub(super) const OF_CLIENTS: [&[u8]; 8] = [
+    b"__key?????@[03-9]__:*",
+    b"__key?????@1[0-7]__:*",
+    b"__subkey?????@[03-9]__:*",
+    b"__subkey?????@1[0-7]__:*",
+    b"__subkeyspaceitem@[03-9]__:*",
+    b"__subkeyspaceitem@1[0-7]__:*",
+    b"__subkeyspaceevent@[03-9]__:*",
+    b"__subkeyspaceevent@1[0-7]__:*",
+];
 
-const KEYSPACE: &str = "__keyspace@";
-const KEYEVENT: &str = "__keyevent@";
+/// Where an event has the name of its key.
+#[derive(Clone, Copy)]
+enum KeyPlace {
+    Subject,
+    Payload,
+    /// `LENGTH:KEY|FIELDS`.
+    CountedInPayload,
+    /// `KEY\nFIELD`. A store sends no such event for a key with a line feed.
+    BeforeLineFeed,
+    /// `EVENT|KEY`.
+    BehindBar,
+}
+
+const HEADS: [(&str, KeyPlace); 6] = [
+    ("__keyspace@", KeyPlace::Subject),
+    ("__keyevent@", KeyPlace::Payload),
+    ("__subkeyspace@", KeyPlace::Subject),
+    ("__subkeyevent@", KeyPlace::CountedInPayload),
+    ("__subkeyspaceitem@", KeyPlace::BeforeLineFeed),
+    ("__subkeyspaceevent@", KeyPlace::BehindBar),
+];
 
 /// The channel of an event, as a store names it.
 #[derive(Clone, Copy)]
 pub(super) struct EventChannel<'a> {
     head: &'static str,
+    key_place: KeyPlace,
     in_store: u32,
-    /// The key, or the kind of the event.
+    /// What follows the number of the database.
     subject: &'a [u8],
+}
+
+fn split_at_byte(text: &[u8], byte: u8) -> Option<(&[u8], &[u8])> {
+    let at = memchr::memchr(byte, text)?;
+    Some((&text[..at], &text[at + 1..]))
 }
 
 impl<'a> EventChannel<'a> {
     pub(super) fn parse(channel: &'a [u8]) -> Option<Self> {
-        let head = [KEYSPACE, KEYEVENT]
+        let (head, key_place) = HEADS
             .into_iter()
-            .find(|it| channel.starts_with(it.as_bytes()))?;
+            .find(|(head, _)| channel.starts_with(head.as_bytes()))?;
         let rest = &channel[head.len()..];
         let (number, rest) = rest.split_at(rest.iter().position(|it| !it.is_ascii_digit())?);
         Some(Self {
             head,
+            key_place,
             in_store: str::from_utf8(number).ok()?.parse().ok()?,
             subject: rest.strip_prefix(b"__:")?,
         })
@@ -47,11 +87,17 @@ impl<'a> EventChannel<'a> {
         Database::of_store(self.in_store)
     }
 
-    pub(super) fn key(self, payload: &'a [u8]) -> &'a [u8] {
-        if self.head == KEYSPACE {
-            self.subject
-        } else {
-            payload
+    /// `None` for a message that a script has made up.
+    pub(super) fn key(self, payload: &'a [u8]) -> Option<&'a [u8]> {
+        match self.key_place {
+            KeyPlace::Subject => Some(self.subject),
+            KeyPlace::Payload => Some(payload),
+            KeyPlace::CountedInPayload => {
+                let (length, rest) = split_at_byte(payload, b':')?;
+                rest.get(..str::from_utf8(length).ok()?.parse().ok()?)
+            }
+            KeyPlace::BeforeLineFeed => Some(split_at_byte(self.subject, b'\n')?.0),
+            KeyPlace::BehindBar => Some(split_at_byte(self.subject, b'|')?.1),
         }
     }
 
@@ -67,17 +113,16 @@ impl<'a> EventChannel<'a> {
 
 /// Whether the subscribers of a topic may want events that match [`RENUMBERED`].
 pub(super) fn needs_renumbered(topic: &Topic) -> bool {
-    let starts = [
-        b"__keyspace@1__:",
-        b"__keyspace@2__:",
-        b"__keyevent@1__:",
-        b"__keyevent@2__:",
-    ];
-    starts.into_iter().any(|start| match topic.kind {
-        TopicKind::Channel => topic.name.starts_with(start),
-        TopicKind::Pattern => may_begin_with(&topic.name, start),
-        _ => false,
-    })
+    let mut starts = HEADS
+        .iter()
+        .flat_map(|(head, _)| [1, 2].map(|it| format!("{head}{it}__:")));
+    // Most topics are told apart by their first byte.
+    may_begin_with(&topic.name, b"_")
+        && starts.any(|start| match topic.kind {
+            TopicKind::Channel => topic.name.starts_with(start.as_bytes()),
+            TopicKind::Pattern => may_begin_with(&topic.name, start.as_bytes()),
+            _ => false,
+        })
 }
 
 fn may_begin_with(pattern: &[u8], start: &[u8]) -> bool {
@@ -94,8 +139,9 @@ mod tests {
 
     #[test]
     fn the_patterns_agree_with_the_places_of_the_databases() {
-        for in_store in 0..200 {
-            let channel = format!("__keyspace@{in_store}__:__:k");
+        let numbers = |(head, _)| (0..200).map(move |it| (head, it));
+        for (head, in_store) in HEADS.into_iter().flat_map(numbers) {
+            let channel = format!("{head}{in_store}__:@0__:k");
             let event = EventChannel::parse(channel.as_bytes()).unwrap();
             let matches = |pattern: &[u8]| glob::matches(pattern, channel.as_bytes());
             let count = OF_CLIENTS.into_iter().filter(|it| matches(it)).count();
@@ -105,20 +151,30 @@ mod tests {
                 .map(|it| Topic::new(TopicKind::Channel, &it));
             assert_eq!(
                 topic.as_ref().map(needs_renumbered),
-                matches(RENUMBERED).then_some(true)
+                RENUMBERED.into_iter().any(matches).then_some(true)
             );
         }
     }
 
     #[test]
-    fn other_patterns_cost_no_subscription() {
-        for pattern in [
-            RENUMBERED,
-            OF_CLIENTS[0],
-            OF_CLIENTS[1],
-            b"news.*",
-            b"__keyevent@0__:*",
+    fn every_kind_of_event_names_its_key() {
+        for (channel, payload) in [
+            ("__keyspace@0__:a|:b", "hset"),
+            ("__keyevent@0__:hset", "a|:b"),
+            ("__subkeyspace@0__:a|:b", "hset|1:f"),
+            ("__subkeyevent@0__:hset", "4:a|:b|1:f"),
+            ("__subkeyspaceitem@0__:a|:b\nf\n", "hset"),
+            ("__subkeyspaceevent@0__:hset|a|:b", "1:f"),
         ] {
+            let event = EventChannel::parse(channel.as_bytes()).unwrap();
+            assert_eq!(event.key(payload.as_bytes()), Some(&b"a|:b"[..]));
+        }
+    }
+
+    #[test]
+    fn other_patterns_cost_no_subscription() {
+        let others: [&[u8]; 2] = [b"news.*", b"__keyevent@0__:*"];
+        for pattern in [&RENUMBERED[..], &OF_CLIENTS, &others].concat() {
             assert!(!needs_renumbered(&Topic::new(TopicKind::Pattern, pattern)));
         }
     }

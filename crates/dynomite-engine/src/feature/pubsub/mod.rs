@@ -121,8 +121,10 @@ impl Topics {
         let before = self.renumbered_needs;
         let count = if is_added { before + 1 } else { before - 1 };
         self.renumbered_needs = count;
-        let topic = Topic::new(TopicKind::Pattern, events::RENUMBERED);
-        self.change(&topic, |it| it.has_engine = count > 0);
+        for pattern in events::RENUMBERED {
+            let topic = Topic::new(TopicKind::Pattern, pattern);
+            self.change(&topic, |it| it.has_engine = count > 0);
+        }
     }
 
     fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = (&Topic, &Audience)> {
@@ -196,12 +198,12 @@ impl Topics {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         if cx.replication.order().has_home() {
-            for (kind, name) in [
-                (TopicKind::Channel, envelope::CHANNEL),
-                // A following store cannot give the events itself: to it, an expiry is a `DEL`.
-                (TopicKind::Pattern, events::OF_CLIENTS[0]),
-                (TopicKind::Pattern, events::OF_CLIENTS[1]),
-            ] {
+            // A following store cannot give the events itself: to it, an expiry is a `DEL`.
+            let events = events::OF_CLIENTS.map(|it| (TopicKind::Pattern, it));
+            for (kind, name) in events
+                .into_iter()
+                .chain([(TopicKind::Channel, envelope::CHANNEL)])
+            {
                 self.change(&Topic::new(kind, name), |it| it.has_engine = true);
             }
         }

@@ -4,6 +4,7 @@
 //! So a change is a write at every token, and the engine remembers nothing.
 
 use bytes::Bytes;
+use dynomite_protocol::rdb::Dump;
 use dynomite_protocol::resp::{Request, write};
 
 use super::key_scope;
@@ -15,8 +16,10 @@ use crate::interface::SessionId;
 use crate::job::JobOrAnswer;
 use crate::link::Ability;
 
-const BAD_PAYLOAD: &str = "ERR payload version or checksum are wrong, or its libraries exceed \
-    8 MiB: send them by FUNCTION LOAD";
+const BAD_PAYLOAD: &str = "ERR DUMP payload version or checksum are wrong";
+
+const LARGE_PAYLOAD: &str = "ERR Dynomite: the payload's libraries are damaged, or exceed 8 MiB: \
+    send them by FUNCTION LOAD";
 
 pub(crate) fn plan_function(
     cx: &Context<'_>,
@@ -53,7 +56,9 @@ pub(crate) fn libraries_to_send(cx: &Context<'_>, request: &Request) -> Result<R
         // Peers have the same limit. A request above it would cost their connection.
         let fits = |it: &Vec<u8>| it.len() <= cx.settings.max_request_bytes;
         let payload = guarded_dump(request.arg(2), scope).filter(fits);
-        let payload = payload.ok_or_else(|| write::error_reply(BAD_PAYLOAD))?;
+        let payload = payload.ok_or_else(|| {
+            write::error_reply(Dump::of(request.arg(2)).map_or(BAD_PAYLOAD, |_| LARGE_PAYLOAD))
+        })?;
         Ok(request.with_arg(2, &payload))
     } else {
         Ok(request.clone())

@@ -23,8 +23,15 @@ pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     keys.map(Bytes::copy_from_slice).collect()
 }
 
+/// The keys that a request may change at once.
+pub(crate) fn written_keys(command: &Command, request: &Request) -> Vec<Bytes> {
+    let writes = command.access == Access::Write && !command.blocks(request);
+    let keys = command::key_args(command, request).filter(|_| writes);
+    keys.map(Bytes::copy_from_slice).collect()
+}
+
 /// An invalidation of these keys; without keys, of all.
-fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
+pub(super) fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
     let mut out = BytesMut::from(if resp3 {
         ">2\r\n$10\r\ninvalidate\r\n"
     } else {
@@ -81,6 +88,12 @@ impl Tracker {
         tracking: Tracking,
     ) -> RequestPlan {
         self.ask_for_reports(cx, true);
+        if let Some(target) = tracking
+            .redirect
+            .and_then(|it| cx.sessions.client_with_number(it.number))
+        {
+            cx.sessions.set_mode(target, Mode::RedirectTarget, true);
+        }
         if tracking.mode == TrackingMode::Broadcast {
             self.by_prefix.insert(id);
         }
@@ -125,8 +138,27 @@ impl Tracker {
             return;
         };
         let is_exception = std::mem::take(&mut tracking.caching);
-        if (tracking.mode == TrackingMode::OptIn) == is_exception {
+        let is_cached = (tracking.mode == TrackingMode::OptIn) == is_exception;
+        self.invalidate_own(cx, id, written_keys(command, request));
+        if is_cached {
             self.track_keys(cx, id, read_keys(command, request));
+        }
+    }
+
+    /// A store's report may come after the answer to a write, and its client would read the old value from
+    /// its cache. So that client gets an invalidation right behind the answer, as from Redis.
+    pub(crate) fn invalidate_own(&mut self, cx: &mut Context<'_>, id: SessionId, keys: Vec<Bytes>) {
+        let tracking = self.clients.get(&id);
+        let Some(tracking) = tracking.filter(|it| it.redirect.is_none() && !it.no_loop) else {
+            return;
+        };
+        let prefixes = tracking.prefixes.clone();
+        for key in keys {
+            let read = (key, id);
+            if self.reads.contains(&read) || prefixes.iter().any(|it| read.0.starts_with(it)) {
+                self.forget(&read);
+                self.invalidate(cx, id, &[read.0]);
+            }
         }
     }
 
@@ -217,18 +249,13 @@ impl Tracker {
         let Some(tracking) = tracking.filter(|_| !self.starting.contains_key(&id)) else {
             return;
         };
-        let (target, number) = tracking.redirect.unwrap_or((id, 0));
-        let (target, message) = match cx.sessions.client(target) {
-            Some(it) if it.is_in(Mode::Resp3) || target != id && it.is_in(Mode::Subscriber) => {
-                (target, invalidation(keys, it.is_in(Mode::Resp3)))
-            }
+        match tracking.redirect {
+            Some(redirect) => redirect.invalidate(cx, id, keys),
             None if cx.sessions.is_in(id, Mode::Resp3) => {
-                let broken = format!(">2\r\n$21\r\ntracking-redir-broken\r\n:{number}\r\n");
-                (id, broken.into())
+                cx.sessions.push_invalidation(id, &invalidation(keys, true));
             }
-            _ => return,
-        };
-        cx.sessions.push_invalidation(target, &message);
+            None => {}
+        }
     }
 
     pub(crate) fn has_clients(&self) -> bool {

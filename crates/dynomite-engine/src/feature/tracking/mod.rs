@@ -14,10 +14,12 @@
 //! |---|---|
 //! | `invalidations` | the coordinator: which client has read which key, and the invalidations |
 //! | `options` | the commands of clients |
+//! | `redirects` | invalidations for another client, which may be at another node |
 //! | `reporter` | the changes of the own store |
 
 mod invalidations;
 mod options;
+mod redirects;
 mod reporter;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,13 +28,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 
+use self::redirects::Redirect;
 use self::reporter::Reporter;
 use super::context::{Context, Correspondent};
 use crate::interface::{LinkId, SessionId};
 use crate::limits::BOOKKEEPING_BYTES;
 use crate::link::{Asker, Notice};
 
-pub(crate) use self::invalidations::read_keys;
+pub(crate) use self::invalidations::{read_keys, written_keys};
+pub(crate) use self::options::redirect_number;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TrackingMode {
@@ -46,9 +50,8 @@ enum TrackingMode {
 struct Tracking {
     mode: TrackingMode,
     prefixes: Vec<Bytes>,
-    /// The client that gets the invalidations, and its number.
-    redirect: Option<(SessionId, u64)>,
-    /// Only shown: a store does not say which client has changed a key.
+    redirect: Option<Redirect>,
+    /// It has little effect, because a store does not say which client has changed a key.
     no_loop: bool,
     /// The last command was `CLIENT CACHING`.
     caching: bool,
@@ -69,6 +72,8 @@ pub(crate) struct Tracker {
     reporting: BTreeSet<LinkId>,
     /// When the caches are dropped next, if a node serves without reporting.
     next_drop: Duration,
+    /// The clients of this node to which clients of other nodes have redirected.
+    targets: BTreeSet<SessionId>,
     reporter: Reporter,
 }
 
@@ -83,6 +88,7 @@ impl Tracker {
             is_asking: false,
             reporting: BTreeSet::new(),
             next_drop: Duration::ZERO,
+            targets: BTreeSet::new(),
             reporter: Reporter::new(store),
         }
     }
@@ -100,8 +106,10 @@ impl Tracker {
 
 impl Correspondent for Tracker {
     fn take_notice(&mut self, cx: &mut Context<'_>, asker: Asker, notice: Notice) {
-        if let Notice::Track(wants) = notice {
-            self.take_track(cx, asker, wants);
+        match notice {
+            Notice::Track(wants) => self.take_track(cx, asker, wants),
+            Notice::Invalidate(number, keys) => self.take_invalidation(cx, asker, number, &keys),
+            _ => {}
         }
     }
 
@@ -109,6 +117,10 @@ impl Correspondent for Tracker {
         match notice {
             Notice::Reporting(reports) => self.take_reporting(cx, node, reports),
             Notice::Changed(keys) => self.take_changed(cx, &keys),
+            Notice::Gone {
+                number,
+                has_missed_keys,
+            } => self.take_gone(cx, number, has_missed_keys),
             _ => {}
         }
     }

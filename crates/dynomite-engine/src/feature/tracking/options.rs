@@ -3,9 +3,11 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 
+use super::redirects::Redirect;
 use super::{Tracker, Tracking, TrackingMode};
+use crate::error_text::NO_INTEGER;
 use crate::feature::context::Context;
-use crate::interface::SessionId;
+use crate::interface::{LinkId, SessionId};
 use crate::job::RequestPlan;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_PREFIX_BYTES};
 use crate::link::Ability;
@@ -13,8 +15,7 @@ use crate::session::Mode;
 
 const SYNTAX: &str = "ERR syntax error";
 
-const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist at this node of the \
-    ring: use RESP3 without REDIRECT, or connect both clients to one node";
+const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
 
 const OTHER_MODE: &str = "ERR You can't switch BCAST mode on/off or OPTIN/OPTOUT mode before \
     disabling tracking for this client, and then re-enabling it with a different mode.";
@@ -62,7 +63,22 @@ fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), String> 
     Ok(())
 }
 
-fn tracking_options(cx: &Context<'_>, request: &Request) -> Result<Tracking, &'static str> {
+/// The number behind `REDIRECT` in a `CLIENT TRACKING ON`.
+pub(crate) fn redirect_number(request: &Request) -> Option<u64> {
+    let mut at = 3;
+    while at < request.len() && !request.arg_is(at, "redirect") {
+        at += 1 + usize::from(request.arg_is(at, "prefix"));
+    }
+    let number = request.number(at + 1).filter(|_| request.arg_is(2, "on"));
+    number.map(i64::cast_unsigned)
+}
+
+/// `node` is the peer that has the client which `REDIRECT` names.
+fn tracking_options(
+    cx: &Context<'_>,
+    request: &Request,
+    node: Option<LinkId>,
+) -> Result<Tracking, &'static str> {
     let (mut bcast, mut optin, mut optout, mut no_loop) = (false, false, false, false);
     let (mut prefixes, mut redirect) = (Vec::new(), None);
     let mut at = 3;
@@ -79,12 +95,12 @@ fn tracking_options(cx: &Context<'_>, request: &Request) -> Result<Tracking, &'s
             }
             b"redirect" if has_value => {
                 at += 1;
-                let number = request.number(at).and_then(|it| u64::try_from(it).ok());
-                let number = number.ok_or("ERR value is not an integer or out of range")?;
-                redirect = Some((
-                    cx.sessions.client_with_number(number).ok_or(NO_TARGET)?,
-                    number,
-                ));
+                if redirect.is_some() {
+                    return Err("ERR A client can only redirect to a single other client");
+                }
+                let number = request.number(at).ok_or(NO_INTEGER)?.cast_unsigned();
+                let target = Some(Redirect { number, node }).filter(|it| !it.is_broken(cx));
+                redirect = Some(target.ok_or(NO_TARGET)?);
             }
             _ => return Err(SYNTAX),
         }
@@ -111,8 +127,9 @@ impl Tracker {
         cx: &Context<'_>,
         id: SessionId,
         request: &Request,
+        node: Option<LinkId>,
     ) -> Result<Tracking, String> {
-        let mut wanted = tracking_options(cx, request)?;
+        let mut wanted = tracking_options(cx, request, node)?;
         let earlier = self.clients.get(&id);
         if earlier.is_some_and(|earlier| earlier.mode != wanted.mode) {
             return Err(OTHER_MODE.to_owned());
@@ -123,11 +140,13 @@ impl Tracker {
         Ok(wanted)
     }
 
+    /// `node` is the peer that has the client which `REDIRECT` names.
     pub(crate) fn switch(
         &mut self,
         cx: &mut Context<'_>,
         id: SessionId,
         request: &Request,
+        node: Option<LinkId>,
     ) -> Result<RequestPlan, Bytes> {
         if request.arg_is(2, "off") {
             self.end(cx, id);
@@ -137,7 +156,7 @@ impl Tracker {
             return Err(write::error_reply(SYNTAX));
         }
         let tracking = self
-            .tracking_after(cx, id, request)
+            .tracking_after(cx, id, request, node)
             .map_err(|why| write::error_reply(&why))?;
         cx.router()
             .check_ability("client tracking", Ability::Tracking)?;
@@ -171,7 +190,7 @@ impl Tracker {
     }
 
     pub(crate) fn redirection(&self, id: SessionId) -> i64 {
-        let number = |it: &Tracking| it.redirect.map_or(0, |(_, number)| number.cast_signed());
+        let number = |it: &Tracking| it.redirect.map_or(0, |it| it.number.cast_signed());
         self.clients.get(&id).map_or(-1, number)
     }
 
@@ -180,7 +199,7 @@ impl Tracker {
         let flags = tracking.map_or_else(
             || vec!["off"],
             |it| {
-                let is_broken = |(target, _)| cx.sessions.get(target).is_none();
+                let is_broken = |redirect: Redirect| redirect.is_broken(cx);
                 let flags = [
                     ("on", true),
                     ("bcast", it.mode == TrackingMode::Broadcast),

@@ -37,6 +37,11 @@ impl Reporter {
         }
     }
 
+    /// The engines that have tracking clients.
+    pub(super) fn askers(&self) -> Vec<Asker> {
+        self.askers.keys().copied().collect()
+    }
+
     fn open(&mut self) {
         self.store.open();
         self.owed = OPENING.len();

@@ -99,13 +99,25 @@ pub(super) fn prepare(
     Ok((source, cx.router().with_store_target(command, request)?))
 }
 
-/// The answer to `EXEC`. `execute` gets the commands that no store gets, if the store has succeeded.
+/// A part of the answer to `EXEC` that the engine makes.
+pub(crate) enum OwnPart<'a> {
+    /// No store gets this command.
+    Command(&'static Command, &'a Request),
+    /// The store's answer to `INFO`, which lacks the engine's fields.
+    Info(Bytes),
+}
+
+/// The answer to `EXEC`. `execute` is called only if the store has succeeded.
 pub(crate) fn exec_answer(
     layout: ExecLayout,
     answer: &Bytes,
     has_databases: bool,
-    mut execute: impl FnMut(&'static Command, &Request) -> RequestPlan,
+    mut execute: impl FnMut(OwnPart<'_>) -> RequestPlan,
 ) -> Bytes {
+    let mut answer_of = |part: OwnPart<'_>| match execute(part) {
+        RequestPlan::Answer(answer) => Some(answer),
+        _ => None,
+    };
     let in_protocol = |answer: &Bytes, shape| {
         if layout.resp3 {
             resp3::convert(answer, shape)
@@ -124,15 +136,20 @@ pub(crate) fn exec_answer(
         let element = match source {
             AnswerSource::Store => next(),
             AnswerSource::Libraries => without_guards(&next()),
-            AnswerSource::Info => with_clients_databases(as_primary(&next()), has_databases),
-            AnswerSource::InfoWithoutCounts => with_counts(&as_primary(&next()), None),
+            AnswerSource::Info | AnswerSource::InfoWithoutCounts => {
+                let info = match (&source, as_primary(&next())) {
+                    (AnswerSource::Info, info) => with_clients_databases(info, has_databases),
+                    (_, info) => with_counts(&info, None),
+                };
+                answer_of(OwnPart::Info(info.clone())).unwrap_or(info)
+            }
             AnswerSource::Engine(..) if out.len() > MAX_OUTPUT_BYTES => {
                 write::error_reply(TOO_LARGE)
             }
-            AnswerSource::Engine(command, request) => match execute(command, &request) {
-                RequestPlan::Answer(answer) => answer,
-                _ => not_in_transaction(command),
-            },
+            AnswerSource::Engine(command, request) => {
+                answer_of(OwnPart::Command(command, &request))
+                    .unwrap_or_else(|| not_in_transaction(command))
+            }
         };
         out.extend_from_slice(&in_protocol(&element, shape));
     }

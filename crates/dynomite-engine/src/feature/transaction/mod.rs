@@ -25,7 +25,7 @@ use self::commands::prepare;
 use self::watch::Watches;
 use super::context::Context;
 use super::script::Scripts;
-use super::tracking::{Tracker, read_keys};
+use super::tracking::{Tracker, read_keys, written_keys};
 use crate::answer::{AnswerSource, ExecLayout, Merge, resp3};
 use crate::budget::Charge;
 use crate::command::{Access, Class, Command};
@@ -38,7 +38,7 @@ use crate::session::{Mode, Parked};
 use crate::store::{Block, READS, Verb, WRITES};
 use crate::{command, error_text};
 
-pub(crate) use self::commands::exec_answer;
+pub(crate) use self::commands::{OwnPart, exec_answer};
 
 pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 
@@ -56,6 +56,7 @@ struct Queued {
     layout: ExecLayout,
     places: Vec<Place>,
     read_keys: Vec<Bytes>,
+    written_keys: Vec<Bytes>,
     writes: bool,
     charge: Charge,
 }
@@ -67,6 +68,7 @@ impl Queued {
             layout: ExecLayout::default(),
             places: Vec::from_iter((!cx.database.is_zero()).then_some(Place::FirstGroup)),
             read_keys: Vec::new(),
+            written_keys: Vec::new(),
             writes: false,
             charge: cx.sessions.kept().charge(0),
         }
@@ -164,6 +166,26 @@ impl Transactions {
     /// A request of the client was refused. If it belongs to a transaction, `EXEC` executes nothing.
     pub(crate) fn fail(&mut self, id: SessionId) {
         self.queues.remove(&id);
+    }
+
+    /// The answer to a request that has failed its first check. As in Redis, an `EXEC` ends its
+    /// transaction all the same.
+    pub(super) fn reject(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        request: &Request,
+        error: Bytes,
+    ) -> Bytes {
+        self.fail(id);
+        match error.strip_prefix(b"-ERR ") {
+            Some(why) if request.arg_is(0, "exec") => {
+                self.end(cx, id);
+                let start = b"-EXECABORT Transaction discarded because of: ";
+                [start, why].concat().into()
+            }
+            _ => error,
+        }
     }
 
     /// A `WATCH` of the client was refused, so its next transaction must not run.
@@ -268,6 +290,7 @@ impl Transactions {
         queued.places.extend(places);
         if cx.sessions.is_in(id, Mode::Tracking) {
             queued.read_keys.extend(read_keys(command, request));
+            queued.written_keys.extend(written_keys(command, request));
         }
         Ok(())
     }
@@ -286,6 +309,7 @@ impl Transactions {
         let segment = segment_of_all(cx, queued.places.iter().copied().chain(watched))?;
         cx.router().check_decider("exec", segment)?;
         let (watch, count) = self.watches.use_up(cx, id);
+        tracker.invalidate_own(cx, id, queued.written_keys);
         tracker.track_keys(cx, id, queued.read_keys);
         let block = Block {
             verb: Verb::Exec,

@@ -56,9 +56,9 @@ fn every_command_of_the_table_has_a_syntax_or_a_reason() {
     }
 }
 
-/// The commands that the ring does not refuse.
+/// The commands that the ring does not refuse. Inside a transaction, the engine lists them itself.
 fn table(grid: &Grid) -> Vec<String> {
-    let names = strings(&grid.client(0).ask_text("COMMAND LIST"));
+    let names = strings(&grid.client(0).ask_text("MULTI; COMMAND LIST; EXEC"));
     assert!(names.len() > 200, "{names:?}");
     names
 }

@@ -70,7 +70,10 @@ pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
             assert!(is_write || !flags.contains(&"write".to_owned()), "{name}");
             continue;
         }
-        let refusal = format!("Dynomite: {} is", name.to_uppercase());
+        let refusal = match name.as_str() {
+            "asking" | "cluster" => "cluster support disabled".to_owned(),
+            _ => format!("Dynomite: {} is", name.to_uppercase()),
+        };
         client.expect_error(&format!("{name} x"), &refusal);
         let queued = client.ask_text(&format!("MULTI; {name} x; EXEC"));
         assert!(

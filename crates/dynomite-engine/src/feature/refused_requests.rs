@@ -1,0 +1,88 @@
+//! Counts the requests that only a ring refuses. An application may log such an error and go on with a
+//! wrong result, so the status tells a person too.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use dynomite_protocol::acl::AclCommand;
+use dynomite_protocol::refusals::{REMEMBERED, RefusedRequests};
+use dynomite_protocol::resp::Request;
+
+use super::Features;
+use super::context::Context;
+use crate::answer::{RingLimit, ring_limit};
+use crate::command::Class;
+use crate::interface::{Now, SessionId};
+use crate::session::Mode;
+
+/// For each reason and command, the count and the time of the last refusal.
+#[derive(Debug, Default)]
+pub(super) struct Refused(BTreeMap<(RingLimit, &'static str), (u64, Duration)>);
+
+/// The name comes from a list of commands, so it repeats nothing that only the client has said.
+pub(super) fn name_for_status(cx: &Context<'_>, id: SessionId, request: &Request) -> &'static str {
+    let Some(command) = cx.catalog.find(request.arg(0)) else {
+        return "sentinel";
+    };
+    let parent = AclCommand::named(command.name.as_bytes()).filter(|it| it.has_subcommands);
+    match parent.and_then(|it| it.subcommand(request.arg(1))) {
+        Some(subcommand) => subcommand.name,
+        None if cx.sessions.is_in(id, Mode::Transaction)
+            && !matches!(command.class, Class::Refused(_)) =>
+        {
+            "multi"
+        }
+        None => command.name,
+    }
+}
+
+impl Refused {
+    #[inline]
+    pub(super) fn note(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        answer: &[u8],
+        name: impl FnOnce(&Context<'_>) -> &'static str,
+    ) {
+        let Some(limit) = ring_limit(answer) else {
+            return;
+        };
+        // A person who tries a command by hand reads its error.
+        if cx
+            .sessions
+            .client(id)
+            .is_none_or(|it| it.is_in(Mode::Trusted))
+        {
+            return;
+        }
+        match limit {
+            RingLimit::SeveralNodes => cx.counters.refused_for_several_nodes += 1,
+            RingLimit::Unsupported => cx.counters.refused_as_unsupported += 1,
+        }
+        let (count, last) = self.0.entry((limit, name(cx))).or_default();
+        (*count, *last) = (*count + 1, cx.now.since_start);
+    }
+
+    pub(super) fn tick(&mut self, now: Now) {
+        self.0
+            .retain(|_, (_, last)| now.since_start < *last + REMEMBERED);
+    }
+}
+
+impl Features {
+    pub(crate) fn refused_requests(&self) -> Vec<RefusedRequests> {
+        let report = |(&(limit, name), &(count, _)): (&(_, &str), &(u64, _))| RefusedRequests {
+            command: match name {
+                SCRIPT => name.to_owned(),
+                _ => name.replace('|', " ").to_ascii_uppercase(),
+            },
+            spans_nodes: limit == RingLimit::SeveralNodes,
+            count,
+        };
+        self.refused.0.iter().map(report).collect()
+    }
+}
+
+/// Stands for a command whose script the store has stopped.
+pub(super) const SCRIPT: &str = "a call in a script";
