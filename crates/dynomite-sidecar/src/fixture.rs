@@ -158,6 +158,7 @@ pub(crate) fn report() -> NodeReport {
             store_connected: None,
             unreached: Vec::new(),
             forwarding: None,
+            refused: Vec::new(),
             access: None,
         }),
         store_process: process.clone(),

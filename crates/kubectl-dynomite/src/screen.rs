@@ -226,6 +226,7 @@ fn details(view: &View) -> String {
         ("Datacenters", datacenters.collect()),
         ("Writes", vec![view.writes.clone()]),
         ("Lost writes", view.lost_writes.clone()),
+        ("Refused", view.refused.iter().cloned().collect()),
         ("Access", vec![view.access.clone()]),
         ("Backups", vec![view.backups.clone()]),
         ("Operator", view.troubles.operator.clone()),

@@ -43,6 +43,9 @@ pub(crate) struct View {
     pub writes: String,
     /// The last losses, the newest first.
     pub lost_writes: Vec<String>,
+    /// The requests that the ring has refused lately, although a single server would take them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
     /// Who can connect, and what is encrypted.
     pub access: String,
     pub racks: Vec<String>,
@@ -132,6 +135,8 @@ impl View {
         Self {
             headline,
             name: ring.name(),
+            refused: condition(&status.conditions, ConditionType::RequestsAccepted)
+                .map(|it| it.message.clone()),
             namespace: ring.api().namespace().to_owned(),
             datacenter: spec.datacenter.clone(),
             store: kind,

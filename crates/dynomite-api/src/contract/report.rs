@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
+use dynomite_protocol::refusals::RefusedRequests;
 use dynomite_protocol::rescale::RescaleWish;
 use dynomite_protocol::store::{Release, StoreKind, Vendor};
 use jiff::Timestamp;
@@ -575,6 +576,9 @@ pub struct EngineFacts {
     /// Absent for an engine that does not count the writes that other datacenters miss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<ForwardingFacts>,
+    /// Recent requests that it has refused, although a single server would take them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<RefusedRequests>,
     /// The users and keys in force; absent for an engine that has none of that, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::AccessFacts>,

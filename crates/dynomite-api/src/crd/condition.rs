@@ -32,6 +32,8 @@ pub enum ConditionType {
     Rescaled,
     /// No remote datacenter has missed a write, apart from those that a person has acknowledged.
     WritesForwarded,
+    /// Only ever `False`: in the last hour, the ring has refused requests that a single server would take.
+    RequestsAccepted,
     /// Every remote datacenter with a `describe` URL answers there.
     RemotesKnown,
     /// The last backup is good, whatever its age.
@@ -70,6 +72,7 @@ impl ConditionType {
             Self::TokensAssigned => "TokensAssigned",
             Self::Rescaled => "Rescaled",
             Self::WritesForwarded => "WritesForwarded",
+            Self::RequestsAccepted => "RequestsAccepted",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",
             Self::LogArchived => "LogArchived",

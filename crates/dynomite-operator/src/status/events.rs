@@ -64,6 +64,8 @@ pub enum EventReason {
     WritesPossiblyLost,
     /// Warning: the spec puts the keys of databases 1 to 15 out of reach.
     KeysHidden,
+    /// Warning: the ring refuses requests that a single server would take. The message names the commands.
+    RequestsRefused,
     /// Warning: the archive has a break. Later times can be restored from the next backup on.
     RestoreWindowEnded,
     /// `spec.paused` was set.
@@ -93,6 +95,7 @@ impl EventReason {
                 | Self::WritesDropped
                 | Self::WritesPossiblyLost
                 | Self::KeysHidden
+                | Self::RequestsRefused
                 | Self::RestoreWindowEnded
                 | Self::RemoteUnanswered
         )
@@ -167,6 +170,11 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     };
     if hides(new) && !hides(old) {
         tell(EventReason::KeysHidden, words(ConditionType::Databases));
+    }
+    let [had, has] =
+        [old, new].map(|it| condition(&it.conditions, ConditionType::RequestsAccepted));
+    if let Some(refused) = has.filter(|it| had.is_none_or(|had| had.reason != it.reason)) {
+        tell(EventReason::RequestsRefused, refused.message.clone());
     }
     for loss in new.losses().iter().filter(|it| !old.losses().contains(it)) {
         let reason = match loss.reason {

@@ -76,6 +76,10 @@ pub(crate) const NOT_RECORDED: &str = "NotRecorded";
 pub(crate) const FORWARDED: &str = "Forwarded";
 /// `WritesForwarded`: a remote datacenter has missed writes, or may have missed them.
 pub(crate) const REMOTE_MISSED_WRITES: &str = "RemoteMissedWrites";
+/// `RequestsAccepted`: requests have needed keys of several nodes. The message names their commands.
+pub(crate) const KEYS_ON_SEVERAL_NODES: &str = "KeysOnSeveralNodes";
+/// `RequestsAccepted`: clients have sent commands that this ring does not support. The message names them.
+pub(crate) const UNSUPPORTED_COMMANDS: &str = "UnsupportedCommands";
 /// `RemotesKnown`: the nodes of every remote datacenter are reached.
 pub(crate) const REACHED: &str = "Reached";
 /// `RemotesKnown`: every remote datacenter answers at its `describe` URL.

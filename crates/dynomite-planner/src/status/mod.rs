@@ -9,6 +9,7 @@ mod nodes;
 mod outage_cause;
 mod phase;
 mod plan_entries;
+mod refusals;
 mod replicas;
 mod rescale;
 mod token_availability;
@@ -86,10 +87,15 @@ pub fn status(
         value.set(of, &mut conditions, Some(cluster.generation), now);
     }
     let missed_writes = forwarding::count(&ring, previous);
-    let of = ConditionType::WritesForwarded;
-    match forwarding::condition(cluster, &ring, &missed_writes) {
-        Some(value) => value.set(of, &mut conditions, Some(cluster.generation), now),
-        None => conditions.retain(|c| c.type_ != of.name()),
+    let forwarded = forwarding::condition(cluster, &ring, &missed_writes);
+    for (of, value) in [
+        (ConditionType::WritesForwarded, forwarded),
+        (ConditionType::RequestsAccepted, refusals::condition(&ring)),
+    ] {
+        match value {
+            Some(value) => value.set(of, &mut conditions, Some(cluster.generation), now),
+            None => conditions.retain(|c| c.type_ != of.name()),
+        }
     }
     DynomiteClusterStatus {
         observed_generation: Some(cluster.generation),

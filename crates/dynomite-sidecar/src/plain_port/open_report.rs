@@ -27,7 +27,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/store", "runId version make role loading keys otherKeys usedMemoryBytes maxMemoryBytes \
         replicationOffset complaint"),
     ("/engine", "state incarnation version uptimeSeconds peersConnected received quorumRacks order \
-        storeConnected unreached forwarding access"),
+        storeConnected unreached forwarding refused access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
         resumable resumption knowsHomes knowsDatabases knowsArchive home rescale lineage isDurable \
@@ -44,6 +44,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/engine/order/rescale/separable", "count example"),
     ("/engine/unreached", "datacenter rack token why"),
     ("/engine/forwarding", "incarnation missed"),
+    ("/engine/refused", "command spansNodes count"),
     ("/engine/access", "id refused clearPeers"),
     ("/storeProcess", "running starts lastExit"),
     ("/engineProcess", "running starts lastExit"),

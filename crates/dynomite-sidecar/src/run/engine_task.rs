@@ -138,6 +138,7 @@ fn read_info(info: &Value, state: EngineState) -> EngineInfo {
             store_connected: info.get("store_connected").and_then(Value::as_bool),
             unreached: field(info, "unreached").unwrap_or_default(),
             forwarding: field(info, "forwarding"),
+            refused: field(info, "refused").unwrap_or_default(),
             access: field(info, "access"),
         },
         ping: PingAnswer::NotAsked,
@@ -411,6 +412,7 @@ mod tests {
             "quorum_racks": ["a", "b"], "store_connected": false,
             "order": {"role": "Follower", "leader": "b", "needsCopy": true},
             "forwarding": {"incarnation": "a", "missed": {"dc2": 3}},
+            "refused": [{"command": "EVAL", "spansNodes": true, "count": 2}],
             "unreached": [{"datacenter": "dc2", "rack": "far", "token": 7, "why": "it is down"}],
             "dyn_o_mite": { "client_read_requests": 1 }
         });
@@ -423,6 +425,7 @@ mod tests {
         let racks = ["a".to_owned(), "b".to_owned()];
         assert_eq!(sight.facts.quorum_racks.as_deref(), Some(&racks[..]));
         assert_eq!(sight.facts.store_connected, Some(false));
+        assert!(sight.facts.refused[0].spans_nodes);
         assert_eq!(
             sight.facts.forwarding.as_ref().map(|it| it.missed["dc2"]),
             Some(3)

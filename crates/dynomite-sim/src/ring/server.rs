@@ -325,6 +325,7 @@ impl Ring {
                 order: Some(order),
                 unreached: Vec::new(),
                 forwarding: None,
+                refused: Vec::new(),
                 access: None,
             },
             ping,
