@@ -19,10 +19,12 @@ use kube::api::{
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::actions::ApplyError;
-use crate::certificates::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
-use crate::certificates::inspection;
-use crate::reconcile::context::{Context, Memory, patch_parameters, post_parameters};
+use crate::api::{patch_parameters, post_parameters};
+use crate::apply_error::ApplyError;
+use crate::authority::inspection;
+use crate::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use crate::certificates::cache::CertificateCache;
+use crate::context::Context;
 
 /// How often the objects are read for a ring with a spec that names any.
 pub(crate) const IN_USE: Duration = Duration::from_mins(1);
@@ -211,12 +213,12 @@ fn understood(kind: SourceKind, mut object: DynamicObject) -> SourceObject {
 /// Carries out a write. After a failure the objects are read again.
 pub async fn write(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut AccessCache,
+    certificates: &CertificateCache,
     write: &AccessWrite,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let written = send(ctx, memory, write).await;
-    let cache = &mut memory.access;
+    let written = send(ctx, cache, certificates, write).await;
     match written {
         Ok(object) => {
             let object = object.map(|object| understood(write.name.kind, object));
@@ -236,7 +238,8 @@ pub async fn write(
 
 async fn send(
     ctx: &Context,
-    memory: &Memory,
+    cache: &AccessCache,
+    certificates: &CertificateCache,
     write: &AccessWrite,
 ) -> Result<Option<DynamicObject>, ApplyError> {
     let name = &write.name.name;
@@ -250,9 +253,7 @@ async fn send(
             secret_fields(kind, entries)
         }
         Content::Certificate(names) => {
-            let secrets = memory.secrets.as_ref();
-            let ca = secrets.and_then(|secrets| secrets.ca.as_ref().ok()?.as_ref());
-            let ca = ca.ok_or(ApplyError::Outdated)?;
+            let ca = certificates.ca().ok_or(ApplyError::Outdated)?;
             let entries = authority::new_server(&ca.secret, names, ctx.now())?;
             let entries = entries.iter().map(|(key, bytes)| (key, bytes.0.as_slice()));
             secret_fields("Opaque", entries)
@@ -279,7 +280,7 @@ async fn send(
         .data
         .as_object_mut()
         .map(|fields| fields.remove("type"));
-    if let Some(Seen::Known(Some(held))) = memory.access.objects.get(&write.name) {
+    if let Some(Seen::Known(Some(held))) = cache.objects.get(&write.name) {
         let entries = held.entries.keys().map(|key| (key.clone(), Value::Null));
         let held = json!({"data": entries.collect::<Map<_, _>>(), "spec": held.spec});
         for part in ["data", "spec"] {

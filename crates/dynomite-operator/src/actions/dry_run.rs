@@ -15,8 +15,10 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 
-use super::{ApplyError, at_once};
-use crate::reconcile::context::{Context, Memory};
+use crate::api::at_once;
+use crate::apply_error::ApplyError;
+use crate::context::Context;
+use crate::memory::Memory;
 
 /// How many Kubernetes nodes have their pods listed concurrently.
 const ASKED_AT_ONCE: usize = 4;

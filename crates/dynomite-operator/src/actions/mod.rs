@@ -3,13 +3,10 @@
 //! Every write first checks leadership, and every delete names the observed UID. So a
 //! slow or deposed operator destroys nothing.
 
-pub mod api_errors;
-pub mod api_replies;
 pub mod dry_run;
 pub mod objects;
 pub mod pods;
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use dynomite_api::annotations::{ANNOTATION_BEGUN, FINALIZER};
@@ -18,8 +15,7 @@ use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
 use dynomite_planner::{
     Action, Cluster, EventKind, Failure, Outcome, Planned, StepName, event_digest,
 };
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, Patch, PatchParams, PropagationPolicy};
 use kube::{Resource, ResourceExt};
@@ -28,57 +24,19 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::access;
+use crate::api::errors::describe;
+use crate::api::{Namespaced, at_once, post_parameters};
+use crate::apply_error::ApplyError;
 use crate::backup::dependents;
 use crate::backup::tasks::NodeBucket;
 use crate::certificates::secrets;
-use crate::nodes::client::{Assigned, NodeClient, NodeError, Target};
-use crate::observation::node_client;
-use crate::reconcile::context::{Context, Memory, Namespaced, post_parameters};
-use crate::runtime::leadership::NotLeader;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
+use crate::memory::Memory;
+use crate::nodes::client::{Assigned, NodeClient, Target};
 use crate::status::recorder::write_event;
-use crate::watch::cache::{ClusterKey, Index};
-use api_errors::{describe, is_conflict};
+use crate::watch::cache::Index;
 use objects::{delete, delete_kind, only};
-
-/// How many actions of one kind run concurrently for a cluster.
-const UNDER_WAY_MAX: usize = 8;
-
-#[derive(Debug, thiserror::Error)]
-pub enum ApplyError {
-    #[error(transparent)]
-    NotLeader(#[from] NotLeader),
-    #[error("{0}")]
-    Api(#[from] kube::Error),
-    /// The node refused or could not be reached.
-    #[error("{0}")]
-    Node(#[from] NodeError),
-    /// There is no client or no valid address for the node.
-    #[error("{0}")]
-    NoClient(String),
-    #[error("{0}")]
-    Certificate(#[from] crate::certificates::authority::CertificateError),
-    /// The node rejected its desired document, usually because it already holds another.
-    /// Repeated rejections reach the status.
-    #[error("{0}")]
-    Refused(String),
-    /// Another object already has the name.
-    #[error("{0}")]
-    Taken(String),
-    /// The object changed since it was observed. The next reconcile plans again.
-    #[error("it has changed meanwhile")]
-    Outdated,
-}
-
-impl ApplyError {
-    /// The error of a write with preconditions: a conflict only means that the view was stale.
-    pub(crate) fn of_write(error: kube::Error) -> Self {
-        if is_conflict(&error) {
-            Self::Outdated
-        } else {
-            Self::Api(error)
-        }
-    }
-}
 
 #[derive(Debug, Default)]
 pub struct Applied {
@@ -192,7 +150,7 @@ async fn assign_all(
     memory: &mut Memory,
     group: &[Planned],
 ) -> Vec<Result<(), ApplyError>> {
-    let client = node_client(memory);
+    let client = memory.certificates.node_client();
     let mut work = Vec::new();
     for planned in group {
         let client = client.clone();
@@ -224,11 +182,6 @@ async fn assign_all(
         }
     }
     results
-}
-
-/// Runs futures with limited concurrency and returns their results in order.
-pub(crate) async fn at_once<T>(work: Vec<BoxFuture<'_, T>>) -> Vec<T> {
-    stream::iter(work).buffered(UNDER_WAY_MAX).collect().await
 }
 
 async fn assign(
@@ -281,7 +234,10 @@ async fn carry_out(
     let reach = |memory: &mut Memory, node: &str, pod_uid: &str, address: &str| {
         let target = target(cluster.host(node), pod_uid, address)?;
         ctx.leadership.check()?;
-        let client = node_client(memory).map_err(ApplyError::NoClient)?;
+        let client = memory
+            .certificates
+            .node_client()
+            .map_err(ApplyError::NoClient)?;
         Ok::<_, ApplyError>((client, target))
     };
     match action {
@@ -330,12 +286,16 @@ async fn carry_out(
         }
         Action::TryGrowth(growth) => dry_run::growth(ctx, memory, cluster, growth).await,
         Action::IssueCertificates(wanted) => {
-            secrets::certificates(ctx, memory, resource, wanted).await
+            secrets::certificates(ctx, &mut memory.certificates, resource, wanted).await
         }
         Action::SetSecretOwners { seen, owners } => {
-            secrets::set_owners(ctx, memory, namespace, seen, owners).await
+            // Some of these Secrets are those of access.
+            memory.access.expire();
+            secrets::set_owners(ctx, &mut memory.certificates, namespace, seen, owners).await
         }
-        Action::WriteAccess(write) => access::write(ctx, memory, write).await,
+        Action::WriteAccess(write) => {
+            access::write(ctx, &mut memory.access, &memory.certificates, write).await
+        }
         Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
         Action::HandCredentials {
             node,
@@ -343,8 +303,8 @@ async fn carry_out(
             address,
         } => {
             let (client, target) = reach(memory, node, pod_uid, address)?;
-            let held = memory.stores.as_ref().ok_or(ApplyError::Outdated)?;
-            Ok(client.hand_credentials(&target, &held.credentials).await?)
+            let held = memory.stores.credentials().ok_or(ApplyError::Outdated)?;
+            Ok(client.hand_credentials(&target, held).await?)
         }
         Action::RunBucketTask {
             id,

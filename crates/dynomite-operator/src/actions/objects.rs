@@ -12,10 +12,12 @@ use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::api_errors::is_not_found;
-use super::{ApplyError, at_once};
+use crate::api::errors::is_not_found;
+use crate::api::{Namespaced, at_once};
+use crate::apply_error::ApplyError;
+use crate::context::Context;
+use crate::memory::Memory;
 use crate::observation::name_owners::{Holder, holder, watched};
-use crate::reconcile::context::{Context, Memory, Namespaced};
 use crate::watch::cache::Index;
 
 /// The fields of our object that others have changed.
@@ -181,7 +183,7 @@ pub(crate) async fn delete_kind(
             delete(ctx, namespace, name, seen, Some(&watches.restores)).await
         }
         ObjectKind::Secret => {
-            memory.secrets = None;
+            memory.certificates.forget_secrets();
             delete::<Secret>(ctx, namespace, name, seen, None).await
         }
     }

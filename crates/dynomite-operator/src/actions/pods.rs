@@ -6,10 +6,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
 
-use super::ApplyError;
-use super::api_errors::{describe, is_conflict, is_final};
 use super::objects::{delete_kind, only};
-use crate::reconcile::context::{Context, Memory, patch_parameters};
+use crate::api::errors::{describe, is_conflict, is_final};
+use crate::api::patch_parameters;
+use crate::apply_error::ApplyError;
+use crate::context::Context;
+use crate::memory::Memory;
 
 /// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
 /// planner waits.

@@ -17,7 +17,7 @@ use kube::ResourceExt;
 use kube::api::Api;
 use tokio::time::Instant;
 
-use crate::reconcile::context::{Context, Memory};
+use crate::context::Context;
 
 /// When the Secrets are read again while they are needed.
 const FRESH: Duration = Duration::from_secs(10);
@@ -28,20 +28,33 @@ const CLOSED: Duration = Duration::from_secs(30);
 /// Bytes of a key of encryption.
 const KEY_BYTES: usize = 32;
 
+#[derive(Default)]
+pub struct CredentialCache {
+    /// Present only while they are needed.
+    held: Option<CachedCredentials>,
+    checked: Option<Checked>,
+}
+
+impl CredentialCache {
+    pub(crate) fn credentials(&self) -> Option<&Credentials> {
+        Some(&self.held.as_ref()?.credentials)
+    }
+}
+
 /// The result of checking the credentials that a spec names.
-pub struct Checked {
+struct Checked {
     at: Instant,
     generation: i64,
     /// By store: why its credentials cannot be read.
     closed: BTreeMap<String, Seen<String>>,
 }
 
-pub struct CachedCredentials {
+struct CachedCredentials {
     at: Instant,
     /// The spec that named the Secrets.
     spec: BackupSpec,
     /// For the nodes.
-    pub credentials: Credentials,
+    credentials: Credentials,
     /// By store: the id of its credentials, or why they could not be read.
     ids: BTreeMap<String, Seen<String>>,
 }
@@ -51,14 +64,14 @@ pub struct CachedCredentials {
 /// backup.
 pub async fn look_at_stores(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CredentialCache,
     cluster: &Cluster,
     backups: &BTreeMap<String, DynomiteBackup>,
     needed: bool,
     now: Instant,
 ) -> BTreeMap<String, Seen<String>> {
     let Some(spec) = &cluster.spec.backup else {
-        (memory.stores, memory.stores_checked) = (None, None);
+        (cache.held, cache.checked) = (None, None);
         return BTreeMap::new();
     };
     let fresh = if needed || backups_need_stores(cluster, backups) {
@@ -66,10 +79,10 @@ pub async fn look_at_stores(
     } else if spec.log.is_some() {
         FRESH_FOR_ARCHIVE
     } else {
-        memory.stores = None;
-        return check(ctx, memory, cluster, spec, now).await;
+        cache.held = None;
+        return check(ctx, cache, cluster, spec, now).await;
     };
-    if let Some(held) = &memory.stores
+    if let Some(held) = &cache.held
         && held.spec == *spec
         && now.duration_since(held.at) < fresh
     {
@@ -77,7 +90,7 @@ pub async fn look_at_stores(
     }
     let held = read(ctx, &cluster.id.namespace, spec, now).await;
     let ids = held.ids.clone();
-    memory.stores = Some(held);
+    cache.held = Some(held);
     ids
 }
 
@@ -85,13 +98,13 @@ pub async fn look_at_stores(
 /// generation is checked.
 async fn check(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CredentialCache,
     cluster: &Cluster,
     spec: &BackupSpec,
     now: Instant,
 ) -> BTreeMap<String, Seen<String>> {
     let generation = cluster.generation;
-    if let Some(checked) = &memory.stores_checked
+    if let Some(checked) = &cache.checked
         && checked.generation == generation
         && (checked.closed.is_empty() || now.duration_since(checked.at) < CLOSED)
     {
@@ -99,7 +112,7 @@ async fn check(
     }
     let mut closed = read(ctx, &cluster.id.namespace, spec, now).await.ids;
     closed.retain(|_, id| matches!(id, Seen::Unknown(_)));
-    memory.stores_checked = Some(Checked {
+    cache.checked = Some(Checked {
         at: now,
         generation,
         closed: closed.clone(),
@@ -108,8 +121,8 @@ async fn check(
 }
 
 /// The ids of the keys of encryption that were read, old ones too.
-pub fn key_ids(memory: &Memory) -> BTreeSet<String> {
-    let held = memory.stores.iter();
+pub fn key_ids(cache: &CredentialCache) -> BTreeSet<String> {
+    let held = cache.held.iter();
     let keys = held.flat_map(|held| held.credentials.encryption_keys.keys());
     keys.cloned().collect()
 }

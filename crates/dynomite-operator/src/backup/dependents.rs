@@ -14,12 +14,14 @@ use kube::api::{Api, Patch, PatchParams};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::actions::ApplyError;
-use crate::actions::api_errors::is_not_found;
-use crate::reconcile::context::{Context, Namespaced, post_parameters};
+use crate::api::errors::is_not_found;
+use crate::api::{Namespaced, post_parameters};
+use crate::apply_error::ApplyError;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
 use crate::status::set_status;
 use crate::watch::Watches;
-use crate::watch::cache::{ClusterKey, Index};
+use crate::watch::cache::Index;
 
 /// A watched resource that names a cluster and carries our finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {

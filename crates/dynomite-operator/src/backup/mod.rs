@@ -3,5 +3,4 @@
 pub mod credentials;
 pub mod dependents;
 pub mod orphans;
-pub mod restore_sources;
 pub mod tasks;

@@ -7,9 +7,9 @@ use kube::ResourceExt;
 use kube_runtime::events::EventType;
 
 use super::dependents::{Dependent, set_finalizer, write};
-use crate::reconcile::context::Context;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
 use crate::status::recorder::write_event;
-use crate::watch::cache::ClusterKey;
 
 /// The retry delay for writes to the resources of a deleted cluster.
 const AGAIN: Duration = Duration::from_secs(5);

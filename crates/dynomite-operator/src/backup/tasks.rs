@@ -15,8 +15,8 @@ use jiff::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::leadership::Leadership;
 use crate::nodes::client::{BUCKET_DEADLINE, NodeClient, Target};
-use crate::runtime::leadership::Leadership;
 
 /// How many tasks of one cluster run at once. The others queue.
 pub(crate) const RUNNING_MAX: usize = 32;

@@ -23,11 +23,11 @@ use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
 use super::secrets::own_labels;
-use super::{authority, inspection};
-use crate::actions::ApplyError;
-use crate::actions::api_errors::{is_conflict, is_final};
+use crate::api::errors::{is_conflict, is_final};
+use crate::apply_error::ApplyError;
+use crate::authority::{self, inspection};
+use crate::context::Context;
 use crate::nodes::client::NodeClient;
-use crate::reconcile::context::{Context, Memory};
 
 /// How often the Secrets are read again, to notice edits.
 const EDITED: Duration = Duration::from_hours(1);
@@ -74,6 +74,15 @@ impl CachedSecret {
 
 /// The result of reading a Secret; `None` if it does not exist.
 pub type Read = Result<Option<CachedSecret>, String>;
+
+#[derive(Default)]
+pub struct CertificateCache {
+    pub(super) secrets: Option<Secrets>,
+    /// When the write of the `ConfigMap` that signals deleted Secrets was last refused.
+    guard_refused: Option<Instant>,
+    /// A digest of the CA's Secret, and the node client made from it.
+    nodes: Option<(String, Arc<NodeClient>)>,
+}
 
 /// The Secrets of a cluster as they were last read.
 #[derive(Debug)]
@@ -162,14 +171,14 @@ fn guard_of(ctx: &Context, cluster: &Cluster, secrets: &Secrets) -> Guard {
 }
 
 /// Reads the Secrets again if one was deleted or the cache is too old.
-pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: Instant) {
-    if let Some(held) = memory.secrets.as_ref().filter(|held| !held.is_expired) {
+pub async fn look(ctx: &Context, cache: &mut CertificateCache, cluster: &Cluster, now: Instant) {
+    if let Some(held) = cache.secrets.as_ref().filter(|held| !held.is_expired) {
         let pause = match guard_of(ctx, cluster, held) {
             _ if held.all().iter().any(|read| read.is_err()) => AGAIN,
             _ if held.has_foreign(cluster) && !cluster.paused() => AGAIN,
             Guard::Stands if held.has_damaged_ca() => UNGUARDED,
             Guard::Stands => EDITED,
-            _ if memory.guard_refused.is_some() => REFUSED,
+            _ if cache.guard_refused.is_some() => REFUSED,
             Guard::Differs if !cluster.paused() => AGAIN,
             Guard::Missing | Guard::Differs => UNGUARDED,
         };
@@ -182,7 +191,7 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
     let admin = cluster.admin_secret();
     let (ca, node, admin) =
         futures::join!(api.get_opt(&ca), api.get_opt(&node), api.get_opt(&admin));
-    let earlier = memory.secrets.take();
+    let earlier = cache.secrets.take();
     let (was_ca, was_node, was_admin) = earlier.map_or((None, None, None), |held| {
         (held.ca.ok(), held.node.ok(), held.admin.ok())
     });
@@ -205,22 +214,22 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
         at: now,
         is_expired: false,
     };
-    memory.secrets = Some(secrets.with_ca_from_copy());
+    cache.secrets = Some(secrets.with_ca_from_copy());
 }
 
 /// Writes the `ConfigMap` that signals the deletion of a Secret.
 pub async fn guard(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CertificateCache,
     resource: &DynomiteCluster,
     cluster: &Cluster,
     now: Instant,
 ) {
-    let Some(secrets) = &memory.secrets else {
+    let Some(secrets) = &cache.secrets else {
         return;
     };
     let whole = secrets.held().count() == secrets.all().len();
-    let refused = memory
+    let refused = cache
         .guard_refused
         .is_some_and(|at| now.duration_since(at) < REFUSED);
     let idle = cluster.deleting || cluster.paused() || refused;
@@ -234,7 +243,7 @@ pub async fn guard(
         Guard::Missing | Guard::Differs => {}
     }
     let map = guard_map(resource, cluster.certificates_guard(), secrets);
-    memory.guard_refused = match write(ctx, resource, map).await {
+    cache.guard_refused = match write(ctx, resource, map).await {
         Err(ApplyError::Api(error)) if is_final(&error) => Some(now),
         Err(ApplyError::Taken(_)) => Some(now),
         // The next reconcile retries.
@@ -295,40 +304,58 @@ async fn write(
 }
 
 /// The facts of a Secret, without its content.
-pub fn seen(memory: &Memory, which: fn(&Secrets) -> &Read) -> Seen<Option<SecretFacts>> {
-    match memory.secrets.as_ref().map(which) {
+pub fn seen(cache: &CertificateCache, which: fn(&Secrets) -> &Read) -> Seen<Option<SecretFacts>> {
+    match cache.secrets.as_ref().map(which) {
         Some(Ok(held)) => Seen::Known(held.as_ref().map(|held| held.facts.clone())),
         Some(Err(why)) => Seen::Unknown(why.clone()),
         None => Seen::Unknown("not read yet".to_owned()),
     }
 }
 
-pub fn metadata(memory: &Memory) -> BTreeMap<String, ObjectMeta> {
-    let held = memory.secrets.iter().flat_map(Secrets::held);
+pub fn metadata(cache: &CertificateCache) -> BTreeMap<String, ObjectMeta> {
+    let held = cache.secrets.iter().flat_map(Secrets::held);
     held.map(|secret| (secret.name_any(), secret.metadata.clone()))
         .collect()
 }
 
-/// The client for the cluster's nodes, rebuilt when the CA's Secret has changed.
-///
-/// # Errors
-/// The reason why no client can be built.
-pub fn node_client(memory: &mut Memory) -> Result<Arc<NodeClient>, String> {
-    let secret = match memory.secrets.as_ref().map(|secrets| &secrets.ca) {
-        Some(Ok(Some(held))) => &held.secret,
-        Some(Err(why)) => return Err(format!("the operator's certificate is unknown: {why}")),
-        Some(Ok(None)) | None => return Err("there are no certificates yet".to_owned()),
-    };
-    // A client keeps only one earlier CA, which a change of the Secret's owners must not push out.
-    let content = digest(&secret.data);
-    if let Some((made_from, client)) = &memory.nodes
-        && *made_from == content
-    {
-        return Ok(Arc::clone(client));
+impl CertificateCache {
+    pub(crate) fn ca(&self) -> Option<&CachedSecret> {
+        self.secrets.as_ref()?.ca.as_ref().ok()?.as_ref()
     }
-    let earlier = memory.nodes.take().map(|(_, client)| client);
-    let client = NodeClient::new(secret).map_err(|error| error.to_string())?;
-    let client = Arc::new(client.after(earlier.as_deref()));
-    memory.nodes = Some((content, Arc::clone(&client)));
-    Ok(client)
+
+    /// Makes the next reconcile read the Secrets again, and trust none of the old.
+    pub(crate) fn forget_secrets(&mut self) {
+        self.secrets = None;
+    }
+
+    /// Closes the connections to the nodes.
+    pub(crate) fn rest(&self) {
+        if let Some((_, client)) = &self.nodes {
+            client.rest();
+        }
+    }
+
+    /// The client for the cluster's nodes, rebuilt when the CA's Secret has changed.
+    ///
+    /// # Errors
+    /// The reason why no client can be built.
+    pub fn node_client(&mut self) -> Result<Arc<NodeClient>, String> {
+        let secret = match self.secrets.as_ref().map(|secrets| &secrets.ca) {
+            Some(Ok(Some(held))) => &held.secret,
+            Some(Err(why)) => return Err(format!("the operator's certificate is unknown: {why}")),
+            Some(Ok(None)) | None => return Err("there are no certificates yet".to_owned()),
+        };
+        // A client keeps only one earlier CA, which a change of the Secret's owners must not push out.
+        let content = digest(&secret.data);
+        if let Some((made_from, client)) = &self.nodes
+            && *made_from == content
+        {
+            return Ok(Arc::clone(client));
+        }
+        let earlier = self.nodes.take().map(|(_, client)| client);
+        let client = NodeClient::new(secret).map_err(|error| error.to_string())?;
+        let client = Arc::new(client.after(earlier.as_deref()));
+        self.nodes = Some((content, Arc::clone(&client)));
+        Ok(client)
+    }
 }

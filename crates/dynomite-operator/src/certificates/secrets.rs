@@ -20,37 +20,38 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use super::authority::{self, KEY_CA};
-use super::cache::CachedSecret;
-use crate::actions::{ApplyError, at_once};
-use crate::reconcile::context::{Context, Memory, patch_parameters, post_parameters};
-use crate::watch::cache::ClusterKey;
+use super::cache::{CachedSecret, CertificateCache};
+use crate::api::{at_once, patch_parameters, post_parameters};
+use crate::apply_error::ApplyError;
+use crate::authority::{self, KEY_CA};
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
 /// because another writer may have come first.
 pub async fn certificates(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CertificateCache,
     resource: &DynomiteCluster,
     wanted: &Certificates,
 ) -> Result<(), ApplyError> {
-    let result = issue(ctx, memory, resource, wanted).await;
+    let result = issue(ctx, cache, resource, wanted).await;
     if result.is_err() {
-        memory.secrets = None;
+        cache.secrets = None;
     }
     result
 }
 
 async fn issue(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CertificateCache,
     resource: &DynomiteCluster,
     wanted: &Certificates,
 ) -> Result<(), ApplyError> {
     let now = ctx.now();
     let name = resource.name_any();
     // Replace only Secrets that were read: unknown is not absent.
-    let Some(secrets) = &mut memory.secrets else {
+    let Some(secrets) = &mut cache.secrets else {
         return Err(ApplyError::Outdated);
     };
     let (Ok(held_ca), Ok(held_node), Ok(held_admin)) =
@@ -126,15 +127,14 @@ async fn write(
 /// Replaces the owners of the observed version of a Secret.
 pub async fn set_owners(
     ctx: &Context,
-    memory: &mut Memory,
+    cache: &mut CertificateCache,
     namespace: &str,
     seen: &AsSeen,
     owners: &[OwnerReference],
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     // After a write, and after a conflict, the cached version is outdated.
-    memory.access.expire();
-    if let Some(secrets) = &mut memory.secrets {
+    if let Some(secrets) = &mut cache.secrets {
         secrets.expire();
     }
     let metadata = json!({"resourceVersion": seen.version, "ownerReferences": owners});

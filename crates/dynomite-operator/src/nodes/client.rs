@@ -27,8 +27,8 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
 use super::patience::{EXTRA_MAX, Patience};
-use crate::certificates::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
-use crate::reconcile::context::lock;
+use crate::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use crate::locks::lock;
 
 /// How long a node may take for its report, dialling included.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);

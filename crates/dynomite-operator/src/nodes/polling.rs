@@ -95,10 +95,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::reconcile::interval::Crowd;
-    use crate::reconcile::interval::next_look;
-    use crate::reconcile::interval::{LOOK_STUCK, LOOKS_A_SECOND};
-    use crate::runtime::queue::Priority;
+    use crate::pace::interval::Crowd;
+    use crate::pace::interval::next_look;
+    use crate::pace::interval::{LOOK_STUCK, LOOKS_A_SECOND};
+    use crate::queue::Priority;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -6,7 +6,6 @@
 
 pub mod machines;
 pub mod name_owners;
-pub mod remotes;
 pub mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -23,17 +22,17 @@ use tokio::time::Instant;
 
 use crate::access;
 use crate::backup::credentials::{key_ids, look_at_stores};
-use crate::backup::restore_sources::is_open;
 use crate::certificates::cache;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
+use crate::memory::Memory;
 use crate::nodes::client::{NodeClient, NodeError, Target};
 use crate::nodes::polling::Answer;
 use crate::nodes::refusals::Refusals;
-use crate::reconcile::context::{Context, Memory};
-use crate::watch::cache::{ClusterKey, Index};
+use crate::watch::cache::Index;
+use crate::watch::restore_sources::is_open;
 use machines::look_at_volumes;
 use name_owners::add_strangers;
-
-pub use crate::certificates::cache::node_client;
 
 /// How many nodes of a cluster are asked at once.
 const ASKED_AT_ONCE: usize = 64;
@@ -42,7 +41,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let key = ClusterKey::of(cluster);
     let now = Instant::now();
     let watches = &ctx.watches;
-    cache::look(ctx, memory, cluster, now).await;
+    cache::look(ctx, &mut memory.certificates, cluster, now).await;
     let access = access::look(ctx, &mut memory.access, cluster, now).await;
     let (mut pods, mut no_nodes): (BTreeMap<_, _>, BTreeMap<_, _>) =
         of(&watches.pods, &key).into_iter().partition(|(_, pod)| {
@@ -79,7 +78,8 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         Seen::Known(BTreeSet::new())
     };
     let needed = restores.values().any(is_open);
-    let store_credentials = look_at_stores(ctx, memory, cluster, &backups, needed, now).await;
+    let store_credentials =
+        look_at_stores(ctx, &mut memory.stores, cluster, &backups, needed, now).await;
     let bucket_tasks = memory.bucket_tasks.states(ctx.now());
     let mut observed = Observed {
         stateful_sets,
@@ -91,10 +91,10 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         pods,
         scratch,
         image_checks: Some(no_nodes),
-        ca_secret: cache::seen(memory, |secrets| &secrets.ca),
-        node_secret: cache::seen(memory, |secrets| &secrets.node),
-        admin_secret: cache::seen(memory, |secrets| &secrets.admin),
-        secrets: cache::metadata(memory),
+        ca_secret: cache::seen(&memory.certificates, |secrets| &secrets.ca),
+        node_secret: cache::seen(&memory.certificates, |secrets| &secrets.node),
+        admin_secret: cache::seen(&memory.certificates, |secrets| &secrets.admin),
+        secrets: cache::metadata(&memory.certificates),
         access: Some(access),
         kubernetes_nodes: match watches.kubernetes_nodes() {
             Some(nodes) => Seen::Known(nodes),
@@ -110,7 +110,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         restores,
         backups,
         being_restored,
-        encryption_keys: key_ids(memory),
+        encryption_keys: key_ids(&memory.stores),
         store_credentials,
         bucket_tasks,
         described: memory.remotes.look(ctx, cluster, now),
@@ -171,7 +171,7 @@ async fn ask_all(
         .map(|(_, target)| target.pod_uid.as_str())
         .collect();
     memory.pauses.keep_only(|uid| there.contains(uid));
-    let client = match node_client(memory) {
+    let client = match memory.certificates.node_client() {
         Ok(client) => client,
         Err(why) => {
             let unknown = |(name, _)| (name, Seen::Unknown(why.clone()));

@@ -6,7 +6,8 @@ use std::time::Duration;
 use dynomite_planner::{Cluster, Object, ObjectKind, Observed, is_ours, other_ring};
 use tokio::time::Instant;
 
-use crate::reconcile::context::{Context, Memory};
+use crate::context::Context;
+use crate::memory::Memory;
 
 /// How often an unlabelled object with one of our names is read again.
 const STRANGERS: Duration = Duration::from_secs(10);

@@ -11,7 +11,8 @@ use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use tokio::time::Instant;
 
-use crate::reconcile::context::{Context, Memory};
+use crate::context::Context;
+use crate::memory::Memory;
 
 /// How often the Events are read again.
 const PAUSE: Duration = Duration::from_secs(10);

@@ -21,8 +21,8 @@ use kube::api::{Api, PostParams};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::leadership::Leadership;
-use crate::actions::api_errors::{describe, is_conflict};
+use crate::api::errors::{describe, is_conflict};
+use crate::leadership::Leadership;
 
 /// How long a lease lasts that is not renewed.
 const LEASE: Duration = Duration::from_secs(15);

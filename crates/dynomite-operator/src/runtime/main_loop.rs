@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::http::{HeaderValue, header};
-use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
 use dynomite_planner::Defaults;
 use futures::StreamExt;
 use futures::future::join_all;
@@ -18,16 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::flags::{Options, PullPolicy};
 use super::http;
-use super::leadership::Leadership;
 use super::lease::Election;
-use super::queue::Priority;
-use crate::backup::orphans;
+use crate::context::Context;
+use crate::leadership::Leadership;
 use crate::metrics::Metrics;
-use crate::reconcile::backoff::error_policy;
-use crate::reconcile::context::Context;
-use crate::reconcile::reconcile;
-use crate::watch::cache::ClusterKey;
-use crate::watch::{Watches, what_to_watch};
+use crate::reconcile::Reconciler;
+use crate::watch::Watches;
+use crate::watch::cache::Scope;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
@@ -108,7 +104,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         controller: NAME.to_owned(),
         instance: Some(identity),
     };
-    let ctx = Arc::new(Context::new(
+    let reconciler = Reconciler::new(Context::new(
         client.clone(),
         defaults(&options, knows_same_zone(&client).await),
         leadership,
@@ -117,7 +113,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         Recorder::new(client, reporter),
     ));
     tokio::select! {
-        () = reconcile_all(ctx, stop) => {}
+        () = reconcile_all(&reconciler, stop) => {}
         // Without its watches, the operator would go on acting on a frozen view.
         Err(error) = &mut watching => return Err(RunError::Watches(error)),
     }
@@ -135,7 +131,8 @@ pub async fn run(options: Options) -> Result<(), RunError> {
 }
 
 /// Reconciles clusters from the queue until `stop`, then finishes running reconciles.
-pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
+pub async fn reconcile_all(reconciler: &Reconciler, stop: CancellationToken) {
+    let ctx = reconciler.context();
     tokio::select! {
         () = ctx.watches.synced() => {}
         () = stop.cancelled() => return,
@@ -148,7 +145,7 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            cluster = ctx.watches.queue.begin() => begun.push(look(&ctx, cluster)),
+            cluster = ctx.watches.queue.begin() => begun.push(reconciler.take_turn(cluster)),
             Some(()) = begun.next() => {}
             Ok(()) = leads.changed() => {
                 let leading = *leads.borrow_and_update();
@@ -166,30 +163,14 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
     while begun.next().await.is_some() {}
 }
 
-/// Reconciles one cluster, or releases the backups and restores of a deleted cluster.
-/// Then schedules the next reconcile.
-async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
-    let found = ctx.watches.clusters.get(&cluster.namespace, &cluster.name);
-    let Some(resource) = found else {
-        ctx.forget(&cluster);
-        ctx.succeeded(&cluster);
-        ctx.metrics.forget(&cluster);
-        ctx.watches.note_need(&cluster, Priority::Nothing);
-        orphans::release_orphaned::<DynomiteBackup>(ctx, &cluster).await;
-        orphans::release_orphaned::<DynomiteRestore>(ctx, &cluster).await;
-        let backups = orphans::fail_orphaned::<DynomiteBackup>(ctx, &cluster).await;
-        let restores = orphans::fail_orphaned::<DynomiteRestore>(ctx, &cluster).await;
-        let pause = backups.into_iter().chain(restores).min();
-        return ctx
-            .watches
-            .queue
-            .end(cluster, pause.map(|pause| (pause, Priority::Nothing)));
+/// The scopes to watch, and whether Kubernetes nodes are read: never for a list of namespaces.
+fn what_to_watch(options: &Options) -> (Vec<Scope>, bool) {
+    let scopes = match options.namespaces.as_slice() {
+        [] => vec![None],
+        names => names.iter().cloned().map(Some).collect(),
     };
-    let pause = match reconcile(resource, Arc::clone(ctx)).await {
-        Ok(pause) => Some(pause),
-        Err(error) => error_policy(&cluster, &error, ctx),
-    };
-    ctx.watches.look_again(cluster, pause);
+    let nodes = options.namespaces.is_empty() && options.watch_nodes;
+    (scopes, nodes)
 }
 
 async fn client() -> Result<Client, RunError> {

@@ -17,10 +17,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::actions::api_errors::{describe, is_conflict, is_final, is_not_found};
-use crate::reconcile::context::{Context, Namespaced, patch_parameters};
-use crate::runtime::leadership::NotLeader;
-use crate::watch::cache::ClusterKey;
+use crate::api::errors::{describe, is_conflict, is_final, is_not_found};
+use crate::api::{Namespaced, patch_parameters};
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
+use crate::leadership::NotLeader;
 use events::{EventReason, StatusEvent};
 use recorder::write_event;
 

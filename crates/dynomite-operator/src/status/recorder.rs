@@ -4,7 +4,7 @@ use dynomite_planner::event_digest;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube_runtime::events::{Event, EventType};
 
-use crate::reconcile::context::Context;
+use crate::context::Context;
 
 /// The API server refuses a note of more bytes.
 const NOTE_BYTES: usize = 1024;

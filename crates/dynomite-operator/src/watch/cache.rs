@@ -4,64 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use dynomite_api::annotations::LABEL_INSTANCE;
-use dynomite_planner::Cluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::{Resource, ResourceExt};
+use kube::Resource;
 use kube_runtime::watcher::Event;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::compression::{Packed, Packer};
 use super::decoding::Undecodable;
+use crate::cluster_key::ClusterKey;
 
 /// How many deleted UIDs are remembered, so that the late answer to a write cannot bring
 /// a deleted object back.
 pub(crate) const DELETED_UIDS_MAX: usize = 1024;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClusterKey {
-    /// The namespace of the cluster and of everything that belongs to it.
-    pub namespace: String,
-    pub name: String,
-}
-
-impl ClusterKey {
-    pub fn of(cluster: &Cluster) -> Self {
-        Self {
-            namespace: cluster.id.namespace.clone(),
-            name: cluster.id.name.clone(),
-        }
-    }
-
-    /// The cluster that the label `app.kubernetes.io/instance` of an object names.
-    pub fn of_child<K: Resource>(object: &K) -> Option<Self> {
-        Self::named_by(object, object.labels().get(LABEL_INSTANCE)?)
-    }
-
-    /// The cluster of that name in the object's namespace.
-    pub fn named_by<K: Resource>(object: &K, cluster: &str) -> Option<Self> {
-        Some(Self {
-            namespace: object.meta().namespace.clone()?,
-            name: cluster.to_owned(),
-        })
-    }
-
-    pub fn of_self<K: Resource>(object: &K) -> Option<Self> {
-        Self::named_by(object, object.meta().name.as_ref()?)
-    }
-
-    /// No cluster: for kinds that are looked up by name only.
-    pub fn none<K: Resource>(_: &K) -> Option<Self> {
-        None
-    }
-}
-
-impl std::fmt::Display for ClusterKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.namespace, self.name)
-    }
-}
 
 #[derive(Clone, Debug)]
 pub enum Change<K> {
@@ -414,7 +369,9 @@ fn supersedes(held: Version<'_>, incoming: Version<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use dynomite_api::annotations::LABEL_INSTANCE;
     use k8s_openapi::api::core::v1::ConfigMap;
+    use kube::ResourceExt;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use zstd::bulk::{Compressor, Decompressor};
 
-use crate::reconcile::context::lock;
+use crate::locks::lock;
 
 /// The fastest level of Zstandard; every level finds the repeated text.
 pub(crate) const LEVEL: i32 = 1;

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::cache::ClusterKey;
+use crate::cluster_key::ClusterKey;
 
 /// The prefix of all our annotations and finalizers.
 pub(crate) const OURS: &str = "dynomite.io/";

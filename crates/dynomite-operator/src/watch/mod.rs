@@ -3,7 +3,9 @@
 pub mod cache;
 pub mod compression;
 pub mod decoding;
+mod machines;
 mod restart;
+pub mod restore_sources;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,16 +30,17 @@ use kube_runtime::watcher::{Config, Error, Event, watcher};
 use serde::Serialize;
 use tokio::sync::{Notify, watch};
 
-use crate::actions::api_errors::is_final;
-use crate::backup::restore_sources::{being_restored, unreadable_restore};
+use crate::api::Namespaced;
+use crate::api::errors::is_final;
+use crate::cluster_key::ClusterKey;
+use crate::locks::lock;
 use crate::metrics::Metrics;
-use crate::observation::machines::node_facts;
-use crate::reconcile::context::{Namespaced, lock};
-use crate::reconcile::interval::Crowd;
-use crate::runtime::flags::Options;
-use crate::runtime::queue::{Priority, Queue, need_of};
-use cache::{Change, ClusterKey, Index, Scope};
+use crate::pace::interval::Crowd;
+use crate::queue::{Priority, Queue, need_of};
+use cache::{Change, Index, Scope};
 use decoding::{Decoded, Undecodable, sorted};
+use machines::node_facts;
+use restore_sources::{being_restored, unreadable_restore};
 
 /// How many objects one page of a list holds: a limit on memory at the start.
 const PAGE_SIZE: u32 = 50;
@@ -501,14 +504,4 @@ fn keep_what_matters(node: &mut Decoded<Node>) {
         node.status = None;
         node.metadata.annotations = None;
     }
-}
-
-/// The scopes to watch, and whether Kubernetes nodes are read: never for a list of namespaces.
-pub fn what_to_watch(options: &Options) -> (Vec<Scope>, bool) {
-    let scopes = match options.namespaces.as_slice() {
-        [] => vec![None],
-        names => names.iter().cloned().map(Some).collect(),
-    };
-    let nodes = options.namespaces.is_empty() && options.watch_nodes;
-    (scopes, nodes)
 }

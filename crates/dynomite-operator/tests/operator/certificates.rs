@@ -1,7 +1,7 @@
 //! Secrets with certificates: their deletion is noticed without a right to list them, and a repair
 //! replaces only what is broken.
 
-use dynomite_operator::certificates::authority::new_ca;
+use dynomite_operator::authority::new_ca;
 use jiff::{SignedDuration, Timestamp};
 
 use super::other_actors::events;

@@ -53,7 +53,7 @@ fn credentials(server: &Server) -> [String; 2] {
 }
 
 /// The claim comes last, so the Secrets begin with the ring as their only owner, as after an upgrade.
-async fn ring_with_volume() -> (Server, Arc<Context>) {
+async fn ring_with_volume() -> (Server, Operator) {
     let server = server_with(closed_ring());
     let ctx = operator(&server, Leadership::unlimited());
     settle(&server, &ctx).await;
@@ -63,7 +63,7 @@ async fn ring_with_volume() -> (Server, Arc<Context>) {
 }
 
 /// Creates the ring. The operator sees it before Kubernetes has collected the latest garbage.
-async fn apply_again(server: &Server, ctx: &Arc<Context>) {
+async fn apply_again(server: &Server, ctx: &Operator) {
     server.put("dynomiteclusters", closed_ring());
     settle(server, ctx).await;
     collect_garbage(server);

@@ -2,7 +2,7 @@
 //! resources belong to this cluster.
 
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
-use dynomite_operator::actions::ApplyError;
+use dynomite_operator::apply_error::ApplyError;
 use dynomite_operator::backup::dependents;
 use dynomite_operator::backup::orphans::{fail_orphaned, release_orphaned};
 use dynomite_planner::AsSeen;
@@ -43,8 +43,8 @@ async fn a_status_that_was_decided_from_an_older_one_is_not_written() {
     server.put("dynomiterestores", restore("ring"));
     let ctx = operator(&server, Leadership::unlimited());
     let write = |seen: AsSeen, phase| {
-        let ctx = Arc::clone(&ctx);
-        async move { dependents::write::<DynomiteRestore>(&ctx, "db", &seen, &says(phase)).await }
+        let ctx = &ctx;
+        async move { dependents::write::<DynomiteRestore>(ctx, "db", &seen, &says(phase)).await }
     };
     let late = seen(&server);
     write(late.clone(), RestorePhase::Leveling)
@@ -256,7 +256,7 @@ async fn stores_that_share_a_secret_have_different_ids() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": "db", "name": "keys"}});
     server.put("secrets", secret);
     let ctx = operator(&server, Leadership::unlimited());
-    let mut memory = dynomite_operator::reconcile::context::Memory::default();
+    let mut memory = dynomite_operator::backup::credentials::CredentialCache::default();
     let mut ids = Vec::new();
     for stores in [vec![store("first")], vec![store("first"), store("second")]] {
         let mut ring = cluster();

@@ -1,7 +1,7 @@
 //! Events report actions that succeeded, never refused ones.
 
 use dynomite_operator::actions::apply;
-use dynomite_operator::reconcile::context::Memory;
+use dynomite_operator::memory::Memory;
 use dynomite_operator::status::recorder::write_event;
 use dynomite_planner::{Action, Cluster, EventKind, Object, Planned, StepName};
 use k8s_openapi::api::core::v1::ConfigMap;

@@ -19,13 +19,14 @@ use std::time::Duration;
 
 use dynomite_api::annotations::{FIELD_MANAGER, LABEL_MANAGED_BY};
 use dynomite_api::crd::{ClusterPhase, ConditionType, DynomiteCluster, condition};
+use dynomite_operator::cluster_key::ClusterKey;
+use dynomite_operator::context::Context;
+use dynomite_operator::leadership::Leadership;
 use dynomite_operator::metrics::Metrics;
-use dynomite_operator::reconcile::context::Context;
-use dynomite_operator::reconcile::{ReconcileError, reconcile};
-use dynomite_operator::runtime::leadership::Leadership;
+use dynomite_operator::reconcile::{ReconcileError, Reconciler};
 use dynomite_operator::runtime::lease::Election;
 use dynomite_operator::watch::Watches;
-use dynomite_operator::watch::cache::{ClusterKey, Index};
+use dynomite_operator::watch::cache::Index;
 use dynomite_planner::Defaults;
 use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -59,8 +60,18 @@ fn server_with(cluster: Value) -> Server {
     server
 }
 
+struct Operator(Reconciler);
+
+impl std::ops::Deref for Operator {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        self.0.context()
+    }
+}
+
 /// An operator that has just started: it knows nothing.
-fn operator(server: &Server, leadership: Leadership) -> Arc<Context> {
+fn operator(server: &Server, leadership: Leadership) -> Operator {
     let metrics = Arc::new(Metrics::default());
     let world = Arc::new(Watches::new(false, Arc::clone(&metrics)));
     let client = server.client();
@@ -71,9 +82,8 @@ fn operator(server: &Server, leadership: Leadership) -> Arc<Context> {
         knows_same_zone: true,
     };
     let recorder = Recorder::new(client.clone(), "test".into());
-    Arc::new(Context::new(
-        client, defaults, leadership, world, metrics, recorder,
-    ))
+    let ctx = Context::new(client, defaults, leadership, world, metrics, recorder);
+    Operator(Reconciler::new(ctx))
 }
 
 /// Fills the operator's caches as its watches would.
@@ -104,18 +114,18 @@ where
     index.handle(&None, Event::InitDone);
 }
 
-async fn look(server: &Server, ctx: &Arc<Context>) -> Result<(), ReconcileError> {
+async fn look(server: &Server, ctx: &Operator) -> Result<(), ReconcileError> {
     show(server, ctx);
     look_at(ctx, "ring").await
 }
 
-async fn look_at(ctx: &Arc<Context>, name: &str) -> Result<(), ReconcileError> {
+async fn look_at(ctx: &Operator, name: &str) -> Result<(), ReconcileError> {
     let found = ctx.watches.clusters.get("db", name).expect("the cluster");
-    reconcile(found, Arc::clone(ctx)).await.map(|_| ())
+    ctx.0.reconcile(&found).await.map(|_| ())
 }
 
 /// Reconciles until nothing changes; returns the number of reconciles.
-async fn settle(server: &Server, ctx: &Arc<Context>) -> usize {
+async fn settle(server: &Server, ctx: &Operator) -> usize {
     for round in 1..=ROUNDS_MAX {
         // Minor status updates are rate-limited.
         sleep(Duration::from_millis(1500)).await;

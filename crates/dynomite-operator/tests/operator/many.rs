@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_operator::runtime::leadership::Leadership;
+use dynomite_operator::leadership::Leadership;
 use serde_json::json;
 use tokio::time::sleep;
 

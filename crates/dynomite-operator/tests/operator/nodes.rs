@@ -12,7 +12,7 @@ use dynomite_api::contract::{
     ClusterRef, DesiredWriteOrder, EngineSettings, HealthSettings, NodeDesired, NodeIdentity,
     NodePhase, NodeReport, Proof, ProofKind, ReadWriteConsistency, StoreSettings,
 };
-use dynomite_operator::certificates::authority;
+use dynomite_operator::authority;
 use dynomite_operator::nodes::client::{Assigned, NodeClient, NodeError, Target};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};

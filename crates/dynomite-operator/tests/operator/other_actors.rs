@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use dynomite_operator::actions::{ApplyError, dry_run, pods};
-use dynomite_operator::reconcile::context::{Context, Memory};
-use dynomite_operator::runtime::leadership::Leadership;
+use dynomite_operator::actions::{dry_run, pods};
+use dynomite_operator::apply_error::ApplyError;
+use dynomite_operator::context::Context;
+use dynomite_operator::leadership::Leadership;
+use dynomite_operator::memory::Memory;
 use dynomite_planner::{Cluster, LatestReplies, TrialVerdict};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -86,7 +88,7 @@ async fn a_field_that_others_keep_changing_is_left_alone() {
 }
 
 /// A pod that runs, and an operator that has seen it.
-fn with_pod(server: &Server) -> (std::sync::Arc<Context>, Cluster, String) {
+fn with_pod(server: &Server) -> (crate::Operator, Cluster, String) {
     let ctx = operator(server, Leadership::unlimited());
     server.put("pods", pod("ring-dc1-a-0", "160Mi"));
     show(server, &ctx);

@@ -10,13 +10,13 @@ use super::*;
 const WHILE: Duration = Duration::from_mins(2);
 
 /// Lets an operator that has just started look after these namespaces during a test.
-async fn operate(ctx: &Arc<Context>, namespaces: &[&str], test: impl Future<Output = ()>) {
+async fn operate(ctx: &Operator, namespaces: &[&str], test: impl Future<Output = ()>) {
     let scopes = namespaces.iter().map(|name| Some((*name).to_owned()));
     let scopes: Vec<Scope> = scopes.collect();
     let watches = ctx.watches.start(&ctx.client, &scopes);
     tokio::select! {
         _ = join_all(watches) => panic!("the watches have ended"),
-        () = reconcile_all(Arc::clone(ctx), CancellationToken::new()) => panic!("it has ended"),
+        () = reconcile_all(&ctx.0, CancellationToken::new()) => panic!("it has ended"),
         () = test => {}
     }
 }

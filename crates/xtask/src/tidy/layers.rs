@@ -10,8 +10,8 @@ use super::rust_source::{Source, outside_tests};
 
 /// The crates whose layers are parts with private state.
 const WITH_PARTS: [&str; 3] = ["dynomite-engine", "dynomite-lifecycle", "dynomite-order"];
-/// This crate has layers too, but keeps no state between its passes.
-const PLANNER: &str = "dynomite-planner";
+/// These crates have layers too, but their layers share plain values.
+const WITH_LAYERS: [&str; 2] = ["dynomite-operator", "dynomite-planner"];
 
 pub(crate) fn check(sources: &[Source]) -> Findings {
     let sources: Vec<_> = outside_tests(sources).collect();
@@ -20,7 +20,7 @@ pub(crate) fn check(sources: &[Source]) -> Findings {
         let (folder, layers) = (parent.module_path(), layers_of(parent));
         let root_of = parent.package().filter(|_| parent.path.ends_with("lib.rs"));
         let has_parts = root_of.is_some_and(|it| WITH_PARTS.contains(&it));
-        if layers.is_empty() && !has_parts && root_of != Some(PLANNER) {
+        if layers.is_empty() && !has_parts && root_of.is_none_or(|it| !WITH_LAYERS.contains(&it)) {
             continue;
         }
         for source in &sources {

@@ -10,6 +10,8 @@
 //! A new CA keeps its predecessors in `ca.crt`, newest first: nodes learn of
 //! it at their own pace, and until then they trust each other by the old one.
 
+pub mod inspection;
+
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
@@ -236,9 +238,9 @@ mod tests {
     use jiff::SignedDuration;
 
     use super::*;
-    use crate::certificates::inspection::authorities;
-    use crate::certificates::inspection::secret_facts;
-    use crate::certificates::inspection::server_facts;
+    use crate::authority::inspection::authorities;
+    use crate::authority::inspection::secret_facts;
+    use crate::authority::inspection::server_facts;
     use dynomite_protocol::certificate::common_name;
 
     fn at(text: &str) -> Timestamp {

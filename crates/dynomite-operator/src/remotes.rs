@@ -21,8 +21,9 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::reconcile::context::{Context, lock};
-use crate::watch::cache::ClusterKey;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
+use crate::locks::lock;
 
 /// The polling interval of a datacenter that answers. It is slightly shorter than a
 /// settled cluster's reconcile interval, so that every reconcile polls.

@@ -8,8 +8,8 @@ use dynomite_api::crd::{ClusterPhase, DynomiteCluster};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::reconcile::context::lock;
-use crate::watch::cache::ClusterKey;
+use crate::cluster_key::ClusterKey;
+use crate::locks::lock;
 
 /// How many clusters are reconciled concurrently. Each reconcile holds all objects of
 /// its ring unpacked.

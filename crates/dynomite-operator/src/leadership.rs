@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::reconcile::context::lock;
+use crate::locks::lock;
 
 /// No write is allowed now: another operator may lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

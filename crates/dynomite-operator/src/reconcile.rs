@@ -1,30 +1,38 @@
 //! The reconcile of one cluster: observe, plan, apply, publish.
 
-pub mod backoff;
-pub mod context;
-pub mod interval;
-
+use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dynomite_api::crd::{ConditionType, DynomiteCluster, set_condition};
-use dynomite_planner::{Cluster, Violations, invalid_status, plan, status};
+use dynomite_api::crd::{
+    ConditionType, DynomiteBackup, DynomiteCluster, DynomiteRestore, set_condition,
+};
+use dynomite_planner::{
+    Cluster, Plan, Planned, StepName, Violations, invalid_status, plan, status,
+};
 use futures::FutureExt;
+use jiff::Timestamp;
 use tokio::time::Instant;
 
-use crate::actions::api_errors::NAMESPACE_TERMINATING;
-use crate::actions::apply;
-use crate::backup::dependents;
+use crate::actions::{Applied, apply};
+use crate::api::errors::NAMESPACE_TERMINATING;
 use crate::backup::tasks::BucketTasks;
+use crate::backup::{dependents, orphans};
 use crate::certificates::cache;
+use crate::cluster_key::ClusterKey;
+use crate::context::Context;
+use crate::locks::lock;
+use crate::memory::Memory;
 use crate::observation::observe;
-use crate::runtime::queue::Priority;
+use crate::pace::{Went, backoff};
+use crate::queue::Priority;
 use crate::status::{self, publish};
-use crate::watch::cache::ClusterKey;
-use backoff::{Went, until_wake, went};
-use context::{Context, Memory};
 
+/// When a follower looks whether it leads.
+const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
+/// When the backups and restores of an invalid cluster are checked again.
+const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 /// When it is looked again whether all of a cluster can be seen; that costs no call.
 const HIDDEN_LOOK: Duration = Duration::from_secs(15);
 
@@ -63,41 +71,104 @@ impl From<status::PublishError> for ReconcileError {
     }
 }
 
-/// Reconciles one cluster and returns the pause before its next reconcile. A panic
-/// affects no other cluster.
-///
-/// # Errors
-/// `error_policy` decides what follows each error.
-pub async fn reconcile(
-    resource: Arc<DynomiteCluster>,
-    ctx: Arc<Context>,
-) -> Result<Duration, ReconcileError> {
-    let key = ClusterKey::of_self(resource.as_ref()).unwrap_or_default();
-    if !is_seen(&ctx, &key, &resource) {
-        return Ok(HIDDEN_LOOK);
-    }
-    let begun = Instant::now();
-    let result = guarded(reconcile_once(&ctx, &key, &resource).boxed()).await;
-    let outcome = match &result {
-        Ok((went, _)) => went.label(),
-        Err(error) => error.label(),
-    };
-    let took = begun.elapsed();
-    ctx.metrics.reconciled(outcome, took);
-    if result.is_ok() {
-        let asking = ctx.memory(&key).lock().await.asking;
-        ctx.metrics.spent(&key, took, asking);
-    }
-    match &result {
-        Ok(_) => ctx.succeeded(&key),
-        Err(ReconcileError::Panicked(words)) => {
-            // A panic may have left the cached state inconsistent.
-            ctx.forget(&key);
-            tell_of_panic(&ctx, &resource, words).boxed().await;
+/// Runs the reconciles, and owns what they keep for each cluster.
+pub struct Reconciler {
+    ctx: Context,
+    memories: Mutex<HashMap<ClusterKey, Arc<tokio::sync::Mutex<Memory>>>>,
+    /// How often in a row a cluster could not be reconciled at all.
+    failures: Mutex<HashMap<ClusterKey, u32>>,
+}
+
+impl Reconciler {
+    pub fn new(ctx: Context) -> Self {
+        Self {
+            ctx,
+            memories: Mutex::default(),
+            failures: Mutex::default(),
         }
-        Err(_) => {}
     }
-    result.map(|(_, pause)| pause)
+
+    pub fn context(&self) -> &Context {
+        &self.ctx
+    }
+
+    /// Reconciles a cluster that the queue has given out, and schedules its next reconcile.
+    pub async fn take_turn(&self, key: ClusterKey) {
+        let watches = &self.ctx.watches;
+        let pause = match watches.clusters.get(&key.namespace, &key.name) {
+            Some(resource) => match self.reconcile(&resource).await {
+                Ok(pause) => Some(pause),
+                Err(error) => self.error_policy(&key, &error),
+            },
+            None => self.clean_up(&key).await,
+        };
+        watches.look_again(key, pause);
+    }
+
+    /// Reconciles one cluster and returns the pause before its next reconcile. A panic affects no
+    /// other cluster.
+    pub async fn reconcile(&self, resource: &DynomiteCluster) -> Result<Duration, ReconcileError> {
+        let (ctx, key) = (&self.ctx, ClusterKey::of_self(resource).unwrap_or_default());
+        if !is_seen(ctx, &key, resource) {
+            return Ok(HIDDEN_LOOK);
+        }
+        let begun = Instant::now();
+        let memory = Arc::clone(lock(&self.memories).entry(key.clone()).or_default());
+        let memory = &mut *memory.lock().await;
+        let result = guarded(reconcile_once(ctx, memory, &key, resource).boxed()).await;
+        let outcome = match &result {
+            Ok((went, _)) => went.label(),
+            Err(error) => error.label(),
+        };
+        ctx.metrics.reconciled(outcome, begun.elapsed());
+        match &result {
+            Ok(_) => {
+                ctx.metrics.spent(&key, begun.elapsed(), memory.asking);
+                lock(&self.failures).remove(&key);
+            }
+            Err(ReconcileError::Panicked(words)) => {
+                // A panic may have left the cached state inconsistent.
+                lock(&self.memories).remove(&key);
+                tell_of_panic(ctx, resource, words).boxed().await;
+            }
+            Err(_) => {}
+        }
+        result.map(|(_, pause)| pause)
+    }
+
+    /// The pause after an error; `None` if only a change can help. A follower is woken when it
+    /// becomes the leader, and until then a look now and then costs nothing.
+    fn error_policy(&self, cluster: &ClusterKey, error: &ReconcileError) -> Option<Duration> {
+        match error {
+            ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
+            ReconcileError::Invalid(violations) => {
+                tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
+                // Backups and restores that wait for the spec have a time limit.
+                dependents::any_pending(&self.ctx, cluster).then_some(BLOCKED_LOOK)
+            }
+            ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
+                tracing::error!(%cluster, %error, "reconcile failed");
+                let mut failures = lock(&self.failures);
+                let count = failures.entry(cluster.clone()).or_default();
+                *count = count.saturating_add(1);
+                Some(backoff(*count - 1))
+            }
+        }
+    }
+
+    /// Forgets a deleted cluster, and releases its backups and restores.
+    async fn clean_up(&self, cluster: &ClusterKey) -> Option<Duration> {
+        let ctx = &self.ctx;
+        lock(&self.memories).remove(cluster);
+        lock(&self.failures).remove(cluster);
+        ctx.metrics.forget(cluster);
+        ctx.watches.note_need(cluster, Priority::Nothing);
+        orphans::release_orphaned::<DynomiteBackup>(ctx, cluster).await;
+        orphans::release_orphaned::<DynomiteRestore>(ctx, cluster).await;
+        let backups = orphans::fail_orphaned::<DynomiteBackup>(ctx, cluster).await;
+        let restores = orphans::fail_orphaned::<DynomiteRestore>(ctx, cluster).await;
+        backups.into_iter().chain(restores).min()
+    }
 }
 
 /// Whether the cache is complete enough to plan from: a missing object would count as
@@ -144,6 +215,7 @@ async fn tell_of_panic(ctx: &Context, resource: &DynomiteCluster, words: &str) {
 
 async fn reconcile_once(
     ctx: &Context,
+    memory: &mut Memory,
     key: &ClusterKey,
     resource: &DynomiteCluster,
 ) -> Result<(Went, Duration), ReconcileError> {
@@ -151,10 +223,7 @@ async fn reconcile_once(
         .check()
         .map_err(|_| ReconcileError::NotLeader)?;
     let began = Instant::now();
-    let memory = ctx.memory(key);
-    let memory = &mut *memory.lock().await;
     memory.begin(resource);
-    // pure
     let cluster = match Cluster::new(resource, &ctx.defaults) {
         Ok(cluster) => cluster,
         Err(violations) => {
@@ -170,9 +239,7 @@ async fn reconcile_once(
             }
         }
     };
-    // client
     let observed = Box::pin(observe(ctx, memory, &cluster)).await;
-    // pure
     let plan = plan(&cluster, &observed, ctx.now());
     memory.bucket_tasks.confirm(&plan.bucket_tasks, began);
     memory.access.note(&plan, began);
@@ -180,19 +247,23 @@ async fn reconcile_once(
     if !cluster.deleting && memory.namespace_leaves {
         return Ok((Went::Waited, HIDDEN_LOOK));
     }
-    // client
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
     let mut failures = applied.outcome.failures.iter();
     memory.namespace_leaves |= failures.any(|it| it.reason == NAMESPACE_TERMINATING);
-    cache::guard(ctx, memory, resource, &cluster, Instant::now()).await;
-    // pure
+    cache::guard(
+        ctx,
+        &mut memory.certificates,
+        resource,
+        &cluster,
+        Instant::now(),
+    )
+    .await;
     memory.patience.note(&observed, &plan, ctx.now());
     applied.outcome.patience = Some(memory.patience.clone());
     let previous = resource.status.as_ref();
     let outcome = &applied.outcome;
     let status = status(&cluster, &observed, &plan, previous, outcome, ctx.now());
     ctx.metrics.order(key, &status, &observed);
-    // client
     let changed = publish(ctx, &mut memory.status_written, resource, &status).await?;
     if applied.deposed {
         return Err(ReconcileError::NotLeader);
@@ -207,10 +278,8 @@ async fn reconcile_once(
     let asks = !observed.reports.is_empty();
     let crowd = ctx.watches.crowd(asks);
     let pause = memory.pace.next(went, changed, crowd, Instant::now());
-    if !crowd.keeps_connections(need)
-        && let Some((_, client)) = &memory.nodes
-    {
-        client.rest();
+    if !crowd.keeps_connections(need) {
+        memory.certificates.rest();
     }
     let wake_at = plan
         .wake_at
@@ -219,17 +288,29 @@ async fn reconcile_once(
     Ok((went, until_wake(wake_at.min(), pause, ctx)))
 }
 
-impl Memory {
-    /// Resets the state if the cluster was recreated under the same name.
-    fn begin(&mut self, resource: &DynomiteCluster) {
-        let uid = resource.metadata.uid.as_deref().unwrap_or_default();
-        if self.uid != uid {
-            *self = Self {
-                uid: uid.to_owned(),
-                ..Self::default()
-            };
-        }
+fn went(plan: &Plan, applied: &Applied) -> Went {
+    let settled = plan.waits.iter().all(|waiting| waiting.wait.informs());
+    let compares = |planned: &Planned| planned.step == StepName::Compare;
+    if !applied.outcome.failures.is_empty() {
+        Went::Failed
+    } else if applied.tried > 0 && settled && plan.actions.iter().all(compares) {
+        Went::Compared
+    } else if applied.tried > 0 {
+        Went::Acted
+    } else if settled {
+        Went::Settled
+    } else {
+        Went::Waited
     }
+}
+
+/// The pause, shortened when the plan asks to be woken earlier.
+fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
+    let Some(wake_at) = wake_at else {
+        return pause;
+    };
+    let until = wake_at.duration_since(ctx.now());
+    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
 }
 
 impl Went {

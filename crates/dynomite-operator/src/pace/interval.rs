@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::queue::Priority;
+use crate::queue::Priority;
 
 /// The reconcile interval of a cluster that is changing.
 const LOOK_MOVING: Duration = Duration::from_millis(300);

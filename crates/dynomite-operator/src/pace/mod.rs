@@ -1,19 +1,13 @@
 //! Decides when a cluster is reconciled next, from the result of its last reconcile.
 
-use std::fmt::Debug;
+pub mod interval;
+
 use std::time::Duration;
 
-use dynomite_planner::{Plan, Planned, StepName};
 use dynomite_protocol::backoff::doubled;
-use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::context::Context;
-use super::interval::{Crowd, next_look};
-use crate::actions::Applied;
-use crate::backup::dependents;
-use crate::reconcile::ReconcileError;
-use crate::watch::cache::ClusterKey;
+use self::interval::{Crowd, next_look};
 
 /// How many reconciles with actions may follow each other without backoff. Provisioning
 /// needs fewer; more means a loop.
@@ -28,10 +22,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a failed or repeated action. Nodes are polled at least this often,
 /// even if the API server rejects writes.
 const FAILED_MAX: Duration = Duration::from_secs(5);
-/// When a follower looks whether it leads.
-const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
-/// When the backups and restores of an invalid cluster are checked again.
-const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 
 /// The result of a reconcile, which decides when the next one runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,55 +91,6 @@ impl Pace {
 /// The pause after `tries` earlier failures: doubled each time, with a limit.
 pub fn backoff(tries: u32) -> Duration {
     doubled(Duration::from_millis(250), tries, PAUSE_MAX)
-}
-
-pub(crate) fn went(plan: &Plan, applied: &Applied) -> Went {
-    let settled = plan.waits.iter().all(|waiting| waiting.wait.informs());
-    let compares = |planned: &Planned| planned.step == StepName::Compare;
-    if !applied.outcome.failures.is_empty() {
-        Went::Failed
-    } else if applied.tried > 0 && settled && plan.actions.iter().all(compares) {
-        Went::Compared
-    } else if applied.tried > 0 {
-        Went::Acted
-    } else if settled {
-        Went::Settled
-    } else {
-        Went::Waited
-    }
-}
-
-/// The pause, shortened when the plan asks to be woken earlier.
-pub(crate) fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
-    let Some(wake_at) = wake_at else {
-        return pause;
-    };
-    let until = wake_at.duration_since(ctx.now());
-    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
-}
-
-/// Decides the retry after an error. An invalid resource waits for a change: trying
-/// again cannot help. A follower is woken when it becomes the leader; until
-/// then a look now and then costs nothing.
-///
-/// Returns the pause before the next look, if there is to be one without a change.
-pub fn error_policy(
-    cluster: &ClusterKey,
-    error: &ReconcileError,
-    ctx: &Context,
-) -> Option<Duration> {
-    match error {
-        ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
-        ReconcileError::Invalid(violations) => {
-            tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
-            // Backups and restores that wait for the spec have a time limit.
-            dependents::any_pending(ctx, cluster).then_some(BLOCKED_LOOK)
-        }
-        ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
-            tracing::error!(%cluster, %error, "reconcile failed");
-            Some(backoff(ctx.failed_again(cluster)))
-        }
-    }
 }
 
 #[cfg(test)]

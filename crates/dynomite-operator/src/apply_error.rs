@@ -1,0 +1,43 @@
+//! Why an action has failed.
+
+use crate::api::errors::is_conflict;
+use crate::authority::CertificateError;
+use crate::leadership::NotLeader;
+use crate::nodes::client::NodeError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    #[error(transparent)]
+    NotLeader(#[from] NotLeader),
+    #[error("{0}")]
+    Api(#[from] kube::Error),
+    /// The node refused or could not be reached.
+    #[error("{0}")]
+    Node(#[from] NodeError),
+    /// There is no client or no valid address for the node.
+    #[error("{0}")]
+    NoClient(String),
+    #[error("{0}")]
+    Certificate(#[from] CertificateError),
+    /// The node rejected its desired document, usually because it already holds another.
+    /// Repeated rejections reach the status.
+    #[error("{0}")]
+    Refused(String),
+    /// Another object already has the name.
+    #[error("{0}")]
+    Taken(String),
+    /// The object changed since it was observed. The next reconcile plans again.
+    #[error("it has changed meanwhile")]
+    Outdated,
+}
+
+impl ApplyError {
+    /// The error of a write with preconditions: a conflict only means that the view was stale.
+    pub(crate) fn of_write(error: kube::Error) -> Self {
+        if is_conflict(&error) {
+            Self::Outdated
+        } else {
+            Self::Api(error)
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! What the operator keeps between the reconciles of one cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use dynomite_api::crd::DynomiteCluster;
+use dynomite_planner::{GracePeriods, Object, ObjectKind, ResizeRefused, Seen, VolumeFacts};
+use tokio::time::Instant;
+
+use crate::access::AccessCache;
+use crate::api::replies::ApiReplies;
+use crate::backup::credentials::CredentialCache;
+use crate::backup::tasks::BucketTasks;
+use crate::certificates::cache::CertificateCache;
+use crate::nodes::polling::Pauses;
+use crate::nodes::refusals::Refusals;
+use crate::pace::Pace;
+use crate::remotes::Remotes;
+
+/// State cached between reconciles of one cluster, to save calls. No decision depends on
+/// it: a restarted operator starts without it.
+#[derive(Default)]
+pub struct Memory {
+    /// The API server has said that the namespace is being deleted.
+    pub(crate) namespace_leaves: bool,
+    /// The cluster's UID. A different UID resets this state.
+    pub uid: String,
+    pub certificates: CertificateCache,
+    /// The objects that access is made from.
+    pub access: AccessCache,
+    /// Since when nodes have been silent and waits have lasted.
+    pub patience: GracePeriods,
+    pub pauses: Pauses,
+    /// Objects without our label that occupy names which the ring needs.
+    pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
+    /// The volumes that were read, and when.
+    pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
+    /// The newest warning of each `StatefulSet`, pod and claim that is stuck.
+    pub warnings: Option<(Instant, BTreeMap<String, String>)>,
+    pub status_written: Option<Instant>,
+    /// In-place resizes that the API server refused, by pod name.
+    pub resizes_refused: BTreeMap<String, ResizeRefused>,
+    /// The API server's answers to earlier dry runs, evictions and writes.
+    pub tried: ApiReplies,
+    /// Rejections of desired documents, by node name.
+    pub refusals: BTreeMap<String, Refusals>,
+    /// The credentials of the backup stores, while they are needed.
+    pub stores: CredentialCache,
+    pub bucket_tasks: BucketTasks,
+    pub remotes: Remotes,
+    /// How long the last pass waited for the nodes' answers.
+    pub asking: Duration,
+    pub pace: Pace,
+}
+
+impl Memory {
+    /// Resets the state if the cluster was recreated under the same name.
+    pub(crate) fn begin(&mut self, resource: &DynomiteCluster) {
+        let uid = resource.metadata.uid.as_deref().unwrap_or_default();
+        if self.uid != uid {
+            *self = Self {
+                uid: uid.to_owned(),
+                ..Self::default()
+            };
+        }
+    }
+}
