@@ -14,7 +14,7 @@ use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
 
 use super::write_order::{self, facts};
-use super::{Node, Ring};
+use super::{Feature, Node, Ring};
 use crate::observed::Observed;
 use crate::reason;
 use crate::spec::Cluster;
@@ -141,11 +141,7 @@ pub(crate) fn awaits_upgrade(ring: &Ring<'_>) -> bool {
 }
 
 fn unaware_node(ring: &Ring<'_>) -> Option<Obstacle> {
-    let node = ring.all().find(|node| {
-        node.heard()
-            .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_DATABASES))
-            || node.engine().is_some() && facts(node).is_none_or(|it| !it.knows_databases)
-    })?;
+    let node = ring.node_without(Feature::Databases)?;
     let message = format!(
         "the engine or the sidecar of node {} does not know databases 1 to 15: run the sidecar and engine of the operator's image on every node",
         node.name

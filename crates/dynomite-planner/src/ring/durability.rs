@@ -2,24 +2,17 @@
 //! which replicas are sure to have every acknowledged write.
 
 use dynomite_api::Token;
-use dynomite_api::contract::DesiredLog;
 
-use super::write_order::{self, facts};
-use super::{Node, Ring};
+use super::write_order;
+use super::{Feature, Node, Ring};
 use crate::reason;
 use crate::spec::Cluster;
 
 /// The wish waits for earlier nodes to be upgraded. It then stays, whatever the nodes report.
 pub(super) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
-    cluster.is_durable() && (logs.any(|it| it.is_durable) || !ring.all().any(is_unaware))
-}
-
-/// A silent node does not count as unaware, so a new ring has the wish in its first documents.
-fn is_unaware(node: &Node<'_>) -> bool {
-    node.heard()
-        .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_DURABILITY))
-        || node.engine().is_some() && facts(node).is_none_or(|it| it.lineage.is_none())
+    cluster.is_durable()
+        && (logs.any(|it| it.is_durable) || ring.node_without(Feature::Durability).is_none())
 }
 
 /// Status, reason and message of the condition `Durable`, if the ring asks for it. A promise that
@@ -32,7 +25,7 @@ pub(crate) fn condition(
     if !cluster.is_durable() {
         return None;
     }
-    if let Some(node) = ring.all().find(|node| is_unaware(node)) {
+    if let Some(node) = ring.node_without(Feature::Durability) {
         let message = format!(
             "the engine or the sidecar of node {} does not know spec.consistency.durability: run the sidecar and engine of the operator's image on every node",
             node.name

@@ -3,7 +3,8 @@
 //! `missed_writes` and `standing` add which nodes are behind their replicas, and
 //! which replica they copy. `quorum_racks` adds which racks count, and
 //! `machine` which machines are down. `handover` looks at racks that leave.
-//! `votes` adds which replicas count for a majority in one order.
+//! `votes` adds which replicas count for a majority in one order, and `features` which nodes
+//! run an earlier release.
 //!
 //! `tokens`, `hash_tag`, `rescale`, `databases` and `access` read the ring's records. `write_order`,
 //! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
@@ -12,6 +13,7 @@ pub(crate) mod access;
 pub(crate) mod backup_store;
 pub(crate) mod databases;
 pub(crate) mod durability;
+mod features;
 pub(crate) mod handover;
 pub(crate) mod hash_tag;
 pub(crate) mod home;
@@ -52,6 +54,7 @@ use crate::observed::{Observed, Seen, controller_uid, is_ours, owned_by};
 use crate::spec::{Cluster, DeclaredRack, ObjectKind};
 use access::RingAccess;
 use databases::Databases;
+pub(crate) use features::Feature;
 use home::Home;
 use machine::{host_is_down, silence};
 use missed_writes::SyncState;

@@ -8,7 +8,7 @@ use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::store::Ability;
 use dynomite_protocol::token::Token;
 
-use super::{Node, Ring, durability};
+use super::{Feature, Node, Ring, durability};
 use crate::helpers::quantity;
 use crate::observed::pod_status::may_run;
 use crate::reason;
@@ -41,7 +41,7 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if needs_no_leader(cluster, ring) && !needs_log {
         return Some(Unwanted::SingleRack);
     }
-    if let Some(unaware) = ring.all().find(|node| is_unaware(node)) {
+    if let Some(unaware) = ring.node_without(Feature::OneOrder) {
         return Some(Unwanted::Unaware(&unaware.name));
     }
     let has_begun = |node: &Node<'_>| node.order().is_some();
@@ -70,13 +70,6 @@ pub(super) fn needs_no_leader(cluster: &Cluster, ring: &Ring<'_>) -> bool {
         && ring.leaving.is_empty()
         && declared_backlog(cluster).unwrap_or(0) == 0
         && ring.databases.chosen_group().is_none()
-}
-
-/// A silent node does not count as unaware: a new ring has the order in its first documents, and a
-/// restart does not end the order.
-fn is_unaware(node: &Node<'_>) -> bool {
-    node.document().is_some_and(|held| held.order.is_none())
-        || node.engine().is_some_and(|engine| engine.order.is_none())
 }
 
 pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredWriteOrder {

@@ -1,14 +1,12 @@
 //! When `spec.home.localWrites` goes into the documents, and the size of the journals. The setting then
 //! stays there, whatever the nodes report, because clients need it most during an outage.
 
-use dynomite_api::contract::DesiredLog;
-
 use super::attachment::Attachment;
 use super::placement;
 use crate::helpers::quantity;
 use crate::observed::pod_status::memory_limit;
 use crate::reason;
-use crate::ring::{Node, Ring, write_order};
+use crate::ring::{Feature, Node, Ring, write_order};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
@@ -60,12 +58,8 @@ fn has_begun(cluster: &Cluster, ring: &Ring<'_>) -> bool {
 
 /// A node that may ignore the local writes of its peers.
 fn unaware<'r>(ring: &'r Ring<'_>) -> Option<&'r Node<'r>> {
-    ring.all().find(|node| {
-        let passes_on = node
-            .heard()
-            .is_some_and(|it| it.has_feature(DesiredLog::FEATURE_LOCAL_WRITES));
-        !passes_on || node.local_writes().is_none()
-    })
+    ring.all()
+        .find(|node| node.supports(Feature::LocalWrites) != Some(true))
 }
 
 /// Each replica keeps the writes of all racks, so the smallest engine counts. A pod may have a limit

@@ -5,7 +5,7 @@ use dynomite_api::contract::{DesiredLog, HomeWish, NodeDesired, NodeReport};
 
 use super::{begins_here, takeover};
 use crate::reason;
-use crate::ring::{Node, Ring, write_order};
+use crate::ring::{Feature, Node, Ring, write_order};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
@@ -49,13 +49,7 @@ pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
 }
 
 pub(super) fn too_old(ring: &Ring<'_>) -> Option<Notice> {
-    let node = ring.all().find(|node| {
-        let knows_homes = write_order::facts(node).is_some_and(|it| it.knows_homes);
-        node.engine().is_some() && !knows_homes
-            || node
-                .heard()
-                .is_some_and(|it| !it.has_feature(DesiredLog::FEATURE_HOME))
-    })?;
+    let node = ring.node_without(Feature::Home)?;
     let message = format!(
         "the sidecar or the engine of node {} is too old for spec.home: run the sidecar and engine of the operator's image on every node",
         node.name

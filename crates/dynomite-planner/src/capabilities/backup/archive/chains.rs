@@ -9,7 +9,7 @@ use super::windows;
 use crate::capabilities::backup::BackupView;
 use crate::reason;
 use crate::ring::backup_store::{awaited_roll, needs_secrets, place_with};
-use crate::ring::{Node, Ring};
+use crate::ring::{Feature, Node, Ring};
 use crate::turns::backups::is_being_made;
 use crate::turns::racks::is_stopped;
 
@@ -67,7 +67,7 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
         let message = "this datacenter archives nothing until it is the home";
         return Some((reason::FOLLOWS_HOME, message.to_owned()));
     }
-    if let Some(node) = ring.all().find(|it| is_unaware(it)) {
+    if let Some(node) = ring.node_without(Feature::Archive) {
         let message = format!(
             "the sidecar or the engine of node {} cannot archive: use this release's engine, and renew the pods with the annotation dynomite.io/update-images",
             node.name
@@ -100,14 +100,6 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
 /// Whether the nodes stop or have stopped for `spec.hibernated`.
 pub(super) fn is_stopping(view: &BackupView<'_>) -> bool {
     view.cluster.spec.hibernated && view.observed.stateful_sets.values().any(is_stopped)
-}
-
-fn is_unaware(node: &Node<'_>) -> bool {
-    node.heard()
-        .is_some_and(|it| !it.has_feature(ArchiveOrder::FEATURE))
-        || node
-            .engine()
-            .is_some_and(|it| !it.order.as_ref().is_some_and(|it| it.knows_archive))
 }
 
 /// The end of the last restore or change of size. A chain from before it may still look recent.

@@ -1,0 +1,61 @@
+//! Whether the programs of a node know a feature. Nodes run earlier releases until their pods are renewed.
+
+use dynomite_api::contract::{ArchiveOrder, DesiredLog, OrderFacts};
+
+use super::{Node, Ring};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Feature {
+    OneOrder,
+    Home,
+    LocalWrites,
+    Durability,
+    Databases,
+    Archive,
+}
+
+impl Feature {
+    fn is_in_sidecar(self, node: &Node<'_>) -> Option<bool> {
+        let name = match self {
+            // An earlier sidecar drops this part of its document.
+            Self::OneOrder => return Some(node.document()?.order.is_some()),
+            Self::Home => DesiredLog::FEATURE_HOME,
+            Self::LocalWrites => DesiredLog::FEATURE_LOCAL_WRITES,
+            Self::Durability => DesiredLog::FEATURE_DURABILITY,
+            Self::Databases => DesiredLog::FEATURE_DATABASES,
+            Self::Archive => ArchiveOrder::FEATURE,
+        };
+        Some(node.heard()?.has_feature(name))
+    }
+
+    fn is_in_engine(self, facts: &OrderFacts) -> bool {
+        match self {
+            Self::OneOrder => true,
+            Self::Home => facts.knows_homes,
+            Self::LocalWrites => facts.home.iter().any(|it| it.local_writes.is_some()),
+            Self::Durability => facts.lineage.is_some(),
+            Self::Databases => facts.knows_databases,
+            Self::Archive => facts.knows_archive,
+        }
+    }
+}
+
+impl Node<'_> {
+    /// `None` while its sidecar or its engine is silent, and the other has the feature or is silent too.
+    pub(crate) fn supports(&self, feature: Feature) -> Option<bool> {
+        let in_engine = |facts: &OrderFacts| feature.is_in_engine(facts);
+        let engine = self.engine().map(|it| it.order.iter().any(in_engine));
+        match (feature.is_in_sidecar(self), engine) {
+            (Some(false), _) | (_, Some(false)) => Some(false),
+            (sidecar, engine) => sidecar.and(engine),
+        }
+    }
+}
+
+impl<'a> Ring<'a> {
+    /// A node that is known to lack the feature. A silent node does not count, so a new ring has the
+    /// feature in its first documents, and a restart does not end it.
+    pub(crate) fn node_without(&self, feature: Feature) -> Option<&Node<'a>> {
+        self.all().find(|it| it.supports(feature) == Some(false))
+    }
+}
