@@ -8,10 +8,7 @@
 //! forgets all other tasks, so a changed order never acts on old facts. Bucket tasks go through nodes
 //! because the nodes have the cloud identity.
 
-use std::time::Duration;
-
 use dynomite_api::contract::{BackupPlace, BucketAction, NodeReport};
-use dynomite_protocol::backoff::doubled;
 use dynomite_snapshot::layout::BackupObject;
 use dynomite_snapshot::task::{BucketTask, TaskError, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
@@ -81,12 +78,6 @@ pub(crate) fn carriers<'a>(
         .filter(|node| opens(cluster, node, &place.store))
         .filter_map(Carrier::of)
         .collect()
-}
-
-/// The pause before a node tries a transfer again: 5 s, doubled `doublings` times, at most 5 min.
-pub(crate) fn transfer_pause(doublings: u32) -> SignedDuration {
-    let pause = doubled(Duration::from_secs(5), doublings, Duration::from_mins(5));
-    pause.try_into().unwrap_or(SignedDuration::MAX)
 }
 
 pub(crate) fn read_manifest(directory: &str) -> BucketTask {

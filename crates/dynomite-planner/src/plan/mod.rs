@@ -1,6 +1,7 @@
 //! A plan: what the operator does now, and what it waits for, each with its reason.
 
 pub(crate) mod bucket_tasks;
+pub(crate) mod retries;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};

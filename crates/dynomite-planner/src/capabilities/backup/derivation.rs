@@ -10,7 +10,6 @@ use dynomite_api::crd::{
     BackupCompression, BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackup,
     DynomiteBackupStatus,
 };
-use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::task::{BucketTask, FailureOrigin, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -21,8 +20,8 @@ use super::limits::STALL;
 use super::progress::{count, fail, set_phase, size};
 use super::snapshot::{self, again, wait};
 use super::{BackupView, scratch};
-use crate::plan::Step;
-use crate::plan::bucket_tasks::{self, Carrier, TaskProgress, transfer_pause};
+use crate::plan::bucket_tasks::{self, Carrier, TaskProgress};
+use crate::plan::{Step, retries};
 use crate::reason;
 use crate::ring::backup_store::place;
 
@@ -94,7 +93,7 @@ fn advance(
         scratch::end(pod, step);
         return Ok(());
     }
-    if (token.not_before.as_ref()).is_some_and(|at| at.0 > now && !is_ahead(at.0, now)) {
+    if retries::paused_until(token.not_before.as_ref(), now).is_some() {
         return Ok(());
     }
     let place = place(view.cluster, view.observed, &status.store)
@@ -166,7 +165,7 @@ fn replay(
     token: &mut BackupTokenStatus,
     step: &mut Step,
 ) {
-    let (now, pause) = (view.now, transfer_pause(token.failures));
+    let (now, pause) = (view.now, retries::pause(token.failures));
     if let Some(report) = &scratch.report.snapshot
         && (&report.backup, report.attempt) == (&order.backup, order.attempt)
         && report.state == SnapshotState::Running

@@ -6,14 +6,13 @@ use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackup, DynomiteBackupStatus,
 };
-use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 
 use super::completion::MANIFEST_PATIENCE;
 use super::progress::fail;
 use super::{BackupView, Busy, snapshot};
 use crate::plan::bucket_tasks::Carrier;
-use crate::plan::{Step, wait_start};
+use crate::plan::{Step, retries, wait_start};
 use crate::reason;
 use crate::ring::Node;
 use crate::turns::backups::{imported_directory, is_taken};
@@ -166,10 +165,7 @@ pub(super) fn assign(
         if token.phase != BackupTokenPhase::Waiting {
             continue;
         }
-        if let Some(at) = token.not_before.as_ref().map(|at| at.0)
-            && at > view.now
-            && !is_ahead(at, view.now)
-        {
+        if let Some(at) = retries::paused_until(token.not_before.as_ref(), view.now) {
             step.wake(at);
             continue;
         }

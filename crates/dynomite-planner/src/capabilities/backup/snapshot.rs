@@ -14,15 +14,14 @@ use super::limits::{BEGIN, NO_NODE, SILENCE, STALL, yields_to};
 use super::{BackupView, in_order};
 use crate::helpers::quantity;
 use crate::observed::Observed;
-use crate::plan::{bucket_tasks, wait_start};
+use crate::plan::retries::{self, FAILURES_MAX};
+use crate::plan::wait_start;
 use crate::reason;
 use crate::ring::backup_store::{begun_in, place_with};
 use crate::ring::{Node, write_order};
 use crate::spec::Cluster;
 use crate::turns::backups::is_active;
 
-/// How many attempts of a token may fail before the backup does.
-const FAILURES_MAX: u32 = 6;
 /// How often progress goes into the status. Each update costs a write.
 const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_secs(5);
 
@@ -101,7 +100,7 @@ pub(super) fn follow(
 }
 
 fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, now: Timestamp) {
-    let pause = bucket_tasks::transfer_pause(token.failures);
+    let pause = retries::pause(token.failures);
     // A refusal after accepted data may pass: credentials get replaced during a backup, and the
     // operator reads the new Secret some seconds later.
     let begun = begun || report.stored_bytes > 0;
@@ -289,9 +288,7 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
         nodes.retain(|node| node.follows_home() || !sync.is_poor_donor(&node.name));
     }
     nodes.sort_by_key(rank);
-    // Each failed attempt moves on to the next node.
-    let turn = token.failures as usize % nodes.len().max(1);
-    let Some(node) = nodes.get(turn) else {
+    let Some(node) = retries::candidate(&nodes, token.failures) else {
         let names: Vec<&str> = of_token().map(|node| node.name.as_str()).collect();
         let message = format!(
             "no node of the token serves with proven data that lacks nothing: see pods {}",

@@ -10,9 +10,10 @@ use super::limits::{self, progress};
 use super::node_data::{Data, data, record_as_old};
 use super::rollback::reverts;
 use super::scope::concerns;
-use super::staging::{STAGE_FAILURES, about, pause, report_of, started_over, token_messages};
+use super::staging::{about, report_of, started_over, token_messages};
 use super::token_state::{Stateful, TokenState, all_are};
 use super::{Phases, RestoreView, chosen, chosen_is, count};
+use crate::plan::retries::{self, FAILURES_MAX};
 use crate::plan::wait_start;
 use crate::reason;
 use crate::ring::Node;
@@ -33,7 +34,7 @@ pub(super) fn load(
     // A new ring may download only now, and has no clients yet.
     let failures = match view.ring.served_since {
         Some(_) => LOAD_FAILURES,
-        None => STAGE_FAILURES,
+        None => FAILURES_MAX,
     };
     for token in &mut status.tokens {
         if let Err(why) = follow(view, uid(restore), token, failures) {
@@ -165,7 +166,7 @@ fn loading(
             // The bucket may recover, so a new ring pauses. A held ring cannot wait.
             let due = token
                 .not_before
-                .get_or_insert(pause(token.failures, view.now));
+                .get_or_insert(retries::end_of_pause(token.failures, view.now));
             if view.ring.served_since.is_some() || due.0 <= view.now {
                 (token.failures, token.attempt) = (token.failures + 1, token.attempt + 1);
                 token.not_before = None;

@@ -2,7 +2,6 @@
 
 use dynomite_api::contract::{RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
-use dynomite_snapshot::future_times::is_ahead;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -10,13 +9,10 @@ use super::limits::{self, progress};
 use super::rollback::most_keys;
 use super::token_state::{Stateful, TokenState, all_are};
 use super::{Phases, RestoreView, databases};
-use crate::plan::bucket_tasks;
+use crate::plan::retries::{self, FAILURES_MAX};
 use crate::reason;
 use crate::ring::{Node, backup_store};
 use crate::turns::restore_mark::uid;
-
-/// How often a token may fail to be staged before the restore is given up.
-pub(super) const STAGE_FAILURES: u32 = 6;
 
 /// Nodes download and verify. The ring is held when all tokens are staged.
 pub(super) fn stage(
@@ -27,11 +23,7 @@ pub(super) fn stage(
     let id = uid(restore).to_owned();
     let mut reason = "";
     for token in &mut status.tokens {
-        if token
-            .not_before
-            .as_ref()
-            .is_some_and(|at| at.0 > view.now && !is_ahead(at.0, view.now))
-        {
+        if retries::paused_until(token.not_before.as_ref(), view.now).is_some() {
             continue;
         }
         token.not_before = None;
@@ -45,7 +37,7 @@ pub(super) fn stage(
         }
         match keep_or_choose(view, token) {
             Loader::Answers if databases::are_ignored(view, token) => {
-                token.failures += STAGE_FAILURES;
+                token.failures += FAILURES_MAX;
                 let message = "its sidecar is too old for databases 1 to 15: renew the ring's pods, \
                                then restore again";
                 again(token, reason::SIDECAR_TOO_OLD, message, view.now);
@@ -73,7 +65,7 @@ pub(super) fn stage(
             }
         }
     }
-    let hopeless = |token: &&RestoreTokenStatus| token.failures >= STAGE_FAILURES;
+    let hopeless = |token: &&RestoreTokenStatus| token.failures >= FAILURES_MAX;
     if let Some(token) = status.tokens.iter().find(hopeless) {
         let message = about(token, &token.message);
         return status.fail(reason::NOT_STAGED, &message, view.now);
@@ -105,7 +97,7 @@ fn limit_staging(
         Some(RestoreState::Waiting { reason, message }) => {
             let closed = backup_store::place(view.cluster, view.observed, store).err();
             let why = closed.map_or_else(|| message.clone(), |why| why.message());
-            (reason.as_str(), why, STAGE_FAILURES)
+            (reason.as_str(), why, FAILURES_MAX)
         }
         Some(_) => (
             reason::NO_PROGRESS,
@@ -167,8 +159,7 @@ pub(super) fn started_over(token: &mut RestoreTokenStatus) {
         .clone_into(&mut token.message);
 }
 
-/// Keeps the node of a token, or chooses a node. Each failed attempt moves on to the next replica: a
-/// volume may be full, or the way to the bucket cut.
+/// Keeps the node of a token, or chooses a node.
 fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loader {
     if let Some(node) = loader(view, token) {
         return match node.report {
@@ -185,8 +176,7 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
         candidates.sort_by_key(|node| most_keys(node));
         candidates.truncate(candidates.len().saturating_sub(1).max(1));
     }
-    let turn = token.failures as usize % candidates.len().max(1);
-    let next = candidates.get(turn);
+    let next = retries::candidate(&candidates, token.failures);
     token.enter(TokenState::Waiting);
     if let Some(node) = next {
         (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
@@ -249,7 +239,7 @@ fn staged(
             }
         }
         RestoreState::Staged { expiring: 1.., .. } if remove_expiry => {
-            token.failures += STAGE_FAILURES;
+            token.failures += FAILURES_MAX;
             let message = "its sidecar is too old for removeExpiry: renew the ring's pods, or \
                            restore without removeExpiry";
             again(token, reason::SIDECAR_TOO_OLD, message, now);
@@ -269,7 +259,7 @@ fn staged(
             retry,
             ..
         } => {
-            token.failures += if *retry { 1 } else { STAGE_FAILURES };
+            token.failures += if *retry { 1 } else { FAILURES_MAX };
             again(token, reason, message, now);
         }
         // The order is only to stage.
@@ -288,13 +278,7 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
     message.clone_into(&mut token.message);
     // No pod has the order during the pause. The status still names the failed node.
     token.pod_uid.clear();
-    token.not_before = Some(pause(token.failures.saturating_sub(1), now));
-}
-
-/// The end of the pause after `failures + 1` failures.
-pub(super) fn pause(failures: u32, now: Timestamp) -> Time {
-    let pause = bucket_tasks::transfer_pause(failures);
-    Time(now.checked_add(pause).unwrap_or(now))
+    token.not_before = Some(retries::end_of_pause(token.failures.saturating_sub(1), now));
 }
 
 /// Whether every chosen node still has its staged data.
