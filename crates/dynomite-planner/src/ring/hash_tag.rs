@@ -109,7 +109,7 @@ fn read_placement(
         Ok(placement) => format!("a later release wrote its format {}", placement.format),
         Err(error) => format!("{PLACEMENT_KEY}: {error}"),
     };
-    Err(tokens::unreadable(cluster, why))
+    Err(tokens::unreadable(cluster, &why))
 }
 
 /// The tag on a claim or in the status, for a ring that has lost its record.

@@ -10,8 +10,9 @@ use kube::ResourceExt;
 use super::hash_tag::{SETTING, declared, hash, on_claim};
 use super::tokens;
 use crate::observed::{Observed, Seen, ownership};
+use crate::reason;
 use crate::spec::Cluster;
-use crate::wait::Wait;
+use crate::wait::{Notice, Wait};
 
 /// Whether a new ring ignores the old token record: no volume or pod of an earlier ring is left,
 /// and the ring starts from a backup or keeps its data in memory. This ends with its first
@@ -121,12 +122,19 @@ pub(crate) fn placement_conflict(
     let mut claims = observed.claims.iter();
     if let Some((claim, _)) = claims.find(|(_, claim)| differs(on_claim(claim))) {
         let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
-        return Some(tokens::unreadable(cluster, why));
+        return Some(tokens::unreadable(cluster, &why));
     }
     let (setting, recorded) = match recorded_hash {
         Some(recorded) if recorded != hash(cluster) => ("hash", Some(recorded)),
         _ if differs(declared(cluster)) => (SETTING, tag.cloned()),
         _ => return None,
     };
-    Some(Wait::PlacementMismatch { setting, recorded })
+    let remedy = recorded.map_or_else(
+        || format!("without {setting}"),
+        |value| format!("with {setting}: {value:?}"),
+    );
+    let message = format!(
+        "the ring's keys were placed with another {setting}, and would not be found: set storage.retention to Retain, and create the cluster again on its volumes, {remedy} in dynomite.settings"
+    );
+    Some(Notice::asks_person(reason::PLACEMENT_MISMATCH, message).into())
 }

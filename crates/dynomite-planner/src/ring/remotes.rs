@@ -59,11 +59,15 @@ pub(crate) fn waits<'a>(
             None if known.is_none() => "it was not asked yet".to_owned(),
             None => return None,
         };
-        Some(Wait::RemoteUnanswered {
-            datacenter: remote.name.clone(),
-            why,
-            known: known.map_or(0, <[Peer]>::len),
-        })
+        let effect = match known.map_or(0, <[Peer]>::len) {
+            0 => " and none of its nodes is known, so nothing is sent there:".to_owned(),
+            known => format!(": its {known} nodes stay as they were last known;"),
+        };
+        let message = format!(
+            "datacenter {} does not describe itself ({why}){effect} check spec.remoteDatacenters[].describe",
+            remote.name
+        );
+        Some(Notice::informs(reason::REMOTE_UNANSWERED, message).into())
     })
 }
 

@@ -39,9 +39,12 @@ pub(crate) fn has_record(cluster: &Cluster, observed: &Observed) -> bool {
 }
 
 /// The wait for a token record that cannot be used.
-pub(crate) fn unreadable(cluster: &Cluster, why: String) -> Wait {
-    let name = cluster.token_record();
-    Wait::TokenRecordUnreadable { name, why }
+pub(crate) fn unreadable(cluster: &Cluster, why: &str) -> Wait {
+    let message = format!(
+        "the tokens recorded in ConfigMap {} cannot be read ({why}): repair it, or delete it if the volumes carry their tokens",
+        cluster.token_record()
+    );
+    Notice::asks_person(reason::TOKEN_RECORD_UNREADABLE, message).into()
 }
 
 /// `Known(None)` if the ring has never served, if its record was lost, or if the first release wrote
@@ -129,7 +132,7 @@ fn read_into(tokens: &mut Tokens, cluster: &Cluster, observed: &Observed) -> Res
     if let Some(groups) = &tokens.groups {
         tokens.by_ordinal.clone_from(&groups.ids);
     }
-    if rescaled.map_err(|why| unreadable(cluster, why))?.is_none() {
+    if rescaled.map_err(|why| unreadable(cluster, &why))?.is_none() {
         tokens.record = read_record(cluster, observed)?.unwrap_or_default();
     }
     if tokens.groups.is_some() {
@@ -181,7 +184,7 @@ fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<TokenRec
         None if has_record(cluster, observed) => Err(format!("it has no {RECORD_KEY}")),
         None => return Ok(None),
     };
-    read.map(Some).map_err(|why| unreadable(cluster, why))
+    read.map(Some).map_err(|why| unreadable(cluster, &why))
 }
 
 /// All recorded tokens, and whether they are complete because the record exists.

@@ -136,15 +136,9 @@ impl Wait {
                     for_person: true,
                     ..
                 }
-                | Self::TokenRecordUnreadable { .. }
                 | Self::TokenMismatch { .. }
-                | Self::PlacementMismatch { .. }
                 | Self::NoProvenReplica(_)
                 | Self::Silent { .. }
-                | Self::Behind {
-                    refusal: Some(LeaveRefusal::StoreTooOld { .. }),
-                    ..
-                }
                 | Self::MayNotLeave {
                     refusal: LeaveRefusal::WouldLoseData,
                     ..
@@ -163,14 +157,7 @@ impl Wait {
             Self::Notice(Notice {
                 weight: Weight::Informs,
                 ..
-            }) | Self::RestartRequired { .. }
-                | Self::UpgradeAwaitsApproval { .. }
-                | Self::VolumeGrowing { .. }
-                | Self::CutOff { .. }
-                | Self::RemoteUnanswered { .. }
-                | Self::ReplicasDiffer { .. }
-                | Self::NotCompared { .. }
-                | Self::BackingUp { .. }
+            }) | Self::CutOff { .. }
         )
     }
 }

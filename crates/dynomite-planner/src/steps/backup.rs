@@ -13,7 +13,7 @@ use crate::objects::metadata;
 use crate::plan::{Action, Pass, Step};
 use crate::reason;
 use crate::turns::{backups, restores};
-use crate::wait::Wait;
+use crate::wait::Notice;
 
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
@@ -115,9 +115,8 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
     } else if let Some(restore) = restores::goes_before(view.underway, backup) {
         backup::queued_behind(backup, restore, view.now)
     } else if backups::is_active(backup) {
-        step.wait(Wait::BackingUp {
-            backup: name.clone(),
-        });
+        let message = format!("DynomiteBackup {name} is under way");
+        step.wait(Notice::informs(reason::BACKING_UP, message));
         backup::advance(view, backup, busy, step)
     } else {
         before

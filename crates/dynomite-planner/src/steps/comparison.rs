@@ -10,7 +10,7 @@ use crate::capabilities::warm_up::recovery;
 use crate::plan::{Action, Pass, Step};
 use crate::reason;
 use crate::ring::Node;
-use crate::wait::Wait;
+use crate::wait::Notice;
 
 pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
@@ -71,18 +71,24 @@ fn found(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
         return;
     }
     let keys = schedule::differing_keys(node);
+    let name = &node.name;
     if keys > 0 {
-        step.wait(Wait::ReplicasDiffer {
-            node: node.name.clone(),
-            keys,
-            repairs: pass.cluster.spec.compare.repair,
-        });
+        let message = if pass.cluster.spec.compare.repair {
+            format!(
+                "{keys} keys of node {name} or its replicas still differ, because they were being written, a store refused the value, the right value is unknown, or only a copy repairs them: the next comparison tries again, and the node's log says why"
+            )
+        } else {
+            format!(
+                "{keys} keys of node {name} and its replicas differ: set spec.compare.repair to true, and the next comparison makes them equal"
+            )
+        };
+        step.wait(Notice::informs(reason::REPLICAS_DIFFER, message).about(name));
     }
     if let Some(why) = schedule::failed(node) {
-        step.wait(Wait::NotCompared {
-            node: node.name.clone(),
-            why: why.to_owned(),
-        });
+        let message = format!(
+            "node {name} could not be compared with its replicas: {why}; it is tried again"
+        );
+        step.wait(Notice::informs(reason::NOT_COMPARED, message).about(name));
     }
 }
 

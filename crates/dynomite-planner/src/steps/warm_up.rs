@@ -10,7 +10,7 @@ use crate::capabilities::warm_up::serve_gate::{Readiness, readiness};
 use crate::plan::{Action, Object, Pass, Step};
 use crate::ring::{Node, without_hasty_advice};
 use crate::spec::settings;
-use crate::wait::Wait;
+use crate::wait::{Notice, Wait};
 use crate::{objects, reason};
 
 /// Opens the gate when it is time, and says what every node waits for.
@@ -53,34 +53,46 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     };
     match report.phase {
         _ if node.ready() => {}
-        NodePhase::WarmingUp | NodePhase::CatchingUp => step.wait(Wait::WarmingUp {
-            node: name,
-            donor: node.warm_up().map(|w| w.donor.clone()).unwrap_or_default(),
-        }),
-        _ if node.held() => step.wait(Wait::NodeHeld {
-            node: name,
-            message: report.message.clone(),
-        }),
+        NodePhase::WarmingUp | NodePhase::CatchingUp => {
+            let message = match node.warm_up().map_or("", |it| &it.donor) {
+                "" => format!("node {name} looks for a donor"),
+                donor => format!("node {name} copies its data from {donor}"),
+            };
+            step.wait(Notice::waits(reason::WARMING_UP, message));
+        }
+        _ if node.held() => {
+            let message = format!("node {name} stays out: {}", report.message);
+            step.wait(Notice::waits(reason::NODE_HELD, message).about(&name));
+        }
         NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
             node: name,
             message: without_hasty_advice(&report.message).to_owned(),
         }),
         _ if pass.ring.served_since.is_none() && node.poised() => {}
-        _ if waits_for_turn(pass, node) => step.wait(Wait::WarmUpQueued {
-            node: name,
-            limit: pass.cluster.max_parallel,
-        }),
+        _ if waits_for_turn(pass, node) => {
+            let message = format!(
+                "node {name} waits for its turn to copy its data: {} may at once (spec.warmUp.maxParallel)",
+                pass.cluster.max_parallel
+            );
+            step.wait(Notice::waits(reason::WARM_UP_QUEUED, message));
+        }
         _ => step.wait(Wait::Starting {
             node: name,
             message: node.lacks(),
         }),
     }
     if !report.restart_required.is_empty() {
-        step.wait(Wait::RestartRequired {
-            node: node.name.clone(),
-            settings: settings::field_names(&report.restart_required),
-            is_planned: settings::restart_is_decided(pass.cluster, &report.restart_required),
-        });
+        let remedy = if settings::restart_is_decided(pass.cluster, &report.restart_required) {
+            "the operator replaces its pod in turn"
+        } else {
+            "annotate the cluster with kubectl.kubernetes.io/restartedAt"
+        };
+        let message = format!(
+            "node {} will take {} only when it restarts: {remedy}",
+            node.name,
+            settings::field_names(&report.restart_required).join(", ")
+        );
+        step.wait(Notice::informs(reason::RESTART_REQUIRED, message).about(&node.name));
     }
 }
 
@@ -100,8 +112,12 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     };
     if !opens {
         let late = ring.nodes.iter().filter(|n| !n.poised() || holding(n));
-        let missing = late.map(|node| node.name.clone()).collect();
-        step.wait(Wait::ServeGate { missing });
+        let missing: Vec<&str> = late.map(|node| node.name.as_str()).collect();
+        let message = format!(
+            "the ring begins to serve when all nodes are ready for it; missing: {}",
+            missing.join(", ")
+        );
+        step.wait(Notice::waits(reason::SERVE_GATE, message));
         return;
     }
     let tag = ring.tokens.hash_tag.as_deref();

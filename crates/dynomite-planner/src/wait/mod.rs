@@ -3,11 +3,9 @@
 mod leave_refusal;
 
 use dynomite_api::Token;
-use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use dynomite_api::contract::FINDING_SETTING_REFUSED;
 use jiff::Timestamp;
 
-use crate::helpers::kubectl;
 use crate::reason;
 use crate::spec::ObjectKind;
 
@@ -15,12 +13,10 @@ pub use leave_refusal::LeaveRefusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A wait with the step's own reason and message.
+    /// A wait with the step's own reason and message. Only a wait that other code examines, or that
+    /// several steps report, needs a variant.
     Notice(Notice),
     Paused,
-    BackingUp {
-        backup: String,
-    },
     /// A restore exchanges the ring's data.
     Restoring {
         restore: String,
@@ -40,14 +36,6 @@ pub enum Wait {
         kind: ObjectKind,
         name: String,
     },
-    CertificatesUnknown {
-        why: String,
-    },
-    TokenRecordUnreadable {
-        /// Name of the `ConfigMap`.
-        name: String,
-        why: String,
-    },
     /// Recorded tokens contradict the spec or each other.
     TokenMismatch {
         node: String,
@@ -55,21 +43,10 @@ pub enum Wait {
         recorded: String,
         wanted: String,
     },
-    /// The spec places keys otherwise than the ring's data is placed.
-    PlacementMismatch {
-        /// `hash` or `hash_tag`.
-        setting: &'static str,
-        /// Its recorded value, if it had one.
-        recorded: Option<String>,
-    },
     /// A node could not be asked.
     ReportUnknown {
         node: String,
         why: String,
-    },
-    /// A node holds a document that was decided from a newer resource than this one.
-    NewerDocument {
-        node: String,
     },
     /// A node refuses the document that it should have.
     DocumentRefused {
@@ -91,29 +68,6 @@ pub enum Wait {
     Starting {
         node: String,
         /// Why it is not ready.
-        message: String,
-    },
-    /// The ring has never served and its nodes are not all there yet.
-    ServeGate {
-        /// The nodes that are not.
-        missing: Vec<String>,
-    },
-    /// A node copies its data.
-    WarmingUp {
-        node: String,
-        /// The donor; empty while there is none.
-        donor: String,
-    },
-    /// A node is to copy its data when fewer others do.
-    WarmUpQueued {
-        node: String,
-        /// How many may copy at once.
-        limit: usize,
-    },
-    /// A node was told to stay out of service.
-    NodeHeld {
-        node: String,
-        /// The origin of the hold, and how to end it.
         message: String,
     },
     /// A node could not do what it should and tries again.
@@ -150,48 +104,14 @@ pub enum Wait {
         /// The command that replaces it, or does without it where its rack leaves.
         command: String,
     },
-    /// A node has missed writes that a replica has, and is to copy them.
-    Behind {
-        node: String,
-        /// Why it needs a copy, in words.
-        cause: String,
-        /// Why not yet; `None` when it has been told to.
-        refusal: Option<LeaveRefusal>,
-    },
-    /// Keys of a node's token are not the same on all its replicas.
-    ReplicasDiffer {
-        /// The node that compared them.
-        node: String,
-        keys: u64,
-        repairs: bool,
-    },
-    /// A node could not be compared with its replicas.
-    NotCompared {
-        node: String,
-        why: String,
-    },
     /// A node does not hear a coordinator that its replicas hear.
     CutOff {
         node: String,
         coordinator: String,
     },
-    /// The `describe` request to a remote datacenter fails.
-    RemoteUnanswered {
-        datacenter: String,
-        why: String,
-        /// How many of its nodes are known from before.
-        known: usize,
-    },
     /// The `StatefulSet` controller has not yet seen the newest spec.
     RevisionPending {
         name: String,
-    },
-    /// Settings are held that take effect only at a restart nobody asked for.
-    RestartRequired {
-        node: String,
-        settings: Vec<String>,
-        /// The operator replaces the pod without being asked.
-        is_planned: bool,
     },
     /// Settings of the spec are left out, because processes would not start
     /// with them.
@@ -203,30 +123,6 @@ pub enum Wait {
     Resizing {
         node: String,
         message: String,
-    },
-    /// A store is to have less memory than its data takes.
-    MemoryInUse {
-        node: String,
-        /// The `maxmemory` of the spec, bytes. The size of the data is left out, because it changes
-        /// with every write.
-        left: u64,
-    },
-    /// A volume was told to grow and has not yet.
-    VolumeGrowing {
-        claim: String,
-        from: String,
-        to: String,
-        /// Kubernetes' message; may be empty.
-        message: String,
-    },
-    /// Pods are made as an earlier operator made them, until a person approves.
-    UpgradeAwaitsApproval {
-        namespace: String,
-        cluster: String,
-        /// The sidecar's image that runs.
-        runs: String,
-        /// The image that is to be approved.
-        image: String,
     },
     /// Pods of a deleted cluster, or of a removed rack, are still leaving.
     PodsLeaving {
@@ -240,41 +136,24 @@ impl Wait {
         match self {
             Self::Notice(notice) => notice.reason,
             Self::Paused => reason::PAUSED,
-            Self::BackingUp { .. } => reason::BACKING_UP,
             Self::Restoring { .. } => reason::RESTORING,
             Self::NameTaken { .. } => reason::NAME_TAKEN,
             Self::PreviousOwner { .. } => reason::PREVIOUS_OWNER,
-            Self::CertificatesUnknown { .. } => reason::CERTIFICATES_UNKNOWN,
-            Self::TokenRecordUnreadable { .. } => reason::TOKEN_RECORD_UNREADABLE,
             Self::TokenMismatch { .. } => reason::TOKEN_MISMATCH,
-            Self::PlacementMismatch { .. } => reason::PLACEMENT_MISMATCH,
             Self::ReportUnknown { .. } => reason::NODE_UNKNOWN,
-            Self::NewerDocument { .. } => reason::NEWER_DOCUMENT,
             Self::DocumentRefused { .. } => reason::DOCUMENT_REFUSED,
             Self::Blocked { reason, .. } => reason,
             Self::Starting { .. } => reason::NODE_STARTING,
-            Self::ServeGate { .. } => reason::SERVE_GATE,
-            Self::WarmingUp { .. } => reason::WARMING_UP,
-            Self::WarmUpQueued { .. } => reason::WARM_UP_QUEUED,
-            Self::NodeHeld { .. } => reason::NODE_HELD,
             Self::NodeFailed { .. } => reason::NODE_FAILED,
             Self::NoProvenReplica(_) => reason::NO_PROVEN_REPLICA,
             Self::MayNotLeave { refusal, .. }
             | Self::RackStays { refusal, .. }
             | Self::MayNotReplace { refusal, .. } => refusal.reason(),
             Self::Silent { .. } => reason::NODE_SILENT,
-            Self::Behind { .. } => reason::NODE_BEHIND,
             Self::CutOff { .. } => reason::NODE_CUT_OFF,
-            Self::RemoteUnanswered { .. } => reason::REMOTE_UNANSWERED,
-            Self::ReplicasDiffer { .. } => reason::REPLICAS_DIFFER,
-            Self::NotCompared { .. } => reason::NOT_COMPARED,
             Self::RevisionPending { .. } => reason::REVISION_PENDING,
-            Self::RestartRequired { .. } => reason::RESTART_REQUIRED,
             Self::SettingRefused { .. } => FINDING_SETTING_REFUSED,
             Self::Resizing { .. } => reason::RESIZING,
-            Self::MemoryInUse { .. } => reason::MEMORY_IN_USE,
-            Self::VolumeGrowing { .. } => reason::VOLUME_GROWING,
-            Self::UpgradeAwaitsApproval { .. } => reason::UPGRADE_AWAITS_APPROVAL,
             Self::PodsLeaving { .. } => reason::PODS_LEAVING,
         }
     }
@@ -284,7 +163,6 @@ impl Wait {
         match self {
             Self::Notice(notice) => notice.message.clone(),
             Self::Paused => "spec.paused is true: set it to false to go on".to_owned(),
-            Self::BackingUp { backup } => format!("DynomiteBackup {backup} is under way"),
             Self::Restoring {
                 restore, message, ..
             } if message.is_empty() => {
@@ -311,10 +189,6 @@ impl Wait {
                 "{} {name} of an earlier owner is still being removed; if it stays, delete it",
                 kind.name()
             ),
-            Self::CertificatesUnknown { why } => format!("the certificates cannot be read: {why}"),
-            Self::TokenRecordUnreadable { name, why } => format!(
-                "the tokens recorded in ConfigMap {name} cannot be read ({why}): repair it, or delete it if the volumes carry their tokens"
-            ),
             Self::TokenMismatch {
                 node,
                 recorded,
@@ -322,22 +196,8 @@ impl Wait {
             } => format!(
                 "node {node} has token {recorded}, but it should be {wanted}: a node keeps its token for life; declare the racks and tokens as they were"
             ),
-            Self::PlacementMismatch { setting, recorded } => {
-                let remedy = recorded.as_ref().map_or_else(
-                    || format!("without {setting}"),
-                    |value| format!("with {setting}: {value:?}"),
-                );
-                format!(
-                    "the ring's keys were placed with another {setting}, and would not be found: set storage.retention to Retain, and create the cluster again on its volumes, {remedy} in dynomite.settings"
-                )
-            }
             Self::ReportUnknown { node, why } => {
                 format!("node {node} does not answer the operator: {why}")
-            }
-            Self::NewerDocument { node } => {
-                format!(
-                    "node {node} has a configuration from a newer spec than this operator has seen: the operator waits until its view is current"
-                )
             }
             Self::DocumentRefused { node, why, remedy } => format!(
                 "node {node} rejected its new configuration and keeps the old one: {why}. {remedy}"
@@ -346,18 +206,6 @@ impl Wait {
             Self::Starting { node, message } => {
                 format!("node {node} does not serve yet: {message}")
             }
-            Self::ServeGate { missing } => format!(
-                "the ring begins to serve when all nodes are ready for it; missing: {}",
-                missing.join(", ")
-            ),
-            Self::WarmingUp { node, donor } if donor.is_empty() => {
-                format!("node {node} looks for a donor")
-            }
-            Self::WarmingUp { node, donor } => format!("node {node} copies its data from {donor}"),
-            Self::WarmUpQueued { node, limit } => format!(
-                "node {node} waits for its turn to copy its data: {limit} may at once (spec.warmUp.maxParallel)"
-            ),
-            Self::NodeHeld { node, message } => format!("node {node} stays out: {message}"),
             Self::NodeFailed { node, message } => format!("node {node} tries again: {message}"),
             Self::NoProvenReplica(lost) => lost.message(),
             Self::MayNotLeave { node, refusal } => {
@@ -387,88 +235,13 @@ impl Wait {
             } => format!(
                 "node {node} has not been heard for some minutes, and only you know whether Kubernetes node {host} comes back. If it does not, you lose the writes that only this node has. Then delete that Kubernetes node or taint it with node.kubernetes.io/out-of-service=nodeshutdown:NoExecute, or act on this node alone: {command}"
             ),
-            Self::Behind { cause, refusal, .. } => {
-                let when = refusal.as_ref().map_or_else(
-                    || "it leaves the endpoints and copies a replica".to_owned(),
-                    |refusal| format!("it will copy a replica, but not yet: {refusal}"),
-                );
-                format!("{cause}: {when}")
-            }
             Self::CutOff { node, coordinator } => format!(
                 "node {node} does not hear node {coordinator}, although its replicas do: check the network between the two; the node is repaired when the connection returns"
             ),
-            Self::RemoteUnanswered {
-                datacenter,
-                why,
-                known: 0,
-            } => format!(
-                "datacenter {datacenter} does not describe itself ({why}) and none of its nodes is known, so nothing is sent there: check spec.remoteDatacenters[].describe"
-            ),
-            Self::RemoteUnanswered {
-                datacenter,
-                why,
-                known,
-            } => format!(
-                "datacenter {datacenter} does not describe itself ({why}): its {known} nodes stay as they were last known; check spec.remoteDatacenters[].describe"
-            ),
-            Self::ReplicasDiffer {
-                node,
-                keys,
-                repairs: true,
-            } => format!(
-                "{keys} keys of node {node} or its replicas still differ, because they were being written, a store refused the value, the right value is unknown, or only a copy repairs them: the next comparison tries again, and the node's log says why"
-            ),
-            Self::ReplicasDiffer { node, keys, .. } => format!(
-                "{keys} keys of node {node} and its replicas differ: set spec.compare.repair to true, and the next comparison makes them equal"
-            ),
-            Self::NotCompared { node, why } => {
-                format!(
-                    "node {node} could not be compared with its replicas: {why}; it is tried again"
-                )
-            }
             Self::RevisionPending { name } => {
                 format!("StatefulSet {name} has not taken over its newest spec yet")
             }
-            Self::RestartRequired {
-                node,
-                settings,
-                is_planned,
-            } => format!(
-                "node {node} will take {} only when it restarts: {}",
-                settings.join(", "),
-                if *is_planned {
-                    "the operator replaces its pod in turn"
-                } else {
-                    "annotate the cluster with kubectl.kubernetes.io/restartedAt"
-                }
-            ),
             Self::SettingRefused { message } | Self::Resizing { message, .. } => message.clone(),
-            Self::MemoryInUse { node, left } => format!(
-                "node {node} keeps the memory it has: its data takes more than the {} MiB that spec.store would leave it, with which it and its replicas would refuse every write. Give the stores more, delete keys, or set a maxmemory-policy that evicts them",
-                left >> 20
-            ),
-            Self::VolumeGrowing {
-                claim,
-                from,
-                to,
-                message,
-            } => {
-                let said = if message.is_empty() {
-                    "Kubernetes has not said how far it is"
-                } else {
-                    message
-                };
-                format!("volume claim {claim} grows from {from} to {to}: {said}")
-            }
-            Self::UpgradeAwaitsApproval {
-                namespace,
-                cluster,
-                runs,
-                image,
-            } => format!(
-                "the operator has changed, and the pods keep their template with image {runs}. To upgrade them one at a time: {}",
-                kubectl::annotate("dyn", cluster, namespace, ANNOTATION_UPDATE_IMAGES, image)
-            ),
             Self::PodsLeaving { pods } => format!("still leaving: {}", pods.join(", ")),
         }
     }
@@ -479,17 +252,11 @@ impl Wait {
             Self::Notice(notice) => notice.node.as_deref(),
             Self::ReportUnknown { node, .. }
             | Self::Blocked { node, .. }
-            | Self::NodeHeld { node, .. }
             | Self::NodeFailed { node, .. }
             | Self::DocumentRefused { node, .. }
-            | Self::RestartRequired { node, .. }
-            | Self::MemoryInUse { node, .. }
             | Self::MayNotReplace { node, .. }
             | Self::Silent { node, .. }
-            | Self::Behind { node, .. }
-            | Self::CutOff { node, .. }
-            | Self::ReplicasDiffer { node, .. }
-            | Self::NotCompared { node, .. } => Some(node),
+            | Self::CutOff { node, .. } => Some(node),
             _ => None,
         }
     }

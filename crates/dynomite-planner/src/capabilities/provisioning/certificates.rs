@@ -23,7 +23,8 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
         match secret {
             Seen::Known(facts) => known.push(facts.as_ref()),
             Seen::Unknown(why) => {
-                step.wait(Wait::CertificatesUnknown { why: why.clone() });
+                let message = format!("the certificates cannot be read: {why}");
+                step.wait(Notice::waits(reason::CERTIFICATES_UNKNOWN, message));
                 return;
             }
         }

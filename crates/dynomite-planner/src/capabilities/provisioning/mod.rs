@@ -12,16 +12,18 @@ pub(crate) mod volume_size;
 
 use std::collections::BTreeSet;
 
+use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use kube::ResourceExt;
 
 use crate::capabilities::roll::{image_check, pod_resources, successor_check};
 use crate::capabilities::{hibernation, rescale};
+use crate::helpers::kubectl;
 use crate::observed::ownership::{foreign_record, obstacle};
 use crate::observed::store_kind;
 use crate::plan::{Action, Object, Pass, Step, delete_seen};
 use crate::ring::{recreated_ring, tokens};
 use crate::spec::ObjectKind;
-use crate::wait::Wait;
+use crate::wait::Notice;
 use crate::{objects, reason};
 use certificates::certificates;
 use deletion::finalizer;
@@ -34,9 +36,11 @@ use volume_claims::{clear_unbound, foreign_volume};
 pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in nodes_with_newer_spec(pass) {
-        step.wait(Wait::NewerDocument {
-            node: node.name.clone(),
-        });
+        let message = format!(
+            "node {} has a configuration from a newer spec than this operator has seen: the operator waits until its view is current",
+            node.name
+        );
+        step.wait(Notice::waits(reason::NEWER_DOCUMENT, message));
         step.stop = true;
     }
     if step.stop {
@@ -113,12 +117,18 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         ensure(pass, &mut step, set, sets, Object::StatefulSet);
     }
     if let Some(runs) = old {
-        step.wait(Wait::UpgradeAwaitsApproval {
-            namespace: cluster.id.namespace.clone(),
-            cluster: cluster.id.name.clone(),
-            runs,
-            image: cluster.defaults.sidecar_image.clone(),
-        });
+        let (id, image) = (&cluster.id, &cluster.defaults.sidecar_image);
+        let message = format!(
+            "the operator has changed, and the pods keep their template with image {runs}. To upgrade them one at a time: {}",
+            kubectl::annotate(
+                "dyn",
+                &id.name,
+                &id.namespace,
+                ANNOTATION_UPDATE_IMAGES,
+                image
+            )
+        );
+        step.wait(Notice::informs(reason::UPGRADE_AWAITS_APPROVAL, message));
     }
     step
 }

@@ -18,6 +18,7 @@ use crate::objects::metadata;
 use crate::observed::ownership::other_ring;
 use crate::observed::{pod_status, store_kind};
 use crate::plan::{Object, Pass, Step};
+use crate::reason;
 use crate::spec::{Cluster, DeclaredRack, ObjectKind};
 use crate::wait::{Notice, Wait};
 
@@ -41,12 +42,9 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
             );
         }
         if let Some((from, to)) = growing(seen) {
-            step.wait(Wait::VolumeGrowing {
-                claim: seen.name_any(),
-                from,
-                to,
-                message: said(seen),
-            });
+            let (claim, said) = (seen.name_any(), said(seen));
+            let message = format!("volume claim {claim} grows from {from} to {to}: {said}");
+            step.wait(Notice::informs(reason::VOLUME_GROWING, message));
         }
     }
     step.wait_all(lack_of_room(pass));
@@ -147,7 +145,7 @@ fn said(claim: &PersistentVolumeClaim) -> String {
         let message = c.message.clone().filter(|message| !message.is_empty());
         (c.status == "True").then(|| message.unwrap_or_else(|| c.type_.clone()))
     });
-    said.unwrap_or_default()
+    said.unwrap_or_else(|| "Kubernetes has not said how far it is".to_owned())
 }
 
 /// A wait if another ring's claim has a name that this rack needs. A `StatefulSet` adopts claims by

@@ -18,7 +18,7 @@ use crate::plan::{Action, Pass, Step};
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
 use crate::ring::write_order::facts;
-use crate::wait::{LeaveRefusal, Notice, Wait};
+use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
 /// Waits for nodes that are behind or cut off.
@@ -39,11 +39,26 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
 
 fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>) -> Wait {
     if !behind.is_routine() && !behind.outvoted {
-        return Wait::Behind {
-            node: node.name.clone(),
-            cause: behind.describe(&node.name),
-            refusal,
+        let (weight, when) = match refusal {
+            None => (
+                Weight::Waits,
+                "it leaves the endpoints and copies a replica".to_owned(),
+            ),
+            Some(refusal) => {
+                let weight = match refusal {
+                    LeaveRefusal::StoreTooOld { .. } => Weight::AsksPerson,
+                    _ => Weight::Waits,
+                };
+                (
+                    weight,
+                    format!("it will copy a replica, but not yet: {refusal}"),
+                )
+            }
         };
+        let message = format!("{}: {when}", behind.describe(&node.name));
+        return Notice::new(weight, reason::NODE_BEHIND, message)
+            .about(&node.name)
+            .into();
     }
     let when = refusal.map_or_else(String::new, |refusal| format!("; not yet: {refusal}"));
     // No finding and no alert: every ring with data passes through this when its order begins.

@@ -32,8 +32,9 @@ use crate::objects::resizable;
 use crate::observed::pod_status::{annotation, same_shape};
 use crate::observed::{ByContainer, Resources};
 use crate::plan::{Pass, Step};
+use crate::reason;
 use crate::ring::Node;
-use crate::wait::Wait;
+use crate::wait::{Notice, Wait};
 use memory::{give, lacks_memory};
 
 pub(crate) use memory::{keeps_stateful_sets, store_settings};
@@ -62,10 +63,13 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
     let mut next = Vec::new();
     for node in &pass.ring.nodes {
         if lacks_memory(pass.cluster, pass.ring, node).is_some() {
-            step.wait(Wait::MemoryInUse {
-                node: node.name.clone(),
-                left: pass.cluster.store.max_memory_bytes,
-            });
+            // The size of the data is left out, because it changes with every write.
+            let message = format!(
+                "node {} keeps the memory it has: its data takes more than the {} MiB that spec.store would leave it, with which it and its replicas would refuse every write. Give the stores more, delete keys, or set a maxmemory-policy that evicts them",
+                node.name,
+                pass.cluster.store.max_memory_bytes >> 20
+            );
+            step.wait(Notice::waits(reason::MEMORY_IN_USE, message).about(&node.name));
         }
         match fit(pass, node) {
             Fit::Underway(until, message) => {
