@@ -1,14 +1,13 @@
 //! How servers and launcher clients talk to the driver: they send it [`Input`]s, and read the
 //! [`SidecarView`] that it publishes.
 
-use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{Donor, NodeDesired, NodeReport};
-use dynomite_lifecycle::{CommandId, CopyRefusal, DesiredRefusal, Event, ProcessCall};
+use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, ProcessCall};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -62,14 +61,6 @@ pub(crate) enum Input {
     /// The kernel has killed the previous sidecar for its memory.
     OutOfMemory,
     Terminate,
-}
-
-/// The answer to a command that has no result. The lifecycle takes an error as text.
-pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
-    match outcome {
-        Ok(_) => Event::Done(id),
-        Err(error) => Event::Failed(id, error.to_string()),
-    }
 }
 
 /// Why a desired document was refused, and the node's current report.

@@ -1,14 +1,22 @@
 //! The paths, addresses and ports of one node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dynomite_api::contract;
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::store::volume::STORE_FOLDER;
 
-use crate::launch::{failed_write_note, sockets_dir};
+/// Where the launchers of a pod have their sockets.
+pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
+    run_dir.join("launch")
+}
+
+/// The file that says that a launcher's program has failed to write to the data volume.
+pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
+    sockets.join(format!("{name}.failed-write"))
+}
 
 /// The node's directories, addresses and ports.
 ///
@@ -159,9 +167,7 @@ impl Site {
     }
 
     pub(crate) fn launcher_socket(&self, process: ProcessName) -> PathBuf {
-        self.run_dir
-            .join("launch")
-            .join(format!("{}.sock", process.name()))
+        sockets_dir(&self.run_dir).join(format!("{}.sock", process.name()))
     }
 
     pub(crate) fn store_conf(&self) -> PathBuf {

@@ -15,14 +15,13 @@ use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Certificates;
 use crate::comparison::Comparer;
+use crate::copy_stream::Gate;
 use crate::driver_channels::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView};
-use crate::launch;
 use crate::peer_client::PeerClient;
 use crate::run::disk;
-use crate::secure_port;
 use crate::site::Site;
 use crate::snapshot::{Scratch, ScratchProcess, SnapshotService};
-use crate::tunnel;
+use crate::{launch, secure_port, tunnel};
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
@@ -35,7 +34,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let site = Arc::new(site);
     let credentials = Certificates::watch(site.tls_dir.clone());
     let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
-    let gate = Arc::<tunnel::Gate>::default();
+    let gate = Arc::<Gate>::default();
     let snapshots = Arc::new(SnapshotService::new(Arc::clone(&site))?);
     let mut view = SidecarView::empty(&site);
     view.started = true;
@@ -74,7 +73,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
 /// Connects the snapshot service to the scratch store of this pod.
 pub(crate) fn scratch(
     site: &Arc<Site>,
-    gate: &Arc<tunnel::Gate>,
+    gate: &Arc<Gate>,
     snapshots: &SnapshotService,
     inputs: &mpsc::Sender<Input>,
     heard: mpsc::Receiver<Input>,

@@ -15,7 +15,7 @@ use dynomite_snapshot::manifest::LogPosition;
 use jiff::Timestamp;
 
 use self::prefetch::Prefetch;
-use crate::snapshot::JobFailure;
+use crate::job_failure::JobFailure;
 
 /// Finds a key of encryption by its id.
 pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + Send + Sync>;

@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::channel;
+use crate::copy_stream::Tapped;
 use crate::driver_channels::SidecarView;
 use crate::peer_client::PeerClient;
-use crate::tunnel::Tapped;
 
 /// The shortest time between the beginnings of two attempts. A channel that has lasted is redialled at once.
 const REDIAL: Duration = Duration::from_secs(1);

@@ -14,10 +14,10 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 
-use super::route::{Replica, Route};
 use crate::certificates::Configs;
 use crate::connection_limits::RELAYS;
 use crate::peer_client::connect_to_peer;
+use crate::peer_client::route::{Replica, Route};
 
 /// Precedes a relayed connection, which is never relayed again: nodes with different documents would
 /// pass it back and forth. No TLS record begins with this byte.

@@ -6,14 +6,12 @@
 //!              └──────────── mutual TLS, `channel` ────────────┘
 //! ```
 //!
-//! The first TLS message names the wanted replica (`route`), so the sidecar in the middle decrypts
+//! The first TLS message names the wanted replica (`peer_client::route`), so the sidecar in the middle decrypts
 //! nothing. Both sides dial, so two replicas mostly keep a channel when a relaying pod restarts.
 
 pub(crate) mod channel;
 mod dialer;
 mod entrance;
-mod route;
 
 pub(crate) use dialer::Dialer;
 pub(crate) use entrance::Entrance;
-pub(crate) use route::Route;

@@ -1,11 +1,10 @@
 //! The launcher of the store and of the engine: [`Machine`] with a socket, signals and a child.
 
 use std::ffi::OsString;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use anyhow::Context;
 use dynomite_lifecycle::ProcessName;
@@ -17,12 +16,12 @@ use tokio::time::Instant;
 
 use super::exit::{Exit, ProgramOutput};
 use super::machine::{Effect, Event, Machine};
-use super::memory_limit;
 use super::messages::{Command, Lines, Message, encode};
-use super::process;
 use super::shared_volume::make_private_dir;
 use super::shortage::ShortageMeter;
-use super::thread_stat;
+use super::{process, thread_stat};
+use crate::memory_limit;
+use crate::site::failed_write_note;
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
 const CONNECTIONS: usize = 8;
@@ -179,19 +178,18 @@ impl Launcher {
             args,
             ..
         } = &self.options;
-        let event =
-            match process::spawn_captured(program, args, super::failed_write_note(sockets, name)) {
-                Ok((pid, output)) => {
-                    self.output = Some(output);
-                    Event::Spawned {
-                        pid,
-                        incarnation: format!("{}-{}", self.boot, self.machine.status().starts + 1),
-                    }
+        let event = match process::spawn_captured(program, args, failed_write_note(sockets, name)) {
+            Ok((pid, output)) => {
+                self.output = Some(output);
+                Event::Spawned {
+                    pid,
+                    incarnation: format!("{}-{}", self.boot, self.machine.status().starts + 1),
                 }
-                Err(error) => Event::SpawnFailed {
-                    why: format!("cannot start {}: {error}", self.options.program.display()),
-                },
-            };
+            }
+            Err(error) => Event::SpawnFailed {
+                why: format!("cannot start {}: {error}", self.options.program.display()),
+            },
+        };
         self.handle(event, None);
         self.save();
     }

@@ -29,7 +29,6 @@ mod exit;
 mod heartbeat;
 mod launcher;
 mod machine;
-pub(crate) mod memory_limit;
 pub(crate) mod messages;
 mod process;
 mod shared_volume;
@@ -39,7 +38,7 @@ pub(crate) mod watchdog;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -47,6 +46,8 @@ use clap::Args;
 use dynomite_api::contract::DIR_RUN;
 use dynomite_lifecycle::Container;
 use rustix::process::{Signal, set_parent_process_death_signal};
+
+use crate::site::sockets_dir;
 
 pub(crate) use client::LauncherClient;
 pub(crate) use process::EndSignals;
@@ -86,16 +87,6 @@ fn name(text: &str) -> anyhow::Result<String> {
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     anyhow::ensure!(fits, "give up to 32 lower-case letters, digits and dashes");
     Ok(text.to_owned())
-}
-
-/// Where the launchers of a pod have their sockets.
-pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
-    run_dir.join("launch")
-}
-
-/// The file that says that a launcher's program has failed to write to the data volume.
-pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
-    sockets.join(format!("{name}.failed-write"))
 }
 
 /// Runs the launcher. `plain_port` finds that port in the arguments of `run`.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use super::sockets_dir;
+use crate::site::sockets_dir;
 
 /// Creates the directories that the containers share, and copies the launcher binary there.
 pub(crate) fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {

@@ -33,9 +33,10 @@ use tokio::time::Instant;
 
 use super::heartbeat::{Heartbeat, LONGEST_PATIENCE, PATIENCE};
 use super::shortage::ShortageMeter;
-use super::{SIDECAR, prepare, process, sockets_dir};
+use super::{SIDECAR, prepare, process};
 use crate::driver_channels::SidecarView;
 use crate::http;
+use crate::site::sockets_dir;
 
 /// A driver that has not updated its view for this long counts as hung.
 const DRIVER_LIMIT: Duration = Duration::from_secs(30);

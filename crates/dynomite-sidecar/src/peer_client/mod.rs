@@ -1,6 +1,7 @@
 //! The client of other nodes' sidecars, over mutual TLS.
 
 mod remote;
+pub(crate) mod route;
 
 use std::convert::Infallible;
 use std::io;

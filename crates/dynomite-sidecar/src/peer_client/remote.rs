@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{Endpoint, PeerClient, PeerError, refusal, within};
-use crate::gateway::Route;
+use crate::peer_client::route::Route;
 
 /// The gateway also leads to pods that are down, and the next attempt mostly finds another pod.
 const ATTEMPTS: usize = 3;

@@ -9,8 +9,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::volume_task::{Writer, Writes};
 use super::{disk, kept_files};
-use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView, answer};
+use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
 use crate::site::Site;
+use crate::store::answer;
 
 const RETRY: Duration = Duration::from_secs(2);
 

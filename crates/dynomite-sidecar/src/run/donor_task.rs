@@ -13,10 +13,12 @@ use tokio::task::JoinSet;
 
 use super::fill_watch::RunningFill;
 use super::tasks::COMMAND_LIMIT;
-use crate::driver_channels::{SidecarView, answer};
+use crate::copy_stream::Gate;
+use crate::driver_channels::SidecarView;
 use crate::peer_client::{PeerClient, PeerError};
 use crate::site::Site;
-use crate::tunnel::{self, Gate};
+use crate::store::answer;
+use crate::tunnel;
 
 const PEERS_AT_A_TIME: usize = 32;
 

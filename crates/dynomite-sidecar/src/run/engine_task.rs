@@ -17,9 +17,9 @@ use tokio::sync::mpsc;
 
 use super::check_timer::{CheckTimer, Timeout};
 use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction};
-use crate::driver_channels::answer;
 use crate::engine_rest::{EngineError, InfoReader, get, post};
 use crate::site::Site;
+use crate::store::answer;
 
 #[derive(Clone, Debug)]
 pub(super) enum EngineCommand {

@@ -10,10 +10,10 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::driver_channels::{SidecarView, answer};
+use crate::driver_channels::SidecarView;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
-use crate::store::FillWatch;
+use crate::store::{FillWatch, answer};
 use crate::{engine_rest, tunnel};
 
 /// How long the donor may lack a write that this node has, or either engine may fail to answer.

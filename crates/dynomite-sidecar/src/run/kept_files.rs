@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::disk::DiskError;
 use crate::site::Site;
-use crate::snapshot::{bytes_below, make_room};
+use crate::volume::{bytes_below, make_room};
 
 /// How long they are kept.
 const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);

@@ -40,6 +40,7 @@ use clap::{Args, Parser};
 use tokio::sync::mpsc;
 
 use crate::certificates::Certificates;
+use crate::copy_stream::Gate;
 use crate::driver_channels::{INPUT_QUEUE, Input};
 use crate::launch::{EndSignals, watchdog};
 use crate::peer_client::PeerClient;
@@ -98,7 +99,7 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
         inputs.send(Input::OutOfMemory).await?;
     }
     let credentials = Certificates::watch(site.tls_dir.clone());
-    let gate = Arc::<tunnel::Gate>::default();
+    let gate = Arc::<Gate>::default();
     let client = PeerClient::new(credentials.clone());
     let comparer = Arc::new(comparison::Comparer::new(Arc::clone(&site), client.clone()));
     let snapshots = Arc::new(snapshot::SnapshotService::new(Arc::clone(&site))?);

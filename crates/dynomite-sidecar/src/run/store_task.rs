@@ -8,10 +8,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::check_timer::{CheckTimer, Timeout};
 use super::tasks::{Inbox, TaskAction};
+use crate::copy_stream::Gate;
 use crate::driver_channels::SidecarView;
 use crate::site::Site;
 use crate::store::{StoreClient, StoreCommand};
-use crate::tunnel::Gate;
 
 /// Polls the store and carries out commands, until the driver ends.
 pub(super) async fn attend(

@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::SnapshotService;
 use super::backlog::Backlog;
 use super::chain_writer::{ChainWriter, Stop, stays_idle};
-use super::failure::JobFailure;
 use super::other_archivers::{OtherArchivers, groups};
 use crate::driver_channels::SidecarView;
+use crate::job_failure::JobFailure;
 
 /// So many waiting bytes start a round early.
 const EARLY_BYTES: u64 = 16 << 20;

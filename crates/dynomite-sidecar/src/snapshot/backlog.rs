@@ -13,7 +13,7 @@ use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};
 
-use crate::launch::memory_limit;
+use crate::memory_limit;
 use crate::site::Site;
 
 /// Only a file with one large write has more bytes.

@@ -9,10 +9,10 @@ use dynomite_api::contract::{
     PAGE_OBJECTS,
 };
 
-use super::failure::JobFailure;
 use super::file_head::inspect;
 use super::replay::Replay;
 use super::{Scratch, SnapshotService};
+use crate::job_failure::JobFailure;
 
 /// Timeout for a request that needs no scratch store.
 const PATIENCE: Duration = Duration::from_secs(50);

@@ -19,8 +19,8 @@ use jiff::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::failure::JobFailure;
 use crate::engine_rest::{self, EngineError};
+use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 
 /// How long to wait for writes in flight. A node that was cut off for some seconds gets its missed

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 use super::SnapshotService;
 use super::backlog::{Backlog, Missing};
-use super::failure::JobFailure;
 use super::upload::{place, random};
+use crate::job_failure::JobFailure;
 
 /// A segment ends when its entries take so much memory.
 const SEGMENT_BYTES: usize = 6 << 20;

@@ -5,7 +5,7 @@ use dynomite_bucket::Bucket;
 use dynomite_snapshot::rdb::{RdbEvent, Reader, RecordKind};
 use jiff::Timestamp;
 
-use super::failure::JobFailure;
+use crate::job_failure::JobFailure;
 
 /// Bytes that are searched for the file's metadata, which precedes the first key.
 const HEAD: u64 = 1 << 20;

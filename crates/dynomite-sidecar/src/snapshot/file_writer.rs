@@ -17,7 +17,7 @@ use std::thread;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::failure::{JobFailure, unwritable};
+use crate::job_failure::{JobFailure, unwritable};
 
 /// The most full buffers that may queue for the disk.
 const WAITING: usize = 8;

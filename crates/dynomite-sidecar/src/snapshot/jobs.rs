@@ -10,11 +10,11 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 
-use super::failure::JobFailure;
 use super::snapshot_job::SnapshotJob;
 use super::staging::{self, Staging};
 use super::{SnapshotService, backups_of, restore_files};
 use crate::driver_channels::SidecarView;
+use crate::job_failure::JobFailure;
 
 /// A running job. Dropping this makes the job remove what it has stored, and end.
 struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot::Sender<()>);

@@ -22,9 +22,9 @@ use super::archiver::order_facts;
 use super::backlog::Backlog;
 use super::catch_up::{INSISTS, PATIENCE};
 use super::chain_writer::ChainWriter;
-use super::failure::JobFailure;
 use super::snapshot_job::SnapshotJob;
 use super::upload::SnapshotUpload;
+use crate::job_failure::JobFailure;
 use crate::store;
 
 const LOOK: Duration = Duration::from_millis(200);

@@ -12,12 +12,12 @@
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
 //! - [`restore_files`] gives staged or saved data to the store, and removes it.
-//! - [`volume_room`] decides whether the volume has room for these files.
+//! - [`restore_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`verification`] verifies a backup: stage, load, compare.
 //! - [`replay`] derives a backup: stage, load, replay the log, upload.
 //! - [`key_tools`] lists archived writes and brings back single keys, which [`raw_snapshot`] reads.
-//! - [`failure`], [`file_writer`] and [`file_head`] serve these jobs.
+//! - [`file_writer`] and [`file_head`] serve these jobs.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for
@@ -29,7 +29,6 @@ mod backlog;
 mod bucket_requests;
 mod catch_up;
 mod chain_writer;
-mod failure;
 mod file_head;
 mod file_writer;
 mod jobs;
@@ -40,6 +39,7 @@ mod other_archivers;
 mod raw_snapshot;
 mod replay;
 mod restore_files;
+mod restore_room;
 mod rollback_file;
 mod secrets;
 mod snapshot_job;
@@ -48,7 +48,6 @@ mod staging;
 mod tests;
 mod upload;
 mod verification;
-pub(crate) mod volume_room;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -63,6 +62,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::bucket_requests::SMALL_REQUESTS;
+use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::store::{self, StoreBackups};
@@ -70,12 +70,9 @@ use crate::store::{self, StoreBackups};
 pub(crate) use file_head::APPEND_ONLY_ADVICE;
 
 pub(crate) use archiver::archive;
-pub(crate) use failure::{JobFailure, unwritable};
 pub(crate) use jobs::attend;
 pub(crate) use raw_snapshot::RawSnapshot;
-pub(crate) use restore_files::remove_data;
 pub(crate) use verification::{Scratch, ScratchProcess};
-pub(crate) use volume_room::{bytes_below, make_room};
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;

@@ -9,7 +9,8 @@ use dynomite_lifecycle::WhichData;
 use dynomite_snapshot::contents::SnapshotFormat;
 
 use super::{SnapshotService, backups_of};
-use crate::tunnel::Primary;
+use crate::copy_stream::Primary;
+use crate::volume::remove_data;
 
 /// An archive lies on the volume as a directory, in place of the RDB file.
 pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
@@ -38,15 +39,6 @@ impl SnapshotService {
         let primary = store.primary(&self.site, path.clone(), history);
         primary
             .map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
-    }
-}
-
-/// Removes a file or a whole directory, if it exists.
-pub(crate) fn remove_data(path: &Path) -> io::Result<()> {
-    match path.symlink_metadata() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Ok(facts) if facts.is_dir() => std::fs::remove_dir_all(path),
-        _ => std::fs::remove_file(path),
     }
 }
 

@@ -7,9 +7,9 @@ use dynomite_api::contract::StoreKind;
 use dynomite_lifecycle::DataObservation;
 use tokio::fs;
 
-use super::failure::{JobFailure, unwritable};
 use super::restore_files::in_format;
 use super::{SnapshotService, backups_of};
+use crate::job_failure::{JobFailure, unwritable};
 
 impl SnapshotService {
     /// Starts to save the rollback file. [`Self::previous`] reports the progress.

@@ -11,7 +11,7 @@ use dynomite_bucket::{Bucket, RetryPolicy};
 use dynomite_snapshot::envelope::EncryptionKey;
 
 use super::SnapshotService;
-use super::failure::JobFailure;
+use crate::job_failure::JobFailure;
 
 /// So many clients are kept. The archive, the plugin and the operator each use one.
 const KEPT_BUCKETS: usize = 4;

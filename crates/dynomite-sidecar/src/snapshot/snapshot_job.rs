@@ -26,11 +26,11 @@ use dynomite_snapshot::token_ranges::Ownership;
 use tokio::sync::{oneshot, watch};
 
 use super::catch_up::{self, CatchUp, Moment};
-use super::failure::JobFailure;
 use super::log_position::PositionCheck;
 use super::upload::{SnapshotUpload, directory};
 use super::{SnapshotService, backups_of, staging};
 use crate::driver_channels::SidecarView;
+use crate::job_failure::JobFailure;
 use crate::store::{StoreBackups, StoreBefore};
 
 /// Pause between two checks whether the snapshot can start.

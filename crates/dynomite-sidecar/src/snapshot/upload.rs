@@ -14,8 +14,8 @@ use dynomite_snapshot::transfer::SnapshotEncoder;
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 
-use super::failure::JobFailure;
 use super::orphaned_uploads::sweep;
+use crate::job_failure::JobFailure;
 use crate::site::Site;
 use crate::store::{StoreBackups, StoreBefore};
 

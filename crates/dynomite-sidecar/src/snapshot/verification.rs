@@ -20,13 +20,13 @@ use jiff::Timestamp;
 use redis::ConnectionAddr;
 use tokio::sync::{Mutex, watch};
 
-use super::failure::{JobFailure, unwritable};
 use super::staging::{self, StagedFile, Staging};
 use super::{SnapshotService, backups_of, restore_files};
+use crate::copy_stream::{Gate, Primary, fresh_history};
+use crate::job_failure::{JobFailure, unwritable};
 use crate::launch;
 use crate::site::Site;
 use crate::store::{StoreBackups, connect};
-use crate::tunnel::{Gate, Primary, fresh_history};
 
 /// The name of the staged file. A pod loads one object at a time.
 const NAME: &str = "scratch";

@@ -11,9 +11,9 @@ use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::manifest::{Archive, Snapshot};
 use dynomite_snapshot::rdb::Counts;
 
+use crate::copy_stream::Primary;
+use crate::job_failure::JobFailure;
 use crate::site::Site;
-use crate::snapshot::JobFailure;
-use crate::tunnel::Primary;
 
 #[async_trait]
 pub(crate) trait StoreBackups: Sync {
@@ -92,5 +92,11 @@ pub(crate) trait SnapshotBytes: Send {
     /// The manifest's description, if it is an archive.
     fn archive(&self) -> Option<Archive> {
         None
+    }
+}
+
+impl From<redis::RedisError> for JobFailure {
+    fn from(error: redis::RedisError) -> Self {
+        Self::retryable("StoreAway", super::describe(&error))
     }
 }

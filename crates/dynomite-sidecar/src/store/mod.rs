@@ -11,14 +11,14 @@ pub(crate) mod redis;
 mod resp;
 pub(crate) mod sockets;
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
-use dynomite_api::contract::Bookmark;
-use dynomite_api::contract::NodeDesired;
+use dynomite_api::contract::{Bookmark, NodeDesired};
 use dynomite_api::settings::SettingError;
 use dynomite_lifecycle::{
     CommandId, DonorObservation, Event, FileFlaw, FillProgress, StoreObservation, Unmended,
@@ -26,11 +26,19 @@ use dynomite_lifecycle::{
 use dynomite_protocol::store::{StoreKind, Unreadable};
 use tokio::net::{TcpStream, UnixStream};
 
+use crate::copy_stream::{Duplex, Gate, pipe};
 use crate::site::Site;
-use crate::tunnel::{Duplex, Gate, pipe};
 
 pub(crate) use backups::{SnapshotBytes, StoreBackups, StoreBefore};
 pub(crate) use resp::{StoreError, connect, describe, is_reply};
+
+/// The answer to a command that has no result. The lifecycle takes an error as text.
+pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
+    match outcome {
+        Ok(_) => Event::Done(id),
+        Err(error) => Event::Failed(id, error.to_string()),
+    }
+}
 
 pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
     match kind {

@@ -9,7 +9,7 @@ use dynomite_lifecycle::{
 };
 
 use super::Driver;
-use crate::driver_channels::answer;
+use crate::copy_stream::fresh_history;
 use crate::run::disk::{self, DiskError};
 use crate::run::disk_task::WriteRequest;
 use crate::run::donor_task::DonorCommand;
@@ -17,8 +17,7 @@ use crate::run::engine_task::EngineCommand;
 use crate::run::kept_files;
 use crate::run::start_task::LaunchRequest;
 use crate::run::unloadable_files::set_aside;
-use crate::store::{StoreCommand, sockets};
-use crate::tunnel;
+use crate::store::{StoreCommand, answer, sockets};
 
 impl Driver {
     /// Carries out one effect. Some effects have an immediate result.
@@ -170,7 +169,7 @@ impl Driver {
     /// Makes the tunnel serve the data of a restore to the store.
     fn provide(&self, restore: &str, which: WhichData) -> io::Result<Provided> {
         let now = self.clock.now();
-        let history = tunnel::fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
+        let history = fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
         let snapshots = &self.services.snapshots;
         let (primary, bytes) = snapshots.primary(self.store_kind(), restore, which, history)?;
         let history = primary.history().to_owned();

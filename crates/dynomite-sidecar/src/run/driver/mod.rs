@@ -27,20 +27,18 @@ use super::disk_task::{self, WriteRequest};
 use super::donor_task::{self, DonorCommand, PeerAccess};
 use super::engine_task::{self, EngineCommand};
 use super::start_task::{self, LaunchRequest};
-use super::store_task;
 use super::tasks::Inbox;
 use super::unreadable_record::load_record;
-use super::volume_task;
+use super::{store_task, volume_task};
 use crate::certificates::Certificates;
 use crate::comparison::Comparer;
+use crate::copy_stream::Gate;
 use crate::driver_channels::{Input, RefusedDesired, ReplicationAsk, SidecarView};
-use crate::launch;
-use crate::rhythm;
 use crate::run::disk_task::{DesiredReply, reply};
-use crate::site::Site;
+use crate::site::{Site, sockets_dir};
 use crate::snapshot::SnapshotService;
 use crate::store::{self, Store, StoreCommand, sockets};
-use crate::tunnel::Gate;
+use crate::{launch, memory_limit, rhythm};
 
 /// Capacity of the queues between the driver and its tasks. Only one command is active at a time; the
 /// rest is room for abandoned commands.
@@ -176,7 +174,7 @@ impl Driver {
             writes,
             to_driver.clone(),
         ));
-        let sockets = launch::sockets_dir(&site.run_dir);
+        let sockets = sockets_dir(&site.run_dir);
         tokio::spawn(launch::shortage::attend(sockets, to_driver.clone()));
         let gate = Arc::clone(&reach.gate);
         let (donor_commands, commands) = mpsc::channel(QUEUE);
@@ -318,7 +316,7 @@ impl Driver {
 
     /// Checks that the store has enough memory to fork for a peer's copy.
     fn has_room(&self) -> Result<(), CopyRefusal> {
-        let limit = launch::memory_limit::of_store(&self.site);
+        let limit = memory_limit::of_store(&self.site);
         let store = self.life.outline(self.clock.now()).store;
         let used = store.map(|store| store.used_memory_bytes);
         if let (Some(limit), Some(used)) = (limit, used) {

@@ -11,7 +11,8 @@ use dynomite_engine::archive::{Write, matches};
 use dynomite_protocol::database::Database;
 use dynomite_snapshot::layout::Place;
 
-use crate::snapshot::{JobFailure, SnapshotService, upload};
+use crate::job_failure::JobFailure;
+use crate::snapshot::{SnapshotService, upload};
 
 /// Bytes of a key that people see.
 const SHOWN_MAX: usize = 128;

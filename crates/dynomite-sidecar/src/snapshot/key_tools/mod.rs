@@ -32,7 +32,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::SnapshotService;
 use crate::driver_channels::SidecarView;
-use crate::launch::memory_limit;
+use crate::memory_limit;
 use caller::Caller;
 use job::KeyJob;
 use recovery::Recovery;

@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::lifetimes::{self, Anchor};
 use crate::chain_reader::ChainReader;
-use crate::snapshot::JobFailure;
+use crate::job_failure::JobFailure;
 use crate::store::redis::backup::feed::Part;
 
 /// The store needs much longer for so many bytes than for the check after them.

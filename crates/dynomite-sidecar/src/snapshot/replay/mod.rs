@@ -35,8 +35,10 @@ use self::batches::{Batches, Rejections, Span};
 use self::replica::Replica;
 use super::upload::{self, SnapshotUpload};
 use super::verification::{Scratch, entry_of};
-use super::{JobFailure, SnapshotService, backups_of, bytes_below};
+use super::{SnapshotService, backups_of};
 use crate::chain_reader::{ChainReader, Start};
+use crate::job_failure::JobFailure;
+use crate::volume::bytes_below;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 

@@ -8,8 +8,9 @@ use dynomite_protocol::store::lifted_limits::{BULK_LIMIT, QUERY_LIMIT};
 use dynomite_protocol::store::{Info, Release};
 use dynomite_snapshot::manifest::Snapshot;
 
+use crate::job_failure::JobFailure;
+use crate::snapshot::backups_of;
 use crate::snapshot::verification::{LOOK, Scratch};
-use crate::snapshot::{JobFailure, backups_of};
 use crate::store::StoreBefore;
 use crate::store::redis::backup::feed::{Feed, LinkLost, Part};
 use crate::store::redis::backup::state_before;

@@ -22,11 +22,11 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
 
 use super::{StagedFile, Staging, StagingInputs, digest};
+use crate::copy_stream::{Opened, Primary, Source};
+use crate::job_failure::JobFailure;
 use crate::snapshot::SnapshotService;
-use crate::snapshot::failure::JobFailure;
 use crate::snapshot::file_writer::Out;
 use crate::store::redis::backup::primary::Play;
-use crate::tunnel::{Opened, Primary, Source};
 
 /// The most pieces that may queue for the store.
 const WAITING: usize = 8;

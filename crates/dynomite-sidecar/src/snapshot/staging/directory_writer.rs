@@ -7,9 +7,9 @@ use dynomite_snapshot::archive::{ArchiveEvent, ArchiveReader};
 use dynomite_snapshot::transfer::TransferError;
 use tokio::fs::{self, File};
 
-use crate::snapshot::failure::{JobFailure, unwritable};
+use crate::job_failure::{JobFailure, unwritable};
 use crate::snapshot::file_writer::{FileWriter, Out};
-use crate::snapshot::remove_data;
+use crate::volume::remove_data;
 
 pub(super) struct DirectoryWriter {
     directory: PathBuf,

@@ -13,7 +13,7 @@ use dynomite_snapshot::limits::MAX_MARKS;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 
-use crate::snapshot::failure::{JobFailure, unwritable};
+use crate::job_failure::{JobFailure, unwritable};
 
 /// About how many marks are in memory at a time: 8 MiB of them. Tests need several passes, not many marks.
 const AT_ONCE: u64 = if cfg!(test) { 1 << 12 } else { 1 << 20 };

@@ -38,10 +38,11 @@ use tokio::sync::oneshot;
 
 use self::directory_writer::DirectoryWriter;
 use self::duplicate_keys::KeyMarks;
-use super::failure::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
 use super::restore_files::in_format;
-use super::{SnapshotService, backups_of, bytes_below, remove_data, volume_room};
+use super::{SnapshotService, backups_of, restore_room};
+use crate::job_failure::{JobFailure, unwritable};
+use crate::volume::{bytes_below, remove_data};
 use placement::{Keep, check_placement, unfiltered};
 use unpacker::Unpacker;
 
@@ -168,7 +169,7 @@ impl Staging {
         fs::create_dir_all(&directory).await.map_err(unwritable)?;
         let needed = self.total(&ready).await?;
         if let Some(entry) = self.direct(&ready) {
-            volume_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
+            restore_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
             return Ok(self.leave(entry));
         }
         let (written, bytes) = self.download(&ready, needed).await?;
@@ -209,12 +210,12 @@ impl Staging {
             // The files of an earlier attempt must not count as used room.
             remove_data(&self.file()).map_err(unwritable)?;
             let mut out = DirectoryWriter::create(&part).await.map_err(unwritable)?;
-            volume_room::for_archive(site, backups_of(archive.store_kind)?, needed)?;
+            restore_room::for_archive(site, backups_of(archive.store_kind)?, needed)?;
             self.say(RestoreState::Downloading);
             let written = self.write(ready, Duplicates::new(), &mut out).await?;
             return Ok((written, out.close().await?));
         }
-        volume_room::for_restore(site, &self.order, needed, needed)?;
+        restore_room::for_restore(site, &self.order, needed, needed)?;
         self.say(RestoreState::Downloading);
         let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
         let mut written = self.write(ready, Duplicates::new(), &mut out).await?;

@@ -13,7 +13,7 @@ use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
 use super::{Part, Staging, read_entry};
-use crate::snapshot::failure::JobFailure;
+use crate::job_failure::JobFailure;
 
 /// If more than one key in this many lies outside its file's token range, those keys are not just
 /// leftovers of earlier tokens.

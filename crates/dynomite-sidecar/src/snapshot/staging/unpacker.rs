@@ -7,8 +7,8 @@ use dynomite_snapshot::transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 
 use super::{Part, Staging, StagingInputs};
-use crate::snapshot::failure::JobFailure;
-use crate::snapshot::volume_room;
+use crate::job_failure::JobFailure;
+use crate::snapshot::restore_room;
 
 /// Unpacks and verifies one object.
 pub(super) enum Unpacker {
@@ -85,7 +85,7 @@ impl Staging {
                 return Err(JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message));
             }
             read = read.saturating_add(stored);
-            let in_range = |bytes| volume_room::in_range(&self.order, part.ordered, bytes);
+            let in_range = |bytes| restore_room::in_range(&self.order, part.ordered, bytes);
             written = written.saturating_add(match &part.entry {
                 Some(entry) => self.share().estimate(raw, &entry.keys, in_range),
                 None => in_range(raw),

@@ -24,12 +24,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::PATIENCE;
+use crate::copy_stream::{Ended, Gate, Primary as _, Source, fresh_history};
 use crate::driver_channels::SidecarView;
 use crate::fixture;
 use crate::site::Site;
 use crate::snapshot::{SnapshotService, attend};
 use crate::store::redis::backup::primary::Play;
-use crate::tunnel::{Ended, Gate, Primary as _, Source, fresh_history};
 
 #[path = "../../../../dynomite-bucket/tests/fake/mod.rs"]
 pub(super) mod fake;

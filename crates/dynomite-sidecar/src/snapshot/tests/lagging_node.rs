@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::PATIENCE;
 use crate::fixture;
+use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
 use crate::snapshot::catch_up::{CatchUp, Moment};
-use crate::snapshot::failure::JobFailure;
 
 /// This node's engine, and a replica.
 struct ReplicaPair {

@@ -9,8 +9,8 @@ use dynomite_rig::stores;
 use super::bench::{self, Bench};
 use super::entry;
 use super::measure::{Meter, as_launched, memory};
+use crate::copy_stream::FileSource;
 use crate::fixture::real_store::{Store, connect, contents, fill};
-use crate::tunnel::FileSource;
 
 /// A sidecar may use 64 MiB for any data. This is the part outside its binary, which is much larger
 /// in tests than in a release.

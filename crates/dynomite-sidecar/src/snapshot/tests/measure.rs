@@ -20,7 +20,7 @@ use super::bench::{self, Bench};
 use super::entry;
 use crate::fixture::real_store;
 
-use crate::tunnel::{FileSource, Source};
+use crate::copy_stream::{FileSource, Source};
 
 /// Tells the program that only this test runs in it.
 const ALONE: &str = "DYNOMITE_TEST_ALONE";

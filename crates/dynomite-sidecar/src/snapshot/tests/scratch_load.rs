@@ -15,12 +15,13 @@ use tokio::sync::{mpsc, watch};
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
 use crate::certificates::Certificates;
+use crate::copy_stream::Gate;
 use crate::driver_channels::{INPUT_QUEUE, ProcessName};
 use crate::fixture;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
-use crate::tunnel::{Gate, Tunnel};
+use crate::tunnel::Tunnel;
 
 /// A launcher of a real store. It runs while a sidecar is connected.
 fn launcher(listener: &UnixListener, server: &Path, site: &Site) {

@@ -15,8 +15,8 @@ use jiff::Timestamp;
 
 use super::bench::{self, Bench, KEYS, fake};
 use super::entry;
+use crate::copy_stream::Ended;
 use crate::fixture::real_store::Store;
-use crate::tunnel::Ended;
 use fake::{Act, Fault};
 
 /// Takes a backup of the store, and says how to stage it.

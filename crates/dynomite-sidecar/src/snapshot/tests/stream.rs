@@ -3,7 +3,7 @@
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixListener;
 
-use crate::snapshot::failure::JobFailure;
+use crate::job_failure::JobFailure;
 use crate::store::SnapshotBytes as _;
 use crate::store::redis::backup::psync::SnapshotStream;
 

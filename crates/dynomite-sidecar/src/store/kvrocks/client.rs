@@ -12,11 +12,10 @@ use redis::{Cmd, RedisResult};
 
 use super::configuration::{EMPTY_BEFORE_COPY, NO_COMPACTION};
 use super::{facts, files};
-use crate::driver_channels::answer;
+use crate::copy_stream::Gate;
 use crate::site::Site;
 use crate::store::resp::connection::{OwnStore, detach, follow, miss};
-use crate::store::{StoreClient, StoreCommand, StoreError, is_reply, sockets};
-use crate::tunnel::Gate;
+use crate::store::{StoreClient, StoreCommand, StoreError, answer, is_reply, sockets};
 
 pub(super) struct Client {
     store: OwnStore,

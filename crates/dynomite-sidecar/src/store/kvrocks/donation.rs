@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use super::PEER_RULES;
 use super::files::empty_checkpoint;
 use super::relay::{line, number};
-use crate::tunnel::Duplex;
+use crate::copy_stream::Duplex;
 
 pub(super) async fn donate(
     store: impl Duplex,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use dynomite_protocol::store::volume::reserve;
 
 use crate::site::Site;
-use crate::snapshot::{bytes_below, make_room};
+use crate::volume::{bytes_below, make_room};
 
 pub(super) const DATABASE: &str = "db";
 /// Where a replica collects its donor's files.

@@ -28,8 +28,8 @@ use tokio::net::{TcpStream, UnixStream};
 
 use super::resp::{self, filter::Rules};
 use super::{DonorError, Store, StoreBackups, StoreClient, Upkeep};
+use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
-use crate::tunnel::{Duplex, Gate};
 
 /// Stands for the replication id, because the batches that engines apply carry none.
 const HISTORY: &str = "kvrocks";

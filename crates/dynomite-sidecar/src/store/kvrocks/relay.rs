@@ -25,9 +25,9 @@ use super::client::command;
 use super::configuration::EMPTY_BEFORE_COPY;
 use super::files::{Room, discard_partial_copy};
 use super::{HISTORY, PEER_RULES, facts};
+use crate::copy_stream::{DATA_BUFFER, Duplex, Gate, Passage, Tapped, pipe};
 use crate::site::Site;
 use crate::store::resp::connect_own;
-use crate::tunnel::{DATA_BUFFER, Duplex, Gate, Passage, Tapped, pipe};
 
 /// The longest line of a handshake, bytes.
 const LINE_LIMIT: u64 = 1024;

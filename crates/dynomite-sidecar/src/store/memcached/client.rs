@@ -9,9 +9,8 @@ use tokio::net::UnixStream;
 
 use super::connection::{Connection, TIMEOUT};
 use super::stats::Stats;
-use crate::driver_channels::answer;
 use crate::site::Site;
-use crate::store::{StoreClient, StoreCommand};
+use crate::store::{StoreClient, StoreCommand, answer};
 
 pub(super) struct Client {
     site: Arc<Site>,

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use super::connection::{Connection, LAST_REQUEST, Line, closed, meta, send};
 use super::key_list::KeyList;
 use super::stats::STATS;
-use crate::tunnel::Duplex;
+use crate::copy_stream::Duplex;
 
 pub(super) const LIST: &str = "list";
 pub(super) const WAIT: &str = "WAIT";

@@ -25,8 +25,8 @@ use dynomite_lifecycle::DonorObservation;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::{DonorError, FillWatch, Ping, Store, StoreClient};
+use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
-use crate::tunnel::{Duplex, Gate};
 use connection::{Connection, TIMEOUT};
 use stats::Stats;
 

@@ -69,7 +69,7 @@ impl AppendFiles {
     /// The size of all files that the store loads.
     pub(super) fn bytes(&self) -> u64 {
         let single = fs::metadata(self.store.join(SINGLE)).map_or(0, |it| it.len());
-        single + crate::snapshot::bytes_below(&self.store.join(FOLDER))
+        single + crate::volume::bytes_below(&self.store.join(FOLDER))
     }
 
     /// Turns a note into a mark, and removes the marks of files that are gone.

@@ -11,10 +11,9 @@ use dynomite_protocol::store::lifted_limits::{
 
 use super::append_files::note_failed_write;
 use super::facts;
-use crate::driver_channels::answer;
 use crate::store::resp::connection::{OwnStore, detach, follow, is_busy, miss};
 use crate::store::resp::{TIMEOUT, connect_own};
-use crate::store::{StoreClient, StoreCommand, StoreError};
+use crate::store::{StoreClient, StoreCommand, StoreError, answer};
 
 pub(super) struct Client(pub(super) OwnStore);
 

@@ -25,8 +25,8 @@ use tokio::net::{TcpStream, UnixStream};
 
 use super::resp::{self, connection::OwnStore, filter::Rules};
 use super::{DonorError, Store, StoreBackups, StoreClient};
+use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
-use crate::tunnel::{Duplex, Gate};
 
 pub(crate) use relay::relay;
 

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use dynomite_protocol::replication::{Piece, Replies, Requests, What};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::tunnel::{DATA_BUFFER, Gate, Passage, REPLY_BUFFER, garbled};
+use crate::copy_stream::{DATA_BUFFER, Gate, Passage, REPLY_BUFFER, garbled};
 
 /// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
 /// invalid replication data, or if the gate refuses the stream.
@@ -191,7 +191,7 @@ mod tests {
         between.says("PSYNC ? -1\r\n", &full_resync()).await;
         between.gives("one").await;
         between.takes("one").await;
-        let copied = crate::tunnel::Copied {
+        let copied = crate::copy_stream::Copied {
             done: 3,
             total: Some(3),
             begun: 1,

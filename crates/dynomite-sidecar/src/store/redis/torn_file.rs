@@ -27,7 +27,7 @@ use rustix::fs::{Advice, fadvise};
 
 use super::append_files::AppendFiles;
 use crate::site::Site;
-use crate::snapshot::make_room;
+use crate::volume::make_room;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// A line has a length or an annotation.

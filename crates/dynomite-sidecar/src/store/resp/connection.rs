@@ -9,8 +9,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, RedisError, RedisResult};
 
 use super::{StoreError, TIMEOUT, connect_own, describe, is_reply, reply_text};
-use crate::driver_channels::answer;
 use crate::site::Site;
+use crate::store::answer;
 
 pub(crate) struct OwnStore {
     site: Arc<Site>,

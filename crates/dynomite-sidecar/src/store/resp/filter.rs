@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use dynomite_protocol::acl::AclCommand;
 
-use crate::tunnel::{Duplex, Tapped, pipe};
+use crate::copy_stream::{Duplex, Tapped, pipe};
 
 /// The longest line of a request, bytes; replication needs far less.
 const LINE_LIMIT: usize = 512;

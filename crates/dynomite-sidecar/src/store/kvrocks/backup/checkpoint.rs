@@ -18,9 +18,10 @@ use tokio::io::AsyncReadExt as _;
 use tokio::sync::Mutex;
 
 use super::{HISTORY, connect_own, file_names, info, scan, sequence};
+use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
-use crate::snapshot::{JobFailure, remove_data, unwritable};
 use crate::store::SnapshotBytes;
+use crate::volume::remove_data;
 
 /// How often the store is asked whether it has saved.
 const LOOK: Duration = Duration::from_millis(50);

@@ -14,8 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dynomite_api::contract::{Persistence, SnapshotSource, StoreKind, StoreSettings};
-use dynomite_protocol::store::volume;
-use dynomite_protocol::store::{Info, Release, Vendor};
+use dynomite_protocol::store::{Info, Release, Vendor, volume};
 use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::fit;
 use dynomite_snapshot::manifest::Snapshot;
@@ -26,12 +25,13 @@ use redis::aio::MultiplexedConnection;
 use self::checkpoint::Checkpoint;
 use self::primary::FilePrimary;
 use super::{HISTORY, Kvrocks, configuration, files};
-use crate::launch::memory_limit;
+use crate::copy_stream::Primary;
+use crate::job_failure::{JobFailure, unwritable};
+use crate::memory_limit;
 use crate::site::Site;
-use crate::snapshot::{JobFailure, bytes_below, unwritable, volume_room};
 use crate::store::resp::connect_own;
 use crate::store::{SnapshotBytes, StoreBackups, StoreBefore};
-use crate::tunnel::Primary;
+use crate::volume::{bytes_below, check_room_to_save};
 
 /// Keys that one `SCAN` of a verification asks for.
 const SCAN_STEP: usize = 1000;
@@ -62,7 +62,7 @@ impl StoreBackups for Kvrocks {
         }
         // A checkpoint writes only what is in no table file yet.
         let unflushed = info.number("cur_mem_tables");
-        volume_room::for_save(site, unflushed, "make it larger")?;
+        check_room_to_save(site, unflushed, "make it larger")?;
         let database = site.store_dir().join(files::DATABASE);
         let old_logs = bytes_below(&database.join("archive"));
         Ok(StoreBefore {

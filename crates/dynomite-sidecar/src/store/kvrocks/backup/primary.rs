@@ -28,10 +28,10 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::{HISTORY, file_names};
+use crate::copy_stream::{Ended, Gate, Primary};
 use crate::site::Site;
-use crate::snapshot::{bytes_below, remove_data};
 use crate::store::kvrocks::files::{DATABASE, PARTIAL_COPY};
-use crate::tunnel::{Ended, Gate, Primary};
+use crate::volume::{bytes_below, remove_data};
 
 /// A replica's requests are short.
 const REQUESTS: Limits = Limits {

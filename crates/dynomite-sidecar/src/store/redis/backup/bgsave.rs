@@ -12,8 +12,8 @@ use redis::{Client, ConnectionAddr, IntoConnectionInfo as _, Value};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
+use crate::job_failure::JobFailure;
 use crate::site::Site;
-use crate::snapshot::JobFailure;
 use crate::store::SnapshotBytes;
 
 /// How often the store is asked whether it has saved.

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::primary::{handshake, send_copy, to};
-use crate::tunnel::{Ended, FileSource, Gate, Primary, Source as _, garbled};
+use crate::copy_stream::{Ended, FileSource, Gate, Primary, Source as _, garbled};
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 

@@ -27,11 +27,11 @@ use self::bgsave::ask;
 use self::primary::Play;
 use self::psync::SnapshotStream;
 use super::{Redis, configuration, facts};
-use crate::launch::memory_limit;
+use crate::copy_stream::{FileSource, Primary};
+use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
-use crate::snapshot::{JobFailure, unwritable, volume_room};
 use crate::store::{SnapshotBytes, StoreBackups, StoreBefore, sockets};
-use crate::tunnel::{FileSource, Primary};
+use crate::{memory_limit, volume};
 
 /// Databases that a store has by default.
 const DATABASES: u32 = 16;
@@ -61,7 +61,7 @@ impl StoreBackups for Redis {
         if source == SnapshotSource::File {
             let advice =
                 "make it larger, or take backups with source: Replication, which need no room";
-            volume_room::for_save(site, memory, advice)?;
+            volume::check_room_to_save(site, memory, advice)?;
         }
         Ok(state_before(&info))
     }

@@ -27,7 +27,7 @@ use dynomite_protocol::resp::RequestParser;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::tunnel::{
+use crate::copy_stream::{
     DATA_BUFFER, Ended, Gate, Opened, Passage, Primary, REPLY_BUFFER, Source, garbled,
 };
 

@@ -12,7 +12,7 @@ use dynomite_protocol::store::Vendor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use crate::snapshot::JobFailure;
+use crate::job_failure::JobFailure;
 use crate::store::SnapshotBytes;
 
 /// How long the store may be silent. It sends newlines while it prepares the snapshot.

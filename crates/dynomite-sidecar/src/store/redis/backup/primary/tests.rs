@@ -7,8 +7,8 @@ use dynomite_rig::stores;
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::copy_stream::FileSource;
 use crate::fixture::real_store::Store;
-use crate::tunnel::FileSource;
 
 const HISTORY: &str = "00112233445566778899aabbccddeeff00112233";
 

@@ -1,9 +1,8 @@
 //! What the tunnel serves in place of a donor: one full copy from the volume or a bucket.
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::{fmt, io};
 
 use async_trait::async_trait;
 use dynomite_snapshot::sha256::Sha256;

@@ -17,13 +17,13 @@ pub(crate) struct Route {
     pub(crate) index: usize,
 }
 
-pub(super) enum Replica<'a> {
+pub(crate) enum Replica<'a> {
     Own,
     Peer(&'a Peer),
 }
 
 impl Route {
-    pub(super) fn parse(protocol: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(protocol: &[u8]) -> Option<Self> {
         let mut parts = str::from_utf8(protocol)
             .ok()?
             .strip_prefix(PREFIX)?
@@ -36,7 +36,7 @@ impl Route {
     }
 
     /// The wanted node, which is always one of the document's own datacenter.
-    pub(super) fn replica<'a>(&self, desired: &'a NodeDesired) -> Option<Replica<'a>> {
+    pub(crate) fn replica<'a>(&self, desired: &'a NodeDesired) -> Option<Replica<'a>> {
         let own = &desired.node;
         let peers = desired
             .peers

@@ -9,11 +9,11 @@ use dynomite_api::contract::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JobFailure {
     /// One word, `CamelCase`.
-    pub(super) reason: &'static str,
+    pub(crate) reason: &'static str,
     /// For people, with advice.
-    pub(super) message: String,
+    pub(crate) message: String,
     /// Whether a retry may succeed, later or on another node.
-    pub(super) retry: bool,
+    pub(crate) retry: bool,
 }
 
 impl JobFailure {
@@ -33,7 +33,7 @@ impl JobFailure {
         }
     }
 
-    pub(super) fn into_answer(self) -> BucketAnswer {
+    pub(crate) fn into_answer(self) -> BucketAnswer {
         BucketAnswer::Failed {
             reason: self.reason.to_owned(),
             message: self.message,
@@ -41,7 +41,7 @@ impl JobFailure {
         }
     }
 
-    pub(super) fn into_snapshot(self) -> SnapshotState {
+    pub(crate) fn into_snapshot(self) -> SnapshotState {
         SnapshotState::Failed {
             reason: self.reason.to_owned(),
             message: self.message,
@@ -49,7 +49,7 @@ impl JobFailure {
         }
     }
 
-    pub(super) fn into_restore(self) -> RestoreState {
+    pub(crate) fn into_restore(self) -> RestoreState {
         RestoreState::Failed {
             reason: self.reason.to_owned(),
             message: self.message,
@@ -58,17 +58,11 @@ impl JobFailure {
         }
     }
 
-    pub(super) fn into_waiting(self) -> SnapshotState {
+    pub(crate) fn into_waiting(self) -> SnapshotState {
         SnapshotState::Waiting {
             reason: self.reason.to_owned(),
             message: self.message,
         }
-    }
-}
-
-impl From<redis::RedisError> for JobFailure {
-    fn from(error: redis::RedisError) -> Self {
-        Self::retryable("StoreAway", crate::store::describe(&error))
     }
 }
 

@@ -2,13 +2,9 @@
 //!
 //! The store only ever gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects it to its donor,
 //! and cuts the stream when the warm-up ends or the donor changes. During a
-//! restore, the tunnel itself acts as the donor (`primary`).
+//! restore, the tunnel itself acts as the donor ([`Primary`]).
 //!
 //! A store replicates only from a donor that the desired document lists, and only during a warm-up.
-
-mod gate;
-mod primary;
-mod streams;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,16 +15,11 @@ use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Certificates;
 use crate::connection_limits::{LimitedListener, TUNNEL};
+use crate::copy_stream::{Ended, Gate, Primary};
 use crate::driver_channels::{Input, ReplicationAsk, SidecarView};
 use crate::http;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
-
-#[cfg(test)]
-pub(crate) use gate::Copied;
-pub(crate) use gate::{Gate, Passage};
-pub(crate) use primary::{Ended, FileSource, Opened, Primary, Source, fresh_history};
-pub(crate) use streams::{DATA_BUFFER, Duplex, REPLY_BUFFER, Tapped, garbled, pipe};
 
 /// Bytes of replication since the sidecar began.
 #[derive(Debug, Default)]

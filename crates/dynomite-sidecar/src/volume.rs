@@ -1,72 +1,21 @@
-//! Whether the data volume has room for a restore, or for a saved snapshot.
+//! The room on the data volume: how much is taken, and how to get more.
 
 use std::fs::DirEntry;
+use std::io;
 use std::path::Path;
 
-use dynomite_api::contract::{RestoreOrder, RestorePart};
 use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX, LOG_FOLDER};
-use dynomite_snapshot::archive;
-use dynomite_snapshot::token_ranges::Ownership;
 use rustix::fs::statvfs;
 
-use super::failure::{JobFailure, unwritable};
-use super::staging::ownership;
+use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
-use crate::store::StoreBackups;
 
 /// Bytes of the volume that the store may need meanwhile.
-const SPARE: u64 = 64 << 20;
-
-/// The largest size of an empty store's files, bytes.
-const EMPTY: u64 = 64 << 10;
-
-/// Checks that the volume has room for the whole restore of `data` bytes, including `staged` bytes.
-/// Once the ring is held, it is too late to find out.
-pub(super) fn for_restore(
-    site: &Site,
-    order: &RestoreOrder,
-    data: u64,
-    staged: u64,
-) -> Result<(), JobFailure> {
-    let own = bytes_below(&site.store_dir());
-    let saved = if order.save_previous { own } else { 0 };
-    let needed = load_bytes(data, own)
-        .saturating_add(staged)
-        .saturating_add(saved);
-    for_staging(site, staged, needed)
-}
-
-/// Checks that the volume has room for the restore of an archive. The load and the rollback link
-/// the tables, so the data needs its room only once.
-pub(super) fn for_archive(
-    site: &Site,
-    store: &dyn StoreBackups,
-    data: u64,
-) -> Result<(), JobFailure> {
-    let volume = statvfs(&site.data_dir).map_err(|error| unwritable(error.into()))?;
-    let reserve = store.reserve(volume.f_blocks.saturating_mul(volume.f_frsize));
-    for_staging(
-        site,
-        data,
-        archive::room_to_load(data).saturating_add(reserve),
-    )
-}
-
-fn for_staging(site: &Site, staged: u64, needed: u64) -> Result<(), JobFailure> {
-    let free = make_room(site, needed.saturating_add(SPARE)).map_err(unwritable)?;
-    if needed.saturating_add(SPARE) <= free {
-        return Ok(());
-    }
-    let message = format!(
-        "{staged} bytes are to be staged beside the data, which takes {needed} until they are \
-         loaded, and the volume has {free} free: make it larger"
-    );
-    Err(JobFailure::retryable("NoRoom", message))
-}
+pub(crate) const SPARE: u64 = 64 << 20;
 
 /// The bytes that the data may take. The engine's backlog only saves time, so it counts as free, and is
 /// deleted if that makes room for `needed` bytes.
-pub(crate) fn make_room(site: &Site, needed: u64) -> std::io::Result<u64> {
+pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
     // The store's folder is missing until the store has started.
     let facts = statvfs(site.store_dir()).or_else(|_| statvfs(&site.data_dir))?;
     let free = facts.f_bavail.saturating_mul(facts.f_frsize);
@@ -95,12 +44,6 @@ fn backlog_files(data_dir: &Path) -> Vec<DirEntry> {
         .collect()
 }
 
-/// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
-/// copy unless the store was empty.
-fn load_bytes(data: u64, own: u64) -> u64 {
-    data.saturating_mul(if own > EMPTY { 2 } else { 1 })
-}
-
 pub(crate) fn bytes_below(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes = files.map(|file| match file.metadata() {
@@ -114,7 +57,7 @@ pub(crate) fn bytes_below(directory: &Path) -> u64 {
 
 /// Checks that the volume has room for `bytes` more. With a full volume the node
 /// accepts no writes.
-pub(crate) fn for_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobFailure> {
+pub(crate) fn check_room_to_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobFailure> {
     let free = make_room(site, bytes.saturating_add(SPARE)).map_err(unwritable)?;
     if bytes.saturating_add(SPARE) <= free {
         return Ok(());
@@ -126,20 +69,13 @@ pub(crate) fn for_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobF
     Err(JobFailure::retryable("NoRoom", message))
 }
 
-/// Estimates the bytes of a part in this node's range. Adds a margin, because keys are not spread
-/// quite evenly.
-pub(super) fn in_range(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
-    let Some(keep) = &order.keep else {
-        return bytes;
-    };
-
-    let owned = part
-        .owned
-        .as_ref()
-        .map_or_else(Ownership::everything, ownership);
-    let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
-    let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
-    u64::try_from(kept).unwrap_or(bytes).min(bytes)
+/// Removes a file or a whole directory, if it exists.
+pub(crate) fn remove_data(path: &Path) -> io::Result<()> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(facts) if facts.is_dir() => std::fs::remove_dir_all(path),
+        _ => std::fs::remove_file(path),
+    }
 }
 
 #[cfg(test)]

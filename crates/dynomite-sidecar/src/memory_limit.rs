@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::driver_channels::ProcessName;
-use crate::site::Site;
+use dynomite_lifecycle::ProcessName;
+
+use crate::site::{Site, sockets_dir};
 
 /// The limit's file in cgroup v2 and in cgroup v1.
 const LIMITS: [&str; 2] = [
@@ -27,7 +28,7 @@ pub(crate) fn own() -> Option<u64> {
 }
 
 /// Writes the limit to a file for the sidecar. The limit can change while the container runs.
-pub(super) fn publish(sockets: &Path, name: &str) {
+pub(crate) fn publish(sockets: &Path, name: &str) {
     let found = own();
     let path = path(sockets, name);
     if read(sockets, name) == found {
@@ -49,10 +50,7 @@ fn read(sockets: &Path, name: &str) -> Option<u64> {
 
 /// The limit of the store's container, as [`read`] gives it.
 pub(crate) fn of_store(site: &Site) -> Option<u64> {
-    read(
-        &super::sockets_dir(&site.run_dir),
-        ProcessName::Store.name(),
-    )
+    read(&sockets_dir(&site.run_dir), ProcessName::Store.name())
 }
 
 fn parse(text: &str) -> Option<u64> {
@@ -62,7 +60,7 @@ fn parse(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::memory_limit::*;
 
     #[test]
     fn only_a_finite_number_is_a_limit() {

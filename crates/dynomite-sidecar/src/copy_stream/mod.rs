@@ -1,0 +1,11 @@
+//! The stream through which a store gets a copy, whatever its kind and wherever the copy comes from.
+
+mod gate;
+mod primary;
+mod streams;
+
+#[cfg(test)]
+pub(crate) use gate::Copied;
+pub(crate) use gate::{Gate, Passage};
+pub(crate) use primary::{Ended, FileSource, Opened, Primary, Source, fresh_history};
+pub(crate) use streams::{DATA_BUFFER, Duplex, REPLY_BUFFER, Tapped, garbled, pipe};

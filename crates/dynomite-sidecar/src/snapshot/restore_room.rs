@@ -1,0 +1,81 @@
+//! Whether the data volume has room for a restore.
+
+use dynomite_api::contract::{RestoreOrder, RestorePart};
+use dynomite_snapshot::archive;
+use dynomite_snapshot::token_ranges::Ownership;
+use rustix::fs::statvfs;
+
+use super::staging::ownership;
+use crate::job_failure::{JobFailure, unwritable};
+use crate::site::Site;
+use crate::store::StoreBackups;
+use crate::volume::{SPARE, bytes_below, make_room};
+
+/// The largest size of an empty store's files, bytes.
+const EMPTY: u64 = 64 << 10;
+
+/// Checks that the volume has room for the whole restore of `data` bytes, including `staged` bytes.
+/// Once the ring is held, it is too late to find out.
+pub(super) fn for_restore(
+    site: &Site,
+    order: &RestoreOrder,
+    data: u64,
+    staged: u64,
+) -> Result<(), JobFailure> {
+    let own = bytes_below(&site.store_dir());
+    let saved = if order.save_previous { own } else { 0 };
+    let needed = load_bytes(data, own)
+        .saturating_add(staged)
+        .saturating_add(saved);
+    for_staging(site, staged, needed)
+}
+
+/// Checks that the volume has room for the restore of an archive. The load and the rollback link
+/// the tables, so the data needs its room only once.
+pub(super) fn for_archive(
+    site: &Site,
+    store: &dyn StoreBackups,
+    data: u64,
+) -> Result<(), JobFailure> {
+    let volume = statvfs(&site.data_dir).map_err(|error| unwritable(error.into()))?;
+    let reserve = store.reserve(volume.f_blocks.saturating_mul(volume.f_frsize));
+    for_staging(
+        site,
+        data,
+        archive::room_to_load(data).saturating_add(reserve),
+    )
+}
+
+fn for_staging(site: &Site, staged: u64, needed: u64) -> Result<(), JobFailure> {
+    let free = make_room(site, needed.saturating_add(SPARE)).map_err(unwritable)?;
+    if needed.saturating_add(SPARE) <= free {
+        return Ok(());
+    }
+    let message = format!(
+        "{staged} bytes are to be staged beside the data, which takes {needed} until they are \
+         loaded, and the volume has {free} free: make it larger"
+    );
+    Err(JobFailure::retryable("NoRoom", message))
+}
+
+/// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
+/// copy unless the store was empty.
+fn load_bytes(data: u64, own: u64) -> u64 {
+    data.saturating_mul(if own > EMPTY { 2 } else { 1 })
+}
+
+/// Estimates the bytes of a part in this node's range. Adds a margin, because keys are not spread
+/// quite evenly.
+pub(super) fn in_range(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
+    let Some(keep) = &order.keep else {
+        return bytes;
+    };
+
+    let owned = part
+        .owned
+        .as_ref()
+        .map_or_else(Ownership::everything, ownership);
+    let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
+    let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
+    u64::try_from(kept).unwrap_or(bytes).min(bytes)
+}
