@@ -6,7 +6,7 @@ COPY . .
 # flags do not reach procedural macros, which cannot be static.
 ENV RUSTFLAGS="-Ctarget-feature=+crt-static -Cstrip=symbols -Clink-arg=-Wl,-z,pack-relative-relocs"
 RUN cargo build --release --locked --target host-tuple \
-      --package dynomite-operator --package dynomite-sidecar --package dynomite-server
+      --package dynomite-operator --package dynomite-recovery --package dynomite-server
 RUN install -D -t /image/usr/local/bin target/*/release/dynomite \
       target/*/release/dynomite-operator target/*/release/dynomite-sidecar \
  && install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt \

@@ -151,14 +151,10 @@ fn measure(options: &SnapshotOptions, common: &Common) -> Result<Vec<Value>> {
         cargo.args(["test", "--release", "-p", "dynomite-sidecar"]);
         cargo
     };
-    test.args([
-        "--bin",
-        "dynomite-sidecar",
-        "a_large_snapshot_is_measured_in_benchmarks",
-    ])
-    .args(["--", "--nocapture"])
-    .env("DYNOMITE_STORES", programs::redis()?)
-    .env("DYNOMITE_BENCH_SNAPSHOT", wanted.to_string());
+    test.args(["--lib", "a_large_snapshot_is_measured_in_benchmarks"])
+        .args(["--", "--nocapture"])
+        .env("DYNOMITE_STORES", programs::redis()?)
+        .env("DYNOMITE_BENCH_SNAPSHOT", wanted.to_string());
     let printed = stages.run("build and measure", |it| process::run(&mut test, it))?;
     let line = printed.lines().find_map(|it| it.strip_prefix("measured "));
     let line = line.with_context(|| format!("nothing was measured: {printed}"))?;

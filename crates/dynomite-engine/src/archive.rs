@@ -1,6 +1,4 @@
-//! What the sidecar needs to archive a log and to show its writes. None of it needs a running engine.
-
-pub use dynomite_order::{BacklogReader, Continuation, sample_file};
+//! What the tools for keys need to show the writes of an archived log. None of it needs a running engine.
 
 pub use crate::command::glob::matches;
 pub use crate::store::{Write, writes};

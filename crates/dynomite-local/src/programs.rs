@@ -54,7 +54,7 @@ fn ours(name: &str) -> Result<PathBuf> {
     found.with_context(|| {
         format!(
             "{name} is neither beside this program nor on the PATH: install the packages \
-             dynomite-local, dynomite-server and dynomite-sidecar together"
+             dynomite-local, dynomite-recovery and dynomite-server together"
         )
     })
 }

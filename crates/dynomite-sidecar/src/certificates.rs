@@ -54,7 +54,7 @@ pub(crate) struct PemFiles {
 
 /// The credentials that are valid now; clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Certificates {
+pub struct Certificates {
     current: Arc<RwLock<Option<Configs>>>,
     /// Whether unreadable files were logged already. A standalone node may have none.
     has_warned: Arc<AtomicBool>,
@@ -63,7 +63,7 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Loads `tls.crt`, `tls.key` and `ca.crt` from a directory, and reloads them in the
     /// background. If files are missing or invalid, the earlier credentials stay in use.
-    pub(crate) fn watch(dir: PathBuf) -> Self {
+    pub fn watch(dir: PathBuf) -> Self {
         Self::watch_every(dir, LOOK_EVERY)
     }
 

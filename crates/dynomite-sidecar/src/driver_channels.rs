@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dynomite_api::Token;
 use dynomite_api::contract::{Donor, NodeDesired, NodeReport};
 use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, ProcessCall};
-pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
+pub use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -16,13 +16,13 @@ use crate::site::Site;
 use crate::store::{self, Store};
 
 /// Inputs that may queue for the driver. A sender waits while the queue is full.
-pub(crate) const INPUT_QUEUE: usize = 256;
+pub const INPUT_QUEUE: usize = 256;
 
 /// The outcome of saving the record. Several callers may wait for the same save.
 pub(crate) type SaveResult = Result<(), Arc<io::Error>>;
 
 #[derive(Debug)]
-pub(crate) enum Input {
+pub enum Input {
     /// A new desired document. The reply is the report after the document was accepted, or the
     /// refusal.
     Desired(
@@ -65,7 +65,7 @@ pub(crate) enum Input {
 
 /// Why a desired document was refused, and the node's current report.
 #[derive(Debug)]
-pub(crate) struct RefusedDesired {
+pub struct RefusedDesired {
     pub(crate) why: DesiredRefusal,
     /// The node's report, for the answer 409.
     pub(crate) report: NodeReport,
@@ -73,7 +73,7 @@ pub(crate) struct RefusedDesired {
 
 /// The identity that a peer states in its requests.
 #[derive(Clone, Debug)]
-pub(crate) struct ReplicationAsk {
+pub struct ReplicationAsk {
     pub(crate) node: String,
     pub(crate) cluster_uid: String,
     /// The peer's token, which must be this node's own.
@@ -86,28 +86,28 @@ pub(crate) struct ReplicationAsk {
     clippy::struct_excessive_bools,
     reason = "each is the answer to a question of its own"
 )]
-pub(crate) struct SidecarView {
-    pub(crate) report: NodeReport,
-    pub(crate) desired: Option<Arc<NodeDesired>>,
+pub struct SidecarView {
+    pub report: NodeReport,
+    pub desired: Option<Arc<NodeDesired>>,
     /// `/startupz`: the other containers may start.
-    pub(crate) started: bool,
+    pub started: bool,
     /// `/readyz`.
-    pub(crate) ready: bool,
+    pub ready: bool,
     /// `/livez`.
-    pub(crate) live: bool,
+    pub live: bool,
     /// The node that this node copies. The tunnel connects only to this donor, and drops its
     /// streams when the donor changes.
-    pub(crate) donor: Option<Donor>,
+    pub donor: Option<Donor>,
     /// Whether peers may copy this node. Their streams end at once when this turns false, because
     /// later data is not proven.
-    pub(crate) donates: bool,
+    pub donates: bool,
     /// Whether the engine may get the peers of the desired document.
-    pub(crate) serves_seeds: bool,
+    pub serves_seeds: bool,
     /// Where this node's store can be reached now.
-    pub(crate) store_socket: PathBuf,
+    pub store_socket: PathBuf,
     /// When the operator last called.
-    pub(crate) operator_heard_at: Option<Instant>,
-    pub(crate) started_at: Instant,
+    pub operator_heard_at: Option<Instant>,
+    pub started_at: Instant,
 }
 
 impl SidecarView {
@@ -115,7 +115,7 @@ impl SidecarView {
         store::of_node(self.desired.as_deref())
     }
 
-    pub(crate) fn empty(site: &Site) -> Self {
+    pub fn empty(site: &Site) -> Self {
         let version = env!("CARGO_PKG_VERSION");
         Self {
             report: NodeReport::new(&site.node, &site.pod_uid, version, jiff::Timestamp::now()),

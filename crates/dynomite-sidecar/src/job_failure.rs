@@ -6,18 +6,19 @@ use dynomite_api::contract::{
 };
 
 /// A failure on its way to a report.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JobFailure {
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct JobFailure {
     /// One word, `CamelCase`.
     pub(crate) reason: &'static str,
     /// For people, with advice.
-    pub(crate) message: String,
+    pub message: String,
     /// Whether a retry may succeed, later or on another node.
-    pub(crate) retry: bool,
+    pub retry: bool,
 }
 
 impl JobFailure {
-    pub(crate) fn retryable(reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn retryable(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,
             message: message.into(),
@@ -26,14 +27,14 @@ impl JobFailure {
     }
 
     /// A failure that needs a person.
-    pub(crate) fn permanent(reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn permanent(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             retry: false,
             ..Self::retryable(reason, message)
         }
     }
 
-    pub(crate) fn into_answer(self) -> BucketAnswer {
+    pub fn into_answer(self) -> BucketAnswer {
         BucketAnswer::Failed {
             reason: self.reason.to_owned(),
             message: self.message,
@@ -87,6 +88,12 @@ impl From<dynomite_snapshot::hidden_keys::RemoverError> for JobFailure {
     }
 }
 
+impl From<dynomite_snapshot::log::WalkError> for JobFailure {
+    fn from(error: dynomite_snapshot::log::WalkError) -> Self {
+        Self::permanent(error.reason(), error.to_string())
+    }
+}
+
 impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
         use dynomite_snapshot::transfer::TransferError as Of;
@@ -104,7 +111,7 @@ impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     clippy::needless_pass_by_value,
     reason = "map_err passes the error by value"
 )]
-pub(crate) fn unwritable(error: std::io::Error) -> JobFailure {
+pub fn unwritable(error: std::io::Error) -> JobFailure {
     let message = format!("it cannot be written to the data volume: {error}; give it more room");
     JobFailure::retryable("DiskFull", message)
 }

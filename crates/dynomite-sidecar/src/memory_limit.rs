@@ -21,7 +21,7 @@ fn path(sockets: &Path, name: &str) -> PathBuf {
 }
 
 /// The limit of this process's container, bytes; `None` if unlimited or unknown.
-pub(crate) fn own() -> Option<u64> {
+pub fn own() -> Option<u64> {
     LIMITS
         .iter()
         .find_map(|file| parse(&fs::read_to_string(file).ok()?))

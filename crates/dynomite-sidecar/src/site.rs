@@ -23,30 +23,30 @@ pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
 /// In a pod the contract fixes all of them. Several nodes on one machine differ in their
 /// directories and addresses.
 #[derive(Clone, Debug)]
-pub(crate) struct Site {
+pub struct Site {
     /// The volume shared by the pod's containers.
-    pub(crate) run_dir: PathBuf,
-    pub(crate) data_dir: PathBuf,
+    pub run_dir: PathBuf,
+    pub data_dir: PathBuf,
     /// `tls.crt`, `tls.key`, `ca.crt`.
-    pub(crate) tls_dir: PathBuf,
+    pub tls_dir: PathBuf,
     /// Where clients, peers and the sidecar's two ports listen; unspecified
     /// means every address of the machine.
-    pub(crate) listen: IpAddr,
+    pub listen: IpAddr,
     /// Where only this node's own processes listen: the engine's REST port and
     /// the replication tunnel.
-    pub(crate) local: IpAddr,
+    pub local: IpAddr,
     /// The pod's address, which changes with the pod; `None` outside Kubernetes.
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) ports: Ports,
+    pub address: Option<IpAddr>,
+    pub ports: Ports,
     /// The node's name, for reports made before a desired document is known.
-    pub(crate) node: String,
+    pub node: String,
     /// The pod's UID; empty outside Kubernetes.
-    pub(crate) pod_uid: String,
+    pub pod_uid: String,
 }
 
 /// The ports of one node.
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct Ports {
+pub struct Ports {
     /// Redis clients
     #[arg(long = "client-port", default_value_t = contract::PORT_CLIENT)]
     pub(crate) client: u16,
@@ -64,7 +64,7 @@ pub(crate) struct Ports {
     pub(crate) secure: u16,
     /// The loopback port at which the store finds its donor
     #[arg(long = "replication-port", default_value_t = contract::PORT_REPLICATION)]
-    pub(crate) replication: u16,
+    pub replication: u16,
 }
 
 impl Default for Ports {
@@ -82,7 +82,7 @@ impl Default for Ports {
 
 /// The arguments that `run` and `verify` share.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct PodArguments {
+pub struct PodArguments {
     /// The name of the node, and of its pod
     #[arg(long, env = contract::env::POD_NAME, default_value = "")]
     node: String,
@@ -108,7 +108,7 @@ pub(crate) struct PodArguments {
 
 impl PodArguments {
     /// The site of a pod, with the contract's ports.
-    pub(crate) fn site(&self) -> Site {
+    pub fn site(&self) -> Site {
         // The store changes to its data directory at startup, so relative paths would break.
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let address = std::env::var(contract::env::POD_IP).ok();
@@ -132,7 +132,7 @@ impl PodArguments {
 }
 
 impl Site {
-    pub(crate) fn store_dir(&self) -> PathBuf {
+    pub fn store_dir(&self) -> PathBuf {
         self.data_dir.join(STORE_FOLDER)
     }
 
@@ -142,17 +142,17 @@ impl Site {
     }
 
     /// The store's socket while its data is unproven.
-    pub(crate) fn store_private_socket(&self) -> PathBuf {
+    pub fn store_private_socket(&self) -> PathBuf {
         self.run_dir.join("private/store.sock")
     }
 
     /// The store's socket while its data is proven: the path in `dynomite.yml`.
-    pub(crate) fn store_socket(&self) -> PathBuf {
+    pub fn store_socket(&self) -> PathBuf {
         self.run_dir.join("store.sock")
     }
 
     /// The staged data of the restore with this UID.
-    pub(crate) fn staged(&self, restore: &str) -> PathBuf {
+    pub fn staged(&self, restore: &str) -> PathBuf {
         self.restore_dir().join(format!("{restore}.rdb"))
     }
 
@@ -162,15 +162,15 @@ impl Site {
     }
 
     /// Where the files of restores lie; their names begin with the restores' UIDs.
-    pub(crate) fn restore_dir(&self) -> PathBuf {
+    pub fn restore_dir(&self) -> PathBuf {
         self.data_dir.join(".dynomite/restore")
     }
 
-    pub(crate) fn launcher_socket(&self, process: ProcessName) -> PathBuf {
+    pub fn launcher_socket(&self, process: ProcessName) -> PathBuf {
         sockets_dir(&self.run_dir).join(format!("{}.sock", process.name()))
     }
 
-    pub(crate) fn store_conf(&self) -> PathBuf {
+    pub fn store_conf(&self) -> PathBuf {
         self.run_dir.join("conf/store.conf")
     }
 
@@ -184,6 +184,11 @@ impl Site {
             .with_file_name(dynomite_protocol::access::ACCESS_FILE)
     }
 
+    /// The socket at which the running sidecar serves the kubectl plugin.
+    pub fn keys_socket(&self) -> PathBuf {
+        self.run_dir.join("private/keys.sock")
+    }
+
     /// The ring's CA, for people who run a client in the store's container.
     pub(crate) fn authorities(&self) -> PathBuf {
         self.run_dir.join("ca.crt")
@@ -195,7 +200,7 @@ impl Site {
     }
 
     /// The socket at which an engine with passwords or TLS serves this node's own processes.
-    pub(crate) fn engine_socket(&self) -> PathBuf {
+    pub fn engine_socket(&self) -> PathBuf {
         self.run_dir.join("engine.sock")
     }
 
@@ -204,7 +209,7 @@ impl Site {
         SocketAddr::new(self.local, self.ports.admin)
     }
 
-    pub(crate) fn replication(&self) -> SocketAddr {
+    pub fn replication(&self) -> SocketAddr {
         SocketAddr::new(self.local, self.ports.replication)
     }
 
@@ -214,7 +219,7 @@ impl Site {
     }
 
     /// The engine's client port, as this node's own processes reach it.
-    pub(crate) fn client(&self) -> SocketAddr {
+    pub fn client(&self) -> SocketAddr {
         self.open_to_others(self.ports.client)
     }
 

@@ -23,7 +23,7 @@ use crate::site::Site;
 
 /// Bytes of replication since the sidecar began.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     /// From donors to this node's store.
     pub(crate) received: AtomicU64,
     /// From this node's store to peers.
@@ -32,7 +32,7 @@ pub(crate) struct Traffic {
 
 /// The tunnel; clones share its counts.
 #[derive(Clone, Debug)]
-pub(crate) struct Tunnel {
+pub struct Tunnel {
     site: Arc<Site>,
     client: PeerClient,
     inputs: mpsc::Sender<Input>,
@@ -42,7 +42,7 @@ pub(crate) struct Tunnel {
 }
 
 /// Serves the tunnel. Fails if the port cannot be bound.
-pub(crate) async fn serve(
+pub async fn serve(
     site: &Arc<Site>,
     credentials: Certificates,
     view: watch::Receiver<SidecarView>,
@@ -66,7 +66,7 @@ pub(crate) async fn serve(
 
 impl Tunnel {
     /// A tunnel through `gate` that tells the driver through `inputs` when a donor refuses.
-    pub(crate) fn new(
+    pub fn new(
         site: Arc<Site>,
         client: PeerClient,
         inputs: mpsc::Sender<Input>,
@@ -85,7 +85,7 @@ impl Tunnel {
     }
 
     /// Serves for as long as the task lives; `listener` must be on loopback.
-    pub(crate) async fn run(self, listener: TcpListener) {
+    pub async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, TUNNEL, TUNNEL);
         listener
             .run(|stream, _| self.clone().connection(stream))

@@ -44,7 +44,7 @@ fn backlog_files(data_dir: &Path) -> Vec<DirEntry> {
         .collect()
 }
 
-pub(crate) fn bytes_below(directory: &Path) -> u64 {
+pub fn bytes_below(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes = files.map(|file| match file.metadata() {
         Ok(facts) if facts.is_dir() => bytes_below(&file.path()),

@@ -52,7 +52,7 @@ use round::LONGEST_REST;
 
 /// Compares this node with the other replicas of its token.
 #[derive(Debug)]
-pub(crate) struct Comparer {
+pub struct Comparer {
     site: Arc<Site>,
     client: PeerClient,
     state: Mutex<Rounds>,
@@ -154,7 +154,7 @@ pub(crate) enum CompareReply {
 }
 
 impl Comparer {
-    pub(crate) fn new(site: Arc<Site>, client: PeerClient) -> Self {
+    pub fn new(site: Arc<Site>, client: PeerClient) -> Self {
         Self {
             site,
             client,

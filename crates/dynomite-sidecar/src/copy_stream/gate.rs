@@ -39,12 +39,12 @@ struct GateState {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Copied {
-    pub(crate) done: u64,
+pub struct Copied {
+    pub done: u64,
     /// Bytes in all, where the donor knows it beforehand.
     pub(crate) total: Option<u64>,
     /// The number of full copies begun, including this one.
-    pub(crate) begun: u64,
+    pub begun: u64,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,7 +71,7 @@ pub(crate) enum GateError {
 
 /// The gate through which donors' streams come; there is one in each sidecar.
 #[derive(Debug, Default)]
-pub(crate) struct Gate {
+pub struct Gate {
     state: watch::Sender<GateState>,
     play: watch::Sender<Option<Arc<dyn Primary>>>,
 }
@@ -79,7 +79,7 @@ pub(crate) struct Gate {
 impl Gate {
     /// Serves this data to the store instead of a donor's stream; `None` switches back. Ends the
     /// current stream.
-    pub(crate) fn plays(&self, play: Option<Arc<dyn Primary>>) {
+    pub fn plays(&self, play: Option<Arc<dyn Primary>>) {
         self.play.send_if_modified(|now| {
             let differs = play.is_some() || now.is_some();
             *now = play;
@@ -137,7 +137,7 @@ impl Gate {
     }
 
     /// The progress of the full copy on the newest connection.
-    pub(crate) fn copied(&self) -> Copied {
+    pub fn copied(&self) -> Copied {
         self.state.borrow().copied
     }
 
@@ -195,7 +195,7 @@ impl GateState {
 
 /// One connection through the gate.
 #[derive(Debug)]
-pub(crate) struct Passage<'a> {
+pub struct Passage<'a> {
     gate: &'a Gate,
     id: u64,
 }

@@ -6,6 +6,6 @@ mod streams;
 
 #[cfg(test)]
 pub(crate) use gate::Copied;
-pub(crate) use gate::{Gate, Passage};
-pub(crate) use primary::{Ended, FileSource, Opened, Primary, Source, fresh_history};
+pub use gate::{Gate, Passage};
+pub use primary::{Ended, FileSource, Opened, Primary, Source, fresh_history};
 pub(crate) use streams::{DATA_BUFFER, Duplex, REPLY_BUFFER, Tapped, garbled, pipe};

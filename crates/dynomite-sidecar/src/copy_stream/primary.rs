@@ -13,7 +13,7 @@ use super::Gate;
 
 /// Speaks a store's replication protocol, and sends no writes after the copy.
 #[async_trait]
-pub(crate) trait Primary: Send + Sync + fmt::Debug {
+pub trait Primary: Send + Sync + fmt::Debug {
     /// The replication id of the copy.
     fn history(&self) -> &str;
 
@@ -22,18 +22,18 @@ pub(crate) trait Primary: Send + Sync + fmt::Debug {
 }
 
 /// The data of a copy, from its beginning.
-pub(crate) struct Opened {
+pub struct Opened {
     pub(crate) length: u64,
     pub(crate) data: Pin<Box<dyn AsyncRead + Send>>,
 }
 
 /// Where the data of a copy comes from.
-pub(crate) trait Source: fmt::Debug + Send + Sync {
+pub trait Source: fmt::Debug + Send + Sync {
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>>;
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct FileSource(pub(crate) PathBuf);
+pub struct FileSource(pub PathBuf);
 
 impl Source for FileSource {
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>> {
@@ -47,12 +47,12 @@ impl Source for FileSource {
 }
 
 /// Derives a new replication id from a unique text.
-pub(crate) fn fresh_history(once: &str) -> String {
+pub fn fresh_history(once: &str) -> String {
     Sha256::of(once.as_bytes()).to_string()[..40].to_owned()
 }
 
 #[derive(Debug)]
-pub(crate) enum Ended {
+pub enum Ended {
     /// The store disconnected. That is harmless: it reconnects.
     Store(io::Error),
     Source(io::Error),

@@ -14,7 +14,7 @@ pub(crate) const DATA_BUFFER: usize = 256 * 1024;
 /// The buffer of the other direction, bytes: it carries acknowledgements.
 pub(crate) const REPLY_BUFFER: usize = 8 * 1024;
 
-pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 

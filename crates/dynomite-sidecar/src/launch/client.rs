@@ -19,7 +19,7 @@ const RETRY: Duration = Duration::from_millis(100);
 const COMMAND_QUEUE: usize = 16;
 
 #[derive(Clone, Debug)]
-pub(crate) struct LauncherClient {
+pub struct LauncherClient {
     process: ProcessName,
     commands: mpsc::Sender<Command>,
 }
@@ -27,11 +27,7 @@ pub(crate) struct LauncherClient {
 impl LauncherClient {
     /// Connects in the background and sends the launcher's events to `inputs`. Ends when the
     /// receiver of `inputs` or the last clone of the client is dropped.
-    pub(crate) fn spawn(
-        process: ProcessName,
-        socket: PathBuf,
-        inputs: mpsc::Sender<Input>,
-    ) -> Self {
+    pub fn spawn(process: ProcessName, socket: PathBuf, inputs: mpsc::Sender<Input>) -> Self {
         let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
         let link = Reconnector { process, inputs };
         tokio::spawn(link.run(socket, orders));
@@ -40,12 +36,12 @@ impl LauncherClient {
 
     /// Starts the program. Without a connected launcher the command is dropped: repeat it after the
     /// next `LauncherUp`.
-    pub(crate) fn start(&self) {
+    pub fn start(&self) {
         self.order(Command::Start);
     }
 
     /// Stops the program: SIGTERM now, SIGKILL after `grace`.
-    pub(crate) fn stop(&self, grace: Duration) {
+    pub fn stop(&self, grace: Duration) {
         self.order(Command::stop(grace));
     }
 

@@ -49,16 +49,16 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::site::sockets_dir;
 
-pub(crate) use client::LauncherClient;
+pub use client::LauncherClient;
 pub(crate) use process::EndSignals;
-pub(crate) use shared_volume::prepare;
+pub use shared_volume::prepare;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
 const SIDECAR: &str = Container::Sidecar.name();
 
 /// `dynomite-sidecar launch`
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The launcher's name: `sidecar`, or the sidecar's name for the program
     #[arg(value_parser = name)]
     pub(crate) name: String,
@@ -90,7 +90,7 @@ fn name(text: &str) -> anyhow::Result<String> {
 }
 
 /// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
-pub(crate) async fn main(
+pub async fn main(
     arguments: Arguments,
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<ExitCode> {

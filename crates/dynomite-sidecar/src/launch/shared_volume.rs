@@ -10,7 +10,7 @@ use anyhow::Context;
 use crate::site::sockets_dir;
 
 /// Creates the directories that the containers share, and copies the launcher binary there.
-pub(crate) fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
+pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     for name in ["bin", "conf"] {
         let path = run_dir.join(name);
         fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;

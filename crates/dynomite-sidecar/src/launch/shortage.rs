@@ -121,7 +121,7 @@ fn read(file: &Path) -> Option<Shortage> {
 }
 
 /// Passes the launchers' results to the driver, until the driver ends.
-pub(crate) async fn attend(sockets: PathBuf, events: mpsc::Sender<Event>) {
+pub async fn attend(sockets: PathBuf, events: mpsc::Sender<Event>) {
     while !events.is_closed() {
         for container in Container::ALL {
             if let Some(shortage) = read(&path(&sockets, container.name())) {

@@ -112,7 +112,7 @@ pub(crate) enum PeerError {
 
 /// Reaches other nodes' sidecars with this node's certificate.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerClient {
+pub struct PeerClient {
     credentials: Certificates,
     /// The document whose links lead to other datacenters.
     desired: Option<Arc<NodeDesired>>,
@@ -125,7 +125,7 @@ struct RefusalBody {
 
 impl PeerClient {
     /// A client that uses the current credentials for each new connection.
-    pub(crate) fn new(credentials: Certificates) -> Self {
+    pub fn new(credentials: Certificates) -> Self {
         Self {
             credentials,
             desired: None,

@@ -77,8 +77,8 @@ mod tests {
     use tokio::time::{advance, sleep};
 
     use super::*;
+    use crate::fixture::site_in;
     use crate::launch::thread_stat;
-    use crate::run::tests::site_in;
 
     const SECOND: Duration = Duration::from_secs(1);
 

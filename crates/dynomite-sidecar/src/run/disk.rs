@@ -43,7 +43,7 @@ pub(super) enum DiskError {
     Setting(#[from] SettingError),
 }
 
-pub(crate) fn prepare(site: &Site) -> io::Result<()> {
+pub fn prepare(site: &Site) -> io::Result<()> {
     let directories = [
         memory(site),
         site.store_dir(),

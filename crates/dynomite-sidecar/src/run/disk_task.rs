@@ -28,7 +28,7 @@ pub(super) enum WriteRequest {
 
 /// Writes documents and records in order, off the driver's thread. A slow disk must not keep the
 /// node from noticing a crash.
-pub(super) async fn attend(
+pub async fn attend(
     site: Arc<Site>,
     view: watch::Receiver<SidecarView>,
     mut requests: mpsc::Receiver<WriteRequest>,

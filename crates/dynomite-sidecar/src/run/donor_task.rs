@@ -55,7 +55,7 @@ pub(super) enum DonorCommand {
 }
 
 /// Carries commands out one after the other, until the driver ends.
-pub(super) async fn attend(
+pub async fn attend(
     site: Arc<Site>,
     reach: PeerAccess,
     view: watch::Receiver<SidecarView>,
@@ -216,8 +216,8 @@ async fn knows(client: PeerClient, peer: Peer, port: u16, own: IpAddr) -> Option
 
 #[cfg(test)]
 mod tests {
+    use crate::fixture::site_in;
     use crate::run::fakes::Fakes;
-    use crate::run::tests::site_in;
     use crate::store::{DonorError, Store as _, redis::Redis};
 
     #[tokio::test]

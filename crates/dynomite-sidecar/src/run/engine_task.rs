@@ -35,11 +35,7 @@ pub(super) enum EngineCommand {
 }
 
 /// Polls the engine and carries out commands, until the driver ends.
-pub(super) async fn attend(
-    site: Arc<Site>,
-    mut inbox: Inbox<EngineCommand>,
-    events: mpsc::Sender<Event>,
-) {
+pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mpsc::Sender<Event>) {
     let mut reader = InfoReader::default();
     let mut timer = CheckTimer::new(&site, ProcessName::Engine);
     loop {

@@ -11,7 +11,7 @@ mod access_file;
 mod ballast;
 mod check_timer;
 mod desired_file;
-pub(crate) mod disk;
+pub mod disk;
 mod disk_task;
 mod donor_task;
 mod driver;
@@ -24,7 +24,7 @@ mod start_task;
 mod store_task;
 mod tasks;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod unloadable_files;
 mod unreadable_record;
 mod volume_task;
@@ -37,11 +37,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::{Args, Parser};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Certificates;
 use crate::copy_stream::Gate;
-use crate::driver_channels::{INPUT_QUEUE, Input};
+use crate::driver_channels::{INPUT_QUEUE, Input, SidecarView};
 use crate::launch::{EndSignals, watchdog};
 use crate::peer_client::PeerClient;
 use crate::site::{PodArguments, Ports, Site};
@@ -49,7 +49,7 @@ use crate::{comparison, http, plain_port, secure_port, snapshot, tunnel};
 
 /// `dynomite-sidecar run`
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     pod: PodArguments,
     /// Take the desired document from this file (JSON or YAML) and follow its
@@ -75,7 +75,7 @@ struct Alone {
 }
 
 /// The address and number of the plain port that these arguments of `run` select.
-pub(crate) fn plain_port(args: &[OsString]) -> anyhow::Result<SocketAddr> {
+pub fn plain_port(args: &[OsString]) -> anyhow::Result<SocketAddr> {
     let words = std::iter::once(OsStr::new("run")).chain(args.iter().map(OsString::as_os_str));
     let site = Alone::try_parse_from(words)?.arguments.site();
     Ok(SocketAddr::new(site.listen, site.ports.plain))
@@ -90,8 +90,12 @@ impl Arguments {
     }
 }
 
-/// Runs the sidecar until the node has left the ring.
-pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
+/// Runs the sidecar until the node has left the ring. `serve_tools` starts what the program offers beside
+/// the sidecar's own work.
+pub async fn main(
+    arguments: Arguments,
+    serve_tools: impl FnOnce(&Arc<snapshot::SnapshotService>, watch::Receiver<SidecarView>),
+) -> anyhow::Result<ExitCode> {
     let site = Arc::new(arguments.site());
     disk::prepare(&site).context("cannot prepare the node's directories")?;
     let (inputs, received_inputs) = mpsc::channel(INPUT_QUEUE);
@@ -117,7 +121,7 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let view = driver.view();
     tokio::spawn(snapshot::attend(Arc::clone(&snapshots), view.clone()));
     let last_upload = snapshot::archive(&snapshots, view.clone());
-    snapshots.serve_key_tools(view.clone());
+    serve_tools(&snapshots, view.clone());
     tokio::spawn(Arc::clone(&comparer).attend(view.clone()));
     tokio::spawn(pass_on_signals(EndSignals::listen()?, inputs.clone()));
     if let Some(path) = arguments.desired {

@@ -19,7 +19,7 @@ pub(super) enum LaunchRequest {
 }
 
 /// Passes the requests on to the store's launcher, until the driver ends.
-pub(super) async fn attend(
+pub async fn attend(
     site: Arc<Site>,
     launcher: LauncherClient,
     mut requests: mpsc::Receiver<LaunchRequest>,

@@ -14,7 +14,7 @@ use crate::site::Site;
 use crate::store::{StoreClient, StoreCommand};
 
 /// Polls the store and carries out commands, until the driver ends.
-pub(super) async fn attend(
+pub async fn attend(
     site: Arc<Site>,
     gate: Arc<Gate>,
     view: watch::Receiver<SidecarView>,
@@ -103,8 +103,8 @@ mod slow_request_tests {
 
     use super::*;
     use crate::fixture::real_store::Store;
+    use crate::fixture::site_in;
     use crate::launch::thread_stat;
-    use crate::run::tests::site_in;
 
     const ENDLESS: &str = "while true do end";
 

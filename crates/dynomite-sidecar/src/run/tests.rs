@@ -22,6 +22,7 @@ use crate::certificates::Certificates;
 use crate::comparison::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;
+use crate::fixture::site_in;
 use crate::peer_client::PeerClient;
 use crate::secure_port::tests::Node;
 use crate::site::Site;
@@ -31,17 +32,6 @@ use crate::snapshot::SnapshotService;
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A node with all its files in `directory`.
-pub(crate) fn site_in(directory: &Path) -> Site {
-    let site = Site {
-        run_dir: directory.join("run"),
-        data_dir: directory.join("data"),
-        tls_dir: directory.join("tls"),
-        ..fixture::site()
-    };
-    super::disk::prepare(&site).expect("directories can be made");
-    site
-}
-
 /// A node under a running driver.
 struct DrivenNode {
     view: watch::Receiver<SidecarView>,

@@ -69,7 +69,7 @@ impl Writes {
 }
 
 /// Reports on the volume until the driver ends.
-pub(super) async fn attend(
+pub async fn attend(
     site: Arc<Site>,
     view: watch::Receiver<SidecarView>,
     writes: Arc<Writes>,

@@ -49,9 +49,9 @@ use handlers::SecureServer;
 
 /// The services that answer requests without the driver or the engine.
 #[derive(Clone, Debug)]
-pub(crate) struct Backends {
-    pub(crate) snapshots: Arc<SnapshotService>,
-    pub(crate) comparer: Arc<Comparer>,
+pub struct Backends {
+    pub snapshots: Arc<SnapshotService>,
+    pub comparer: Arc<Comparer>,
 }
 
 /// The places that the server uses.
@@ -68,7 +68,7 @@ struct Addresses {
 }
 
 /// Serves the mutual-TLS port. Fails if the port cannot be bound.
-pub(crate) async fn serve(
+pub async fn serve(
     site: &Site,
     credentials: Certificates,
     view: watch::Receiver<SidecarView>,

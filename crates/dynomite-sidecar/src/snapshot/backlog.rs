@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_bucket::BufferPool;
-use dynomite_engine::archive::{BacklogReader, Continuation};
+use dynomite_order::{BacklogReader, Continuation};
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};

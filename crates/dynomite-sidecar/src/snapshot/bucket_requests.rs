@@ -1,17 +1,18 @@
 //! Runs short bucket requests for the operator, which may lack the identity that opens the bucket.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use dynomite_api::contract::{
     BackupPlace, BucketAction, BucketAnswer, BucketRequest, MAX_LISTED, MAX_SMALL_OBJECT,
-    PAGE_OBJECTS,
+    PAGE_OBJECTS, ReplayOrder, RestorePart,
 };
 
+use super::SnapshotService;
 use super::file_head::inspect;
-use super::replay::Replay;
-use super::{Scratch, SnapshotService};
 use crate::job_failure::JobFailure;
 
 /// Timeout for a request that needs no scratch store.
@@ -22,6 +23,27 @@ const PATIENCE_LOAD: Duration = Duration::from_hours(6);
 
 /// Bucket requests at a time; further requests wait.
 pub(super) const SMALL_REQUESTS: usize = 4;
+
+/// The empty store of a pod that verifies or derives backups. A node of a ring has none.
+#[async_trait]
+pub trait ScratchStore: Debug + Send + Sync {
+    /// Loads an object and compares it with its manifest.
+    async fn load(
+        &self,
+        snapshots: &Arc<SnapshotService>,
+        place: BackupPlace,
+        part: RestorePart,
+        bytes_per_second: Option<u64>,
+    ) -> BucketAnswer;
+
+    /// Derives a snapshot from a backup and the archive, and uploads it.
+    async fn replay(
+        &self,
+        snapshots: &Arc<SnapshotService>,
+        place: BackupPlace,
+        order: ReplayOrder,
+    ) -> BucketAnswer;
+}
 
 async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
     let patience = match &request.action {
@@ -104,9 +126,7 @@ async fn act(
         }
         BucketAction::Replay { order } => {
             let scratch = scratch_of(snapshots, &order.pod_uid)?;
-            Replay::new(scratch, snapshots, place, *order)
-                .answer()
-                .await
+            scratch.replay(snapshots, place, *order).await
         }
     })
 }
@@ -114,18 +134,20 @@ async fn act(
 fn scratch_of<'a>(
     snapshots: &'a SnapshotService,
     pod_uid: &str,
-) -> Result<&'a Scratch, JobFailure> {
+) -> Result<&'a dyn ScratchStore, JobFailure> {
     let message = "the request is not for a scratch store in this pod";
     let scratch = snapshots
         .scratch
         .get()
         .filter(|_| pod_uid == snapshots.site.pod_uid);
-    scratch.ok_or_else(|| JobFailure::permanent("NoScratchStore", message))
+    scratch
+        .map(Box::as_ref)
+        .ok_or_else(|| JobFailure::permanent("NoScratchStore", message))
 }
 
 impl SnapshotService {
     /// Runs one bucket request of the operator.
-    pub(crate) async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
+    pub async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
         let snapshots = Arc::clone(&self);
         let done = self.worker.spawn(async move {
             // The semaphore is never closed. The scratch store takes long and has its own lock.

@@ -12,7 +12,7 @@ const HEAD: u64 = 1 << 20;
 
 /// Follows the name of an append-only file. Only a store that loads such a file suspends expiry:
 /// a live ring deletes a key at the first past `PEXPIREAT`, although a later one extends it.
-pub(crate) const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB file: let a \
+pub const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB file: let a \
     redis-server load it, run `redis-cli SAVE`, and use its dump.rdb. Do not pipe an append-only \
     file into a ring: that silently loses keys with an extended expiry";
 

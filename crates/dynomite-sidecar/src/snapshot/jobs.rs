@@ -23,7 +23,7 @@ struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot:
 ///
 /// A snapshot order that exists at startup was begun by an earlier sidecar. Its progress is
 /// unknown, so it counts as failed. The next attempt writes another object.
-pub(crate) fn attend(
+pub fn attend(
     snapshots: Arc<SnapshotService>,
     mut view: watch::Receiver<SidecarView>,
 ) -> impl Future<Output = ()> + Send + 'static {

@@ -14,9 +14,6 @@
 //! - [`restore_files`] gives staged or saved data to the store, and removes it.
 //! - [`restore_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
-//! - [`verification`] verifies a backup: stage, load, compare.
-//! - [`replay`] derives a backup: stage, load, replay the log, upload.
-//! - [`key_tools`] lists archived writes and brings back single keys, which [`raw_snapshot`] reads.
 //! - [`file_writer`] and [`file_head`] serve these jobs.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
@@ -32,22 +29,18 @@ mod chain_writer;
 mod file_head;
 mod file_writer;
 mod jobs;
-mod key_tools;
 mod log_position;
 mod orphaned_uploads;
-mod other_archivers;
-mod raw_snapshot;
-mod replay;
-mod restore_files;
+pub mod other_archivers;
+pub mod restore_files;
 mod restore_room;
 mod rollback_file;
 mod secrets;
 mod snapshot_job;
-mod staging;
+pub mod staging;
 #[cfg(test)]
 mod tests;
-mod upload;
-mod verification;
+pub mod upload;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -67,19 +60,18 @@ use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::store::{self, StoreBackups};
 
-pub(crate) use file_head::APPEND_ONLY_ADVICE;
+pub use file_head::APPEND_ONLY_ADVICE;
 
 pub(crate) use archiver::archive;
-pub(crate) use jobs::attend;
-pub(crate) use raw_snapshot::RawSnapshot;
-pub(crate) use verification::{Scratch, ScratchProcess};
+pub use bucket_requests::ScratchStore;
+pub use jobs::attend;
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;
 
 /// Runs all work with object storage, and keeps the results.
 #[derive(Debug)]
-pub(crate) struct SnapshotService {
+pub struct SnapshotService {
     site: Arc<Site>,
     worker: Handle,
     /// The worker's threads end when this is dropped.
@@ -89,15 +81,15 @@ pub(crate) struct SnapshotService {
     results: Mutex<Results>,
     small: Semaphore,
     /// Set only in a verification pod.
-    scratch: OnceLock<Scratch>,
+    scratch: OnceLock<Box<dyn ScratchStore>>,
     /// The client of the other replicas; set only in a node of a ring.
     client: OnceLock<PeerClient>,
     patience: RetryPolicy,
 }
 
 #[derive(Debug, Default)]
-struct Results {
-    snapshot: Option<SnapshotReport>,
+pub struct Results {
+    pub snapshot: Option<SnapshotReport>,
     archive: Option<ArchiveReport>,
     restore: Option<RestoreReport>,
     /// The order that is loaded without staging, and its size in bytes.
@@ -106,11 +98,11 @@ struct Results {
 }
 
 impl SnapshotService {
-    pub(crate) fn new(site: Arc<Site>) -> io::Result<Self> {
+    pub fn new(site: Arc<Site>) -> io::Result<Self> {
         Self::with_patience(site, RetryPolicy::default())
     }
 
-    fn with_patience(site: Arc<Site>, patience: RetryPolicy) -> io::Result<Self> {
+    pub fn with_patience(site: Arc<Site>, patience: RetryPolicy) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(WORKERS)
             .thread_name("snapshots")
@@ -135,12 +127,30 @@ impl SnapshotService {
         })
     }
 
-    fn results(&self) -> MutexGuard<'_, Results> {
+    pub fn results(&self) -> MutexGuard<'_, Results> {
         self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub fn site(&self) -> &Site {
+        &self.site
+    }
+
+    /// The threads for work that would delay the driver.
+    pub fn worker(&self) -> &Handle {
+        &self.worker
+    }
+
+    pub fn archive_report(&self) -> Option<ArchiveReport> {
+        self.results().archive.clone()
+    }
+
+    /// Shows the progress of a snapshot that a scratch store derives.
+    pub fn report_snapshot(&self, report: Option<SnapshotReport>) {
+        self.results().snapshot = report;
+    }
+
     /// Sets the scratch store into which the operator can have backups loaded.
-    pub(crate) fn set_scratch_store(&self, scratch: Scratch) {
+    pub fn set_scratch_store(&self, scratch: Box<dyn ScratchStore>) {
         // Called only once, at startup.
         let _ = self.scratch.set(scratch);
     }
@@ -152,7 +162,7 @@ impl SnapshotService {
     }
 
     /// Adds the results and the ids of the held credentials to a report.
-    pub(crate) fn add_to(&self, report: &mut NodeReport) {
+    pub fn add_to(&self, report: &mut NodeReport) {
         let results = self.results();
         report.snapshot.clone_from(&results.snapshot);
         report.archive.clone_from(&results.archive);
@@ -195,13 +205,13 @@ impl SnapshotService {
     }
 
     /// The state of the rollback file, which has the store's data from before a restore.
-    pub(crate) fn previous(&self) -> DataObservation {
+    pub fn previous(&self) -> DataObservation {
         let results = self.results();
         results.previous.clone().unwrap_or(DataObservation::Missing)
     }
 }
 
-fn backups_of(kind: StoreKind) -> Result<&'static dyn StoreBackups, JobFailure> {
+pub fn backups_of(kind: StoreKind) -> Result<&'static dyn StoreBackups, JobFailure> {
     let refusal =
         || JobFailure::permanent("Invalid", format!("a store of kind {kind} has no backups"));
     store::of(kind).backups().ok_or_else(refusal)

@@ -17,21 +17,21 @@ use super::SnapshotService;
 const ANSWER: Duration = Duration::from_secs(1);
 const GROUPS_AT_A_TIME: usize = 16;
 
-pub(super) struct OtherArchivers {
+pub struct OtherArchivers {
     snapshots: Arc<SnapshotService>,
     /// The host of each group's last known leader, which is asked first.
     leaders: BTreeMap<Token, String>,
 }
 
 /// All groups of the node's datacenter.
-pub(super) fn groups(desired: &NodeDesired) -> BTreeSet<Token> {
+pub fn groups(desired: &NodeDesired) -> BTreeSet<Token> {
     let peers = desired.peers.iter();
     let own = peers.filter(|it| it.datacenter == desired.node.datacenter);
     own.map(|it| it.token).chain([desired.node.token]).collect()
 }
 
 impl OtherArchivers {
-    pub(super) fn new(snapshots: &Arc<SnapshotService>) -> Self {
+    pub fn new(snapshots: &Arc<SnapshotService>) -> Self {
         Self {
             snapshots: Arc::clone(snapshots),
             leaders: BTreeMap::new(),
@@ -39,7 +39,7 @@ impl OtherArchivers {
     }
 
     /// The reports of those groups whose leader is another node, and answers.
-    pub(super) async fn reports(
+    pub async fn reports(
         &mut self,
         desired: &NodeDesired,
         groups: BTreeSet<Token>,

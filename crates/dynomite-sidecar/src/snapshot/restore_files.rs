@@ -22,7 +22,7 @@ pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
 
 impl SnapshotService {
     /// A primary that gives the store the data of a restore, and the size of that data.
-    pub(crate) fn primary(
+    pub fn primary(
         self: &Arc<Self>,
         kind: StoreKind,
         restore: &str,
@@ -43,7 +43,7 @@ impl SnapshotService {
 }
 
 /// Removes the files of all other restores. An empty `restore` removes all files.
-pub(super) fn tidy(directory: &Path, restore: &str) {
+pub fn tidy(directory: &Path, restore: &str) {
     let Ok(files) = std::fs::read_dir(directory) else {
         return;
     };

@@ -13,7 +13,7 @@ use crate::job_failure::{JobFailure, unwritable};
 
 impl SnapshotService {
     /// Starts to save the rollback file. [`Self::previous`] reports the progress.
-    pub(crate) fn save_previous(self: &Arc<Self>, kind: StoreKind, restore: String) {
+    pub fn save_previous(self: &Arc<Self>, kind: StoreKind, restore: String) {
         let mut results = self.results();
         if matches!(&results.previous, Some(DataObservation::Coming { restore: of, .. }) if *of == restore)
         {

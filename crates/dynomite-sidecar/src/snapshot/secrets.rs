@@ -26,13 +26,13 @@ pub(super) struct KeptBucket {
 }
 
 impl SnapshotService {
-    pub(crate) fn take_credentials(&self, credentials: Credentials) {
+    pub fn take_credentials(&self, credentials: Credentials) {
         tracing::info!(?credentials, "received credentials for object storage");
         self.credentials.send_replace(Arc::new(credentials));
     }
 
     /// The place with the newest credentials. A Secret usually changes because its old keys expire.
-    pub(super) fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
+    pub fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
         let mut place = place.clone();
         let held = self.credentials.borrow();
         // An empty id means that the pod's own identity is used.
@@ -45,7 +45,7 @@ impl SnapshotService {
     }
 
     /// Opens a place with the credentials that the operator sent for it.
-    pub(super) fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
+    pub fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
         self.open_with(place, self.patience)
     }
 
@@ -88,7 +88,7 @@ impl SnapshotService {
         Ok(bucket)
     }
 
-    pub(super) fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
+    pub fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {
             let what = format!(
@@ -108,7 +108,7 @@ impl SnapshotService {
 impl JobFailure {
     /// A download is retried when the bucket refuses it. The operator has read the manifest with
     /// the same credentials, so they were rotated since, and the new ones will arrive.
-    pub(super) fn retry_if_refused(mut self) -> Self {
+    pub fn retry_if_refused(mut self) -> Self {
         self.retry |= BUCKET_REFUSALS.contains(&self.reason);
         self
     }

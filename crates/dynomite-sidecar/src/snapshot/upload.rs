@@ -20,25 +20,25 @@ use crate::site::Site;
 use crate::store::{StoreBackups, StoreBefore};
 
 /// One snapshot of a node's store, or of a scratch store.
-pub(super) struct SnapshotUpload<'a> {
-    pub(super) site: &'a Site,
-    pub(super) store: &'static dyn StoreBackups,
-    pub(super) source: SnapshotSource,
-    pub(super) persistence: Persistence,
-    pub(super) before: &'a StoreBefore,
-    pub(super) bucket: &'a Bucket,
-    pub(super) directory: Directory,
-    pub(super) token: Token,
-    pub(super) attempt: u32,
-    pub(super) compress: bool,
+pub struct SnapshotUpload<'a> {
+    pub site: &'a Site,
+    pub store: &'static dyn StoreBackups,
+    pub source: SnapshotSource,
+    pub persistence: Persistence,
+    pub before: &'a StoreBefore,
+    pub bucket: &'a Bucket,
+    pub directory: Directory,
+    pub token: Token,
+    pub attempt: u32,
+    pub compress: bool,
     /// The key of encryption, with its id.
-    pub(super) key: Option<(&'a str, &'a EncryptionKey)>,
-    pub(super) bytes_per_second: Option<u64>,
-    pub(super) started_at: Timestamp,
-    pub(super) node: &'a str,
-    pub(super) rack: &'a str,
+    pub key: Option<(&'a str, &'a EncryptionKey)>,
+    pub bytes_per_second: Option<u64>,
+    pub started_at: Timestamp,
+    pub node: &'a str,
+    pub rack: &'a str,
     /// Gets the raw and the stored bytes so far. The first call follows the snapshot's first bytes.
-    pub(super) progress: &'a (dyn Fn(u64, u64) + Sync),
+    pub progress: &'a (dyn Fn(u64, u64) + Sync),
 }
 
 impl SnapshotUpload<'_> {
@@ -53,7 +53,7 @@ impl SnapshotUpload<'_> {
     }
 
     /// Returns the entry for the manifest. After a failure, call [`remove`](Self::remove).
-    pub(super) async fn run(
+    pub async fn run(
         &self,
         remover: Option<&mut HiddenKeyRemover>,
     ) -> Result<Snapshot, JobFailure> {
@@ -147,7 +147,7 @@ impl SnapshotUpload<'_> {
     }
 
     /// The object may exist even though the storage reported an error.
-    pub(super) async fn remove(&self) {
+    pub async fn remove(&self) {
         let key = self.directory.key(self.object());
         if let Err(error) = self.bucket.delete(&key).await {
             tracing::warn!(key, %error, "cannot delete the object of a failed snapshot");
@@ -199,12 +199,12 @@ struct Sent {
     stored: Extent,
 }
 
-pub(super) fn place(prefix: &str, cluster: &ClusterRef) -> Result<Place, JobFailure> {
+pub fn place(prefix: &str, cluster: &ClusterRef) -> Result<Place, JobFailure> {
     Place::new(prefix, &cluster.namespace, &cluster.name, &cluster.uid)
         .map_err(|error| JobFailure::permanent("Invalid", error.to_string()))
 }
 
-pub(super) fn directory(
+pub fn directory(
     prefix: &str,
     cluster: &ClusterRef,
     backup: &str,

@@ -16,7 +16,7 @@ use crate::job_failure::JobFailure;
 use crate::site::Site;
 
 #[async_trait]
-pub(crate) trait StoreBackups: Sync {
+pub trait StoreBackups: Sync {
     fn format(&self) -> SnapshotFormat;
 
     /// The bytes of a volume that must stay free for the node to accept writes.
@@ -68,7 +68,7 @@ pub(crate) trait StoreBackups: Sync {
 }
 
 /// The store's state just before a snapshot.
-pub(crate) struct StoreBefore {
+pub struct StoreBefore {
     pub(crate) version: String,
     /// An estimate of the snapshot's size.
     pub(crate) bytes: u64,
@@ -80,7 +80,7 @@ pub(crate) struct StoreBefore {
 
 /// A snapshot on its way out of the store.
 #[async_trait]
-pub(crate) trait SnapshotBytes: Send {
+pub trait SnapshotBytes: Send {
     /// The next bytes; `None` after the last.
     async fn next(&mut self) -> Result<Option<Bytes>, JobFailure>;
 

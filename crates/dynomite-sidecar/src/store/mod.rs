@@ -7,7 +7,7 @@ mod backups;
 mod figures;
 pub(crate) mod kvrocks;
 mod memcached;
-pub(crate) mod redis;
+pub mod redis;
 mod resp;
 pub(crate) mod sockets;
 
@@ -29,8 +29,8 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::copy_stream::{Duplex, Gate, pipe};
 use crate::site::Site;
 
-pub(crate) use backups::{SnapshotBytes, StoreBackups, StoreBefore};
-pub(crate) use resp::{StoreError, connect, describe, is_reply};
+pub use backups::{SnapshotBytes, StoreBackups, StoreBefore};
+pub use resp::{StoreError, connect, describe, is_reply};
 
 /// The answer to a command that has no result. The lifecycle takes an error as text.
 pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
@@ -40,7 +40,7 @@ pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Even
     }
 }
 
-pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
+pub fn of(kind: StoreKind) -> &'static dyn Store {
     match kind {
         StoreKind::Redis => &redis::Redis,
         StoreKind::Kvrocks => &kvrocks::Kvrocks,
@@ -55,7 +55,7 @@ pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
 
 /// What the sidecar must know about a kind of store.
 #[async_trait]
-pub(crate) trait Store: Sync {
+pub trait Store: Sync {
     /// The text of the file from which the store starts. An error says what to change in the
     /// resource.
     fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError>;
@@ -146,7 +146,7 @@ pub(crate) trait Store: Sync {
 
 /// What a fill needs from the rest of the node.
 #[async_trait]
-pub(crate) trait FillWatch: Sync {
+pub trait FillWatch: Sync {
     /// Waits until the donor's store has applied every write that this node has received by now.
     /// Fails if either node has missed a write.
     async fn await_donor(&self) -> io::Result<()>;
@@ -156,7 +156,7 @@ pub(crate) trait FillWatch: Sync {
 
 /// A request that the engine passes to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ping {
+pub struct Ping {
     pub(crate) request: &'static [u8],
     /// How the replies of a healthy engine begin.
     pub(crate) healthy: &'static [&'static str],
@@ -167,7 +167,7 @@ pub(crate) type Upkeep = Box<dyn FnMut() -> io::Result<()> + Send>;
 
 /// Checks and commands the local store. A client is replaced after a check without facts.
 #[async_trait]
-pub(crate) trait StoreClient: Send {
+pub trait StoreClient: Send {
     /// The caller limits the time.
     async fn observe(&mut self) -> StoreObservation;
 
@@ -179,7 +179,7 @@ pub(crate) trait StoreClient: Send {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum StoreCommand {
+pub enum StoreCommand {
     /// Become a replica of the tunnel's port.
     CopyDonor,
     Detach,
@@ -197,7 +197,7 @@ pub(crate) enum StoreCommand {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DonorError {
+pub enum DonorError {
     #[error("the donor cannot be read: {}", describe(.0))]
     Redis(#[from] ::redis::RedisError),
     #[error("the donor cannot be read: {0}")]

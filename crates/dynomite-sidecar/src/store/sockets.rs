@@ -4,11 +4,10 @@
 //! exposes it. The file belongs to one run of the store, so after a crash that path refuses
 //! connections.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crate::site::Site;
 
@@ -75,7 +74,7 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     use super::*;
-    use crate::run::tests::site_in;
+    use crate::fixture::site_in;
 
     #[test]
     fn a_socket_moves_out_and_back() {

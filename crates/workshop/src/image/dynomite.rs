@@ -17,7 +17,7 @@ use crate::{filesystem, process, workspace};
 /// Package and binary of each program in the image.
 pub const BINARIES: [(&str, &str); 3] = [
     ("dynomite-operator", "dynomite-operator"),
-    ("dynomite-sidecar", "dynomite-sidecar"),
+    ("dynomite-recovery", "dynomite-sidecar"),
     ("dynomite-server", "dynomite"),
 ];
 

@@ -54,8 +54,10 @@ impl BuildDirectories {
             // Cargo separates encoded flags by this character, so that paths may hold spaces.
             .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join(&OsString::from("\u{1f}")))
             .env("CFLAGS", c_flags.join(&OsString::from(" ")));
-        for (package, _) in binaries {
-            command.args(["--package", package]);
+        for (package, binary) in binaries {
+            // In earlier commits, the sidecar's program is in the package of its own name.
+            let exists = self.source.join("crates").join(package).exists();
+            command.args(["--package", if exists { package } else { binary }]);
         }
         Ok(command)
     }

@@ -17,9 +17,11 @@ use super::{Part, Run, chart, checkov, deny, guides, luacheck, workflows};
 use crate::stage::Stage;
 use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
 
-/// The program of the sidecar's tests, and which of them a long run repeats with the three ends of the range.
-const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
-const WITH_EACH_STORE: &str = "snapshot::tests::";
+/// The programs and modules of the tests that a long run repeats with the three ends of the range.
+const WITH_EACH_STORE: [(&str, &str); 2] = [
+    ("dynomite-sidecar dynomite_sidecar", "snapshot::tests::"),
+    ("dynomite-recovery dynomite_recovery", "tests::"),
+];
 /// These choose their stores themselves.
 const WITH_OWN_STORES: [&str; 5] = [
     "::large::",
@@ -90,11 +92,15 @@ impl Run<'_> {
         for program in self.programs_of(level) {
             let mut tests = self.choose(&program);
             self.unit_tests(&program.name, &program, &tests, None);
-            if program.name == SIDECAR && self.arguments.long && env::var_os(STORES).is_none() {
+            let repeated = WITH_EACH_STORE.iter().find(|it| it.0 == program.name);
+            if let Some((_, module)) = repeated
+                && self.arguments.long
+                && env::var_os(STORES).is_none()
+            {
                 let has_own = |test: &str| WITH_OWN_STORES.iter().any(|it| test.contains(it));
-                tests.retain(|it| it.starts_with(WITH_EACH_STORE) && !has_own(it));
+                tests.retain(|it| it.starts_with(module) && !has_own(it));
                 for (number, store) in (1..).zip(self.inputs.stores.clone()).skip(1).take(3) {
-                    let name = format!("snapshots with store {number}");
+                    let name = format!("{} with store {number}", program.name);
                     self.unit_tests(&name, &program, &tests, Some(&store));
                 }
             }

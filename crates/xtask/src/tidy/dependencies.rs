@@ -98,9 +98,20 @@ const TABLE: &[Allowed] = &[
         &[
             "dynomite-api",
             "dynomite-bucket",
-            "dynomite-engine",
             "dynomite-lifecycle",
+            "dynomite-order",
             "dynomite-protocol",
+            "dynomite-snapshot",
+        ],
+    ),
+    with_io(
+        "dynomite-recovery",
+        &[
+            "dynomite-api",
+            "dynomite-bucket",
+            "dynomite-engine",
+            "dynomite-protocol",
+            "dynomite-sidecar",
             "dynomite-snapshot",
         ],
     ),

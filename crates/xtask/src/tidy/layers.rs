@@ -11,7 +11,13 @@ use super::rust_source::{Source, outside_tests};
 /// The crates whose layers are parts with private state.
 const WITH_PARTS: [&str; 3] = ["dynomite-engine", "dynomite-lifecycle", "dynomite-order"];
 /// These crates have layers too, but their layers share plain values.
-const WITH_LAYERS: [&str; 2] = ["dynomite-operator", "dynomite-planner"];
+const WITH_LAYERS: [&str; 5] = [
+    "dynomite-operator",
+    "dynomite-planner",
+    "dynomite-recovery",
+    "dynomite-sidecar",
+    "dynomite-snapshot",
+];
 
 pub(crate) fn check(sources: &[Source]) -> Findings {
     let sources: Vec<_> = outside_tests(sources).collect();

@@ -54,15 +54,15 @@ const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
 /// Bytes of an object that are unpacked at once.
 const PIECE: usize = 256 << 10;
 
-pub(super) struct Staging {
-    pub(super) snapshots: Arc<SnapshotService>,
-    pub(super) order: RestoreOrder,
-    pub(super) placement: Placement,
+pub struct Staging {
+    pub snapshots: Arc<SnapshotService>,
+    pub order: RestoreOrder,
+    pub placement: Placement,
 }
 
 /// The content of `ID.json`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct StagedFile {
+pub struct StagedFile {
     digest: String,
     bytes: u64,
     keys: u64,
@@ -73,7 +73,7 @@ pub(super) struct StagedFile {
     expired: Option<u64>,
     /// Whether a downloaded object has the mark of the group that holds databases 1 to 15.
     #[serde(default)]
-    pub(super) is_first_group: bool,
+    pub is_first_group: bool,
 }
 
 /// One object of the order, with its manifest entry and encryption key.
@@ -94,7 +94,7 @@ struct Written {
     is_first_group: bool,
 }
 
-pub(super) struct StagingInputs<'a> {
+pub struct StagingInputs<'a> {
     bucket: Bucket,
     parts: Vec<Part<'a>>,
 }
@@ -143,7 +143,7 @@ impl Staging {
         entry.map_or(SnapshotFormat::Rdb, |entry| entry.format())
     }
 
-    pub(super) fn file(&self) -> PathBuf {
+    pub fn file(&self) -> PathBuf {
         in_format(
             self.snapshots.site.staged(&self.order.restore),
             self.format(),
@@ -159,7 +159,7 @@ impl Staging {
     }
 
     /// Stages the data. Waits for missing credentials and keys.
-    pub(super) async fn stage(&self) -> Result<StagedFile, JobFailure> {
+    pub async fn stage(&self) -> Result<StagedFile, JobFailure> {
         if let Some(note) = self.staged_before().await {
             self.tell(|report| report.expired = note.expired);
             return Ok(note);
@@ -245,7 +245,7 @@ impl Staging {
     }
 
     /// Collects the inputs. A retryable failure names the missing input.
-    pub(super) fn look(&self) -> Result<StagingInputs<'_>, JobFailure> {
+    pub fn look(&self) -> Result<StagingInputs<'_>, JobFailure> {
         let order = &self.order;
         if order.parts.is_empty() || (order.keep.is_none() && order.parts.len() > 1) {
             let message = "the order needs exactly one object, or a token range that says \
@@ -448,7 +448,7 @@ impl Part<'_> {
     }
 }
 
-pub(super) fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailure> {
+pub fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailure> {
     serde_json::from_value(entry.clone()).map_err(|error| {
         let message = format!("the manifest's entry cannot be read: {error}");
         JobFailure::permanent("Invalid", message)
@@ -457,7 +457,7 @@ pub(super) fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailu
 
 /// A digest of the fields that determine the staged data. A new attempt with the same digest reuses
 /// the file.
-pub(crate) fn digest(order: &RestoreOrder) -> String {
+pub fn digest(order: &RestoreOrder) -> String {
     // Only the store's name counts: another endpoint or credential leads to the same objects.
     let content = (&order.place.store, &order.parts, &order.keep, order.direct);
     // Structs and strings always serialise.

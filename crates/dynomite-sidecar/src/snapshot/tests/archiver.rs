@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dynomite_api::contract::{
     ArchiveOrder, ArchiveReport, ChainEnd, EngineState, NodePhase, SnapshotSource,
 };
-use dynomite_engine::archive::sample_file;
+use dynomite_order::sample_file;
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::order::{
@@ -92,7 +92,7 @@ impl Replica {
     /// Its backlog has entry 1.
     fn start(server: &S3, role: OrderRole, interval: u32) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = crate::run::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         commit(&site, 1..=1, 0, 0);
         let snapshots = Arc::new(SnapshotService::new(Arc::new(site)).expect("a thread"));
         snapshots.take_credentials(bench::credentials(true));

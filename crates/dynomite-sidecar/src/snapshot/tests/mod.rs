@@ -2,17 +2,10 @@
 //! `valkey-server` on the machine they say so and check nothing.
 
 mod archiver;
-mod bench;
-mod databases;
-mod key_tools;
-mod kvrocks;
 mod lagging_node;
 mod large;
-mod matrix;
 mod measure;
-mod replay;
 mod rotated_credentials;
-mod scratch_load;
 mod staging;
 mod stream;
 
@@ -23,22 +16,8 @@ use dynomite_api::contract::{SnapshotSource, SnapshotState};
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Checksum;
 
-use bench::{Bench, KEYS, fake};
+use crate::fixture::bench::{self, Bench, KEYS, PATIENCE, entry, failure, fake};
 use fake::{Act, Fault, SECRET_KEY};
-
-fn failure(state: &SnapshotState) -> (&str, bool) {
-    match state {
-        SnapshotState::Failed { reason, retry, .. } => (reason, *retry),
-        other => panic!("{other:?} is no failure"),
-    }
-}
-
-fn entry(state: SnapshotState) -> Snapshot {
-    match state {
-        SnapshotState::Done { entry } => serde_json::from_value(entry).expect("is an entry"),
-        other => panic!("{other:?} is not done"),
-    }
-}
 
 #[tokio::test]
 async fn a_snapshot_goes_up_whole_and_is_described_as_it_is() {
@@ -360,6 +339,3 @@ async fn no_secret_is_ever_written() {
         assert!(!seen.contains(secret), "{secret} is seen");
     }
 }
-
-/// Longer than anything takes here, also on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);

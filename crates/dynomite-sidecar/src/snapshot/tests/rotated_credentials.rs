@@ -37,7 +37,7 @@ impl Downloader {
             inside.objects.insert(name.to_owned(), rdb(name));
         }
         let directory = tempfile::tempdir().expect("a directory");
-        let site = crate::run::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         let snapshots = Arc::new(SnapshotService::new(Arc::new(site)).expect("a thread"));
         let view = watch::Sender::new(fixture::view());
         tokio::spawn(attend(Arc::clone(&snapshots), view.subscribe()));

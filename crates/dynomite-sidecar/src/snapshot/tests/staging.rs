@@ -13,7 +13,7 @@ use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Summary, Verifier};
 use jiff::Timestamp;
 
-use super::bench::{self, Bench, KEYS, fake};
+use super::bench::{self, Bench, KEYS, fake, range};
 use super::entry;
 use crate::copy_stream::Ended;
 use crate::fixture::real_store::Store;
@@ -434,13 +434,6 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
     let wrong = vec![part(&key, Some((&[1 << 20, 1 << 31, 3 << 30], 1 << 20)))];
     bench.order_restore(order(3, wrong, Some((&[9], 9))));
     assert_eq!(failure(&bench.staged().await), ("PlacedOtherwise", false));
-}
-
-pub(super) fn range(tokens: &[u32], own: u32) -> TokenRange {
-    TokenRange {
-        tokens: tokens.iter().copied().map(Token).collect(),
-        own: Token(own),
-    }
 }
 
 #[tokio::test]

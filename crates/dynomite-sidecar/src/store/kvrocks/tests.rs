@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 use super::client::command;
 use super::*;
-use crate::run::tests::site_in;
+use crate::fixture::site_in;
 use crate::store::{StoreCommand, sockets};
 
 const MEMORY_LIMIT: u64 = 128 << 20;

@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::key_list::{BATCH_KEYS, KeyList};
 use super::*;
-use crate::run::tests::site_in;
+use crate::fixture::site_in;
 use crate::store::{StoreCommand, sockets};
 
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! Redis and Valkey.
 
 mod append_files;
-pub(crate) mod backup;
+pub mod backup;
 mod client;
 mod configuration;
 pub(crate) mod facts;
@@ -28,7 +28,7 @@ use super::{DonorError, Store, StoreBackups, StoreClient};
 use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
 
-pub(crate) use relay::relay;
+pub use relay::relay;
 
 /// The commands of a replica, and of a sidecar that reads its donor's offset.
 pub(super) const PEER_RULES: Rules = Rules {

@@ -12,12 +12,7 @@ use crate::copy_stream::{DATA_BUFFER, Gate, Passage, REPLY_BUFFER, garbled};
 
 /// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
 /// invalid replication data, or if the gate refuses the stream.
-pub(crate) async fn relay<D, S>(
-    donor: D,
-    store: S,
-    gate: &Gate,
-    count: &AtomicU64,
-) -> io::Result<()>
+pub async fn relay<D, S>(donor: D, store: S, gate: &Gate, count: &AtomicU64) -> io::Result<()>
 where
     D: AsyncRead + AsyncWrite,
     S: AsyncRead + AsyncWrite,

@@ -34,7 +34,7 @@ pub(super) const PING: super::Ping = super::Ping {
 };
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StoreError {
+pub enum StoreError {
     /// An error reply, or a failed connection.
     #[error("{}", describe(.0))]
     Redis(#[from] RedisError),
@@ -44,7 +44,7 @@ pub(crate) enum StoreError {
     BadReply,
 }
 
-pub(crate) async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
+pub async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
     let mut info = address.into_connection_info()?;
     // Send no extra commands: the store may be of any vendor and version.
     let settings = info.redis_settings().clone().set_skip_set_lib_name();
@@ -58,7 +58,7 @@ pub(crate) async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedC
 }
 
 /// Whether the error is a reply of the store, and not a failure of the connection.
-pub(crate) fn is_reply(error: &RedisError) -> bool {
+pub fn is_reply(error: &RedisError) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed
@@ -67,7 +67,7 @@ pub(crate) fn is_reply(error: &RedisError) -> bool {
 
 /// What a message may say of an error. A store's reply can quote data, and the client library quotes
 /// a reply that has the wrong type.
-pub(crate) fn describe(error: &RedisError) -> String {
+pub fn describe(error: &RedisError) -> String {
     match error.kind() {
         _ if is_reply(error) => Gist::of_text(reply_text(error).reveal()).to_string(),
         ErrorKind::Io => error.to_string(),

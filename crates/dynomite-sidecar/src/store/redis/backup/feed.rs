@@ -21,18 +21,18 @@ const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"
 
 /// The store's connection has ended.
 #[derive(Debug)]
-pub(crate) struct LinkLost;
+pub struct LinkLost;
 
 /// Gives the store one batch of commands at a time. It sends no pings, so the store needs a long `repl-timeout`.
-pub(crate) struct Feed {
+pub struct Feed {
     batches: mpsc::Sender<Part>,
     executed: mpsc::Receiver<()>,
 }
 
 /// Bytes of a batch, cut anywhere.
-pub(crate) struct Part {
-    pub(crate) commands: Bytes,
-    pub(crate) ends_batch: bool,
+pub struct Part {
+    pub commands: Bytes,
+    pub ends_batch: bool,
 }
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ struct FeedingPrimary {
 
 impl Feed {
     /// The feed, and the primary that the tunnel must serve for it.
-    pub(crate) fn new(copy: PathBuf, history: String) -> (Self, Arc<dyn Primary>) {
+    pub fn new(copy: PathBuf, history: String) -> (Self, Arc<dyn Primary>) {
         let (batches, received) = mpsc::channel(1);
         let (confirmations, executed) = mpsc::channel(1);
         let primary = FeedingPrimary {
@@ -56,12 +56,12 @@ impl Feed {
     }
 
     /// A batch has only whole commands and transactions. Call [`executed`](Self::executed) after its last part.
-    pub(crate) async fn send(&mut self, part: Part) -> Result<(), LinkLost> {
+    pub async fn send(&mut self, part: Part) -> Result<(), LinkLost> {
         self.batches.send(part).await.map_err(|_| LinkLost)
     }
 
     /// Waits until the store's offset has passed the batch. It also passes rejected commands.
-    pub(crate) async fn executed(&mut self) -> Result<(), LinkLost> {
+    pub async fn executed(&mut self) -> Result<(), LinkLost> {
         self.executed.recv().await.ok_or(LinkLost)
     }
 }

@@ -2,8 +2,8 @@
 //! [`primary`], or through the [`feed`] if writes follow it.
 
 mod bgsave;
-pub(crate) mod feed;
-pub(crate) mod primary;
+pub mod feed;
+pub mod primary;
 pub(crate) mod psync;
 
 use std::collections::BTreeMap;
@@ -146,7 +146,7 @@ impl StoreBackups for Redis {
     }
 }
 
-pub(crate) fn state_before(info: &Info<'_>) -> StoreBefore {
+pub fn state_before(info: &Info<'_>) -> StoreBefore {
     let memory = info.number("used_memory");
     StoreBefore {
         version: info.version().to_owned(),

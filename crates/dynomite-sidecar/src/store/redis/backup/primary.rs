@@ -45,10 +45,10 @@ const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// The data that the store gets instead of a donor's data.
 #[derive(Debug)]
-pub(crate) struct Play {
+pub struct Play {
     /// A new replication id for the copy, 40 hexadecimal digits.
-    pub(crate) history: String,
-    pub(crate) source: Box<dyn Source>,
+    pub history: String,
+    pub source: Box<dyn Source>,
 }
 
 #[async_trait]

@@ -152,7 +152,7 @@ impl KeyVisitor for Pass<'_> {
 
 impl<'a> Pass<'a> {
     async fn begin(recovery: &'a Recovery<'a>, writes: bool) -> Result<Self> {
-        let mut engine = EngineClient::connect(&recovery.job.service.site).await?;
+        let mut engine = EngineClient::connect(recovery.job.service.site()).await?;
         let level = match recovery.job.desired.consistency.write {
             ConsistencyLevel::DcOne => ConsistencyLevel::DcQuorum,
             level => level,

@@ -18,8 +18,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::lifetimes::{self, Anchor};
 use crate::chain_reader::ChainReader;
-use crate::job_failure::JobFailure;
-use crate::store::redis::backup::feed::Part;
+use dynomite_sidecar::job_failure::JobFailure;
+use dynomite_sidecar::store::redis::backup::feed::Part;
 
 /// The store needs much longer for so many bytes than for the check after them.
 const BATCH_BYTES: usize = 1 << 20;

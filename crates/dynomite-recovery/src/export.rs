@@ -18,14 +18,15 @@ use dynomite_snapshot::commands::{Commands, LARGEST};
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 
-use crate::snapshot::{APPEND_ONLY_ADVICE, RawSnapshot};
+use crate::raw_snapshot::RawSnapshot;
+use dynomite_sidecar::snapshot::APPEND_ONLY_ADVICE;
 
 /// Bytes that are unpacked at once.
 const PIECE: usize = 256 << 10;
 
 /// `dynomite-sidecar export`
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Where the backup lies: `status.location` of its `DynomiteBackup` (`s3://`, `gs://`,
     /// `azure://`, `file://`), its directory on this machine, or a single RDB file
     location: String,
@@ -70,7 +71,7 @@ fn key(text: &str) -> anyhow::Result<(String, PathBuf)> {
 }
 
 /// Writes the commands to standard output. After an error the output is incomplete.
-pub(crate) async fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub async fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut out = io::BufWriter::with_capacity(PIECE, io::stdout().lock());
     export(arguments, &mut out).await?;
     out.flush()?;

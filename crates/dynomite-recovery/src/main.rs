@@ -1,54 +1,11 @@
-//! The program in every pod of a ring. Its modules, in reading order:
-//!
-//! - `launch`: PID 1 of each container; starts and stops one process.
-//! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
-//! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
-//! - `rhythm`: makes periodic timers expire together.
-//! - `store`: the seam for a kind of store. `engine_conf`: the engine's configuration file.
-//! - `engine_rest`, `peer_client`: the clients of the engine and of other sidecars.
-//! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`
-//!   and `connection_limits`.
-//! - `certificates`: the node's certificate and its ring's CA, reloaded when they change.
-//! - `tunnel`: the replication stream of a warm-up or a restore.
-//! - `gateway`: connections to and from other datacenters.
-//! - `comparison`: compares replicas and repairs keys.
-//! - `snapshot`: takes, stages and inspects backups.
-//! - `verifier`, `export`: the commands that verify a backup and print it as Redis commands.
-//! - `key_relay`: the command through which the plugin reaches the running sidecar.
-
-mod certificates;
-mod chain_reader;
-mod comparison;
-mod connection_limits;
-mod copy_stream;
-mod driver_channels;
-mod engine_conf;
-mod engine_rest;
-mod export;
-#[cfg(test)]
-mod fixture;
-mod gateway;
-mod http;
-mod job_failure;
-mod key_relay;
-mod launch;
-mod memory_limit;
-mod peer_client;
-mod plain_port;
-mod rhythm;
-mod run;
-mod secure_port;
-mod site;
-mod snapshot;
-mod store;
-mod tunnel;
-mod verifier;
-mod volume;
+//! The program in every pod of a ring. The crate `dynomite-sidecar` has `launch` and `run`.
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use dynomite_recovery::{export, key_relay, key_tools, verifier};
+use dynomite_sidecar::{launch, run, site};
 use tracing_subscriber::EnvFilter;
 
 #[derive(Debug, Parser)]
@@ -99,7 +56,7 @@ fn main() -> ExitCode {
     }
     let outcome = match arguments.command {
         Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
-        Command::Run(arguments) => block_on(run::main(arguments)),
+        Command::Run(arguments) => block_on(run::main(arguments, key_tools::serve)),
         Command::Verify(pod) => block_on(verifier::main(pod.site())),
         Command::Keys(pod) => key_relay::main(&pod.site()),
         Command::Export(arguments) => block_on(export::main(&arguments)),

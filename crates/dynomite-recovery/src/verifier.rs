@@ -9,24 +9,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use async_trait::async_trait;
+use dynomite_api::contract::{BackupPlace, BucketAnswer, ReplayOrder, RestorePart};
+use dynomite_sidecar::snapshot::ScratchStore;
 use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Certificates;
-use crate::comparison::Comparer;
-use crate::copy_stream::Gate;
-use crate::driver_channels::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView};
-use crate::peer_client::PeerClient;
-use crate::run::disk;
-use crate::site::Site;
-use crate::snapshot::{Scratch, ScratchProcess, SnapshotService};
-use crate::{launch, secure_port, tunnel};
+use crate::replay::Replay;
+use crate::scratch::{Scratch, ScratchProcess};
+use dynomite_sidecar::certificates::Certificates;
+use dynomite_sidecar::comparison::Comparer;
+use dynomite_sidecar::copy_stream::Gate;
+use dynomite_sidecar::driver_channels::{
+    INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView,
+};
+use dynomite_sidecar::peer_client::PeerClient;
+use dynomite_sidecar::run::disk;
+use dynomite_sidecar::site::Site;
+use dynomite_sidecar::snapshot::SnapshotService;
+use dynomite_sidecar::{launch, secure_port, tunnel};
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Runs until the pod is told to end.
-pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
+pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
     launch::prepare(&site.run_dir, &binary)?;
@@ -82,13 +89,35 @@ pub(crate) fn scratch(
     let launcher = launch::LauncherClient::spawn(ProcessName::Store, socket, inputs.clone());
     let (changes, process) = watch::channel(ScratchProcess::default());
     tokio::spawn(follow(heard, launcher.clone(), changes));
-    snapshots.set_scratch_store(Scratch {
+    snapshots.set_scratch_store(Box::new(Scratch {
         site: Arc::clone(site),
         gate: Arc::clone(gate),
         launcher,
         process,
         done: tokio::sync::Mutex::default(),
-    });
+    }));
+}
+
+#[async_trait]
+impl ScratchStore for Scratch {
+    async fn load(
+        &self,
+        snapshots: &Arc<SnapshotService>,
+        place: BackupPlace,
+        part: RestorePart,
+        bytes_per_second: Option<u64>,
+    ) -> BucketAnswer {
+        self.verify(snapshots, place, part, bytes_per_second).await
+    }
+
+    async fn replay(
+        &self,
+        snapshots: &Arc<SnapshotService>,
+        place: BackupPlace,
+        order: ReplayOrder,
+    ) -> BucketAnswer {
+        Replay::new(self, snapshots, place, order).answer().await
+    }
 }
 
 /// Tracks the events of the store's launcher. All other inputs are dropped unanswered.

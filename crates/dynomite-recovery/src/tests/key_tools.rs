@@ -50,7 +50,7 @@ async fn serving_requests_of(server: &Path, bytes: u64) -> Bench {
         .settings
         .insert("max_request_bytes".into(), bytes.to_string());
     view.desired = Some(Arc::new(desired));
-    bench.snapshots.serve_key_tools(watch::channel(view).1);
+    crate::key_tools::serve(&bench.snapshots, watch::channel(view).1);
     bench
 }
 

@@ -10,7 +10,7 @@ use tokio::io::{
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-use crate::site::Site;
+use dynomite_sidecar::site::Site;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 const ANSWER_MAX: u64 = 64 << 10;

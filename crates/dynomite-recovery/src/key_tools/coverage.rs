@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use super::job::KeyJob;
-use crate::snapshot::other_archivers::{OtherArchivers, groups};
+use dynomite_sidecar::snapshot::other_archivers::{OtherArchivers, groups};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 const CHAINS_MAX: usize = 10_000;
@@ -46,7 +46,7 @@ impl Coverage {
         loop {
             // Reports come first, so that the heads name all segments of which they tell.
             let mut reports = others.reports(&job.desired, groups(&job.desired)).await;
-            if let Some(own) = job.service.results().archive.clone() {
+            if let Some(own) = job.service.archive_report() {
                 reports.entry(job.desired.node.token).or_insert(own);
             }
             let mut coverage = Self::read(job).await?;

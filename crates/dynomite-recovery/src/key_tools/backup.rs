@@ -10,7 +10,8 @@ use dynomite_snapshot::rdb::RdbKey;
 use dynomite_snapshot::token_ranges::Ownership;
 
 use super::job::KeyJob;
-use crate::snapshot::{RawSnapshot, upload};
+use crate::raw_snapshot::RawSnapshot;
+use dynomite_sidecar::snapshot::upload;
 
 pub(super) struct Backup<'a> {
     job: &'a KeyJob,

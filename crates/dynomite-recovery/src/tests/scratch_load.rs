@@ -14,14 +14,14 @@ use tokio::sync::{mpsc, watch};
 
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
-use crate::certificates::Certificates;
-use crate::copy_stream::Gate;
-use crate::driver_channels::{INPUT_QUEUE, ProcessName};
 use crate::fixture;
-use crate::peer_client::PeerClient;
-use crate::site::Site;
-use crate::snapshot::SnapshotService;
-use crate::tunnel::Tunnel;
+use dynomite_sidecar::certificates::Certificates;
+use dynomite_sidecar::copy_stream::Gate;
+use dynomite_sidecar::driver_channels::{INPUT_QUEUE, ProcessName};
+use dynomite_sidecar::peer_client::PeerClient;
+use dynomite_sidecar::site::Site;
+use dynomite_sidecar::snapshot::SnapshotService;
+use dynomite_sidecar::tunnel::Tunnel;
 
 /// A launcher of a real store. It runs while a sidecar is connected.
 fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
@@ -77,7 +77,7 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
 pub(super) struct ScratchPod {
     pub(super) snapshots: Arc<SnapshotService>,
     _directory: tempfile::TempDir,
-    _view: watch::Sender<crate::driver_channels::SidecarView>,
+    _view: watch::Sender<dynomite_sidecar::driver_channels::SidecarView>,
 }
 
 impl ScratchPod {
@@ -92,7 +92,7 @@ impl ScratchPod {
 
     pub(super) async fn with_store(server: PathBuf, may_begin: fn(&Site) -> bool) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut site = crate::run::tests::site_in(directory.path());
+        let mut site = fixture::site_in(directory.path());
         let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         site.ports.replication = port.local_addr().expect("it is bound").port();
         let site = Arc::new(site);

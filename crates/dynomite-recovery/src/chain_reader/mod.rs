@@ -15,7 +15,7 @@ use dynomite_snapshot::manifest::LogPosition;
 use jiff::Timestamp;
 
 use self::prefetch::Prefetch;
-use crate::job_failure::JobFailure;
+use dynomite_sidecar::job_failure::JobFailure;
 
 /// Finds a key of encryption by its id.
 pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + Send + Sync>;
@@ -259,10 +259,4 @@ async fn position_before(
         },
         lacks_start,
     ))
-}
-
-impl From<WalkError> for JobFailure {
-    fn from(error: WalkError) -> Self {
-        Self::permanent(error.reason(), error.to_string())
-    }
 }

@@ -13,10 +13,10 @@ use tokio::net::{TcpListener, UnixStream};
 use super::bench::{self, Bench};
 use super::entry;
 use super::scratch_load::ScratchPod;
-use crate::copy_stream::{FileSource, Gate};
 use crate::fixture;
 use crate::fixture::real_store::{Store, connect};
-use crate::store::redis::relay;
+use dynomite_sidecar::copy_stream::{FileSource, Gate};
+use dynomite_sidecar::store::redis::relay;
 
 /// A write that not every release knows, and the read that shows its value. `|` separates arguments.
 const FEATURES: &[(&str, &str)] = &[

@@ -33,19 +33,19 @@ use tokio::time::Instant;
 
 use self::batches::{Batches, Rejections, Span};
 use self::replica::Replica;
-use super::upload::{self, SnapshotUpload};
-use super::verification::{Scratch, entry_of};
-use super::{SnapshotService, backups_of};
 use crate::chain_reader::{ChainReader, Start};
-use crate::job_failure::JobFailure;
-use crate::volume::bytes_below;
+use crate::scratch::{Scratch, entry_of};
+use dynomite_sidecar::job_failure::JobFailure;
+use dynomite_sidecar::snapshot::upload::SnapshotUpload;
+use dynomite_sidecar::snapshot::{SnapshotService, backups_of, upload};
+use dynomite_sidecar::volume::bytes_below;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a replay may make no progress. Its whole time has no limit, because a log has none.
 const STALL: Duration = Duration::from_mins(30);
 
-pub(super) struct Replay<'a> {
+pub(crate) struct Replay<'a> {
     scratch: &'a Scratch,
     snapshots: &'a Arc<SnapshotService>,
     place: BackupPlace,
@@ -55,7 +55,7 @@ pub(super) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         scratch: &'a Scratch,
         snapshots: &'a Arc<SnapshotService>,
         place: BackupPlace,
@@ -72,7 +72,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Replays and uploads, unless that was done before.
-    pub(super) async fn answer(&self) -> BucketAnswer {
+    pub(crate) async fn answer(&self) -> BucketAnswer {
         let ReplayOrder {
             base,
             head,
@@ -86,26 +86,27 @@ impl<'a> Replay<'a> {
     }
 
     async fn run(&self) -> Result<BucketAnswer, JobFailure> {
-        self.snapshots.results().snapshot = Some(SnapshotReport {
+        let report = SnapshotReport {
             backup: self.order.backup.clone(),
             attempt: self.order.attempt,
             started_at: Timestamp::now(),
             bytes: 0,
             stored_bytes: 0,
             state: SnapshotState::Running,
-        });
+        };
+        self.snapshots.report_snapshot(Some(report.clone()));
         let outcome = tokio::select! {
             outcome = self.derive() => outcome.map_err(JobFailure::retry_if_refused),
-            stalled = self.report_progress() => Err(stalled),
+            stalled = self.report_progress(report) => Err(stalled),
         };
-        self.snapshots.results().snapshot = None;
+        self.snapshots.report_snapshot(None);
         let entry = serde_json::to_value(outcome?);
         let entry = entry.map_err(|error| JobFailure::permanent("Internal", error.to_string()))?;
         Ok(BucketAnswer::Replayed { entry })
     }
 
     /// Returns only when the replay stalls.
-    async fn report_progress(&self) -> JobFailure {
+    async fn report_progress(&self, mut report: SnapshotReport) -> JobFailure {
         let work = || {
             bytes_below(&self.scratch.site.restore_dir())
                 + self.scratch.gate.copied().done
@@ -116,10 +117,9 @@ impl<'a> Replay<'a> {
         while changed_at.elapsed() < STALL {
             tokio::time::sleep(REPORT_EVERY).await;
             let now = work();
-            if now > before
-                && let Some(report) = &mut self.snapshots.results().snapshot
-            {
+            if now > before {
                 report.bytes += now - before;
+                self.snapshots.report_snapshot(Some(report.clone()));
                 changed_at = Instant::now();
             }
             // The gate counts each copy from 0.

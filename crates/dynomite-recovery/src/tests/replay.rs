@@ -356,7 +356,7 @@ async fn a_dropped_link_fails_the_replay_and_a_dropped_request_does_not_end_it()
             .is_some_and(|it| it.bytes > 0)
     };
     let cut_link = || {
-        let mut store = real_store::connect(&snapshots.site.store_private_socket())?;
+        let mut store = real_store::connect(&snapshots.site().store_private_socket())?;
         redis::cmd("CLIENT")
             .arg(&["KILL", "TYPE", "master"])
             .query::<u64>(&mut store)

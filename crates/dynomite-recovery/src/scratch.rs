@@ -20,19 +20,19 @@ use jiff::Timestamp;
 use redis::ConnectionAddr;
 use tokio::sync::{Mutex, watch};
 
-use super::staging::{self, StagedFile, Staging};
-use super::{SnapshotService, backups_of, restore_files};
-use crate::copy_stream::{Gate, Primary, fresh_history};
-use crate::job_failure::{JobFailure, unwritable};
-use crate::launch;
-use crate::site::Site;
-use crate::store::{StoreBackups, connect};
+use dynomite_sidecar::copy_stream::{Gate, Primary, fresh_history};
+use dynomite_sidecar::job_failure::{JobFailure, unwritable};
+use dynomite_sidecar::launch;
+use dynomite_sidecar::site::Site;
+use dynomite_sidecar::snapshot::staging::{StagedFile, Staging};
+use dynomite_sidecar::snapshot::{SnapshotService, backups_of, restore_files, staging};
+use dynomite_sidecar::store::{StoreBackups, connect};
 
 /// The name of the staged file. A pod loads one object at a time.
 const NAME: &str = "scratch";
 
 /// How often the store is polled.
-pub(super) const LOOK: Duration = Duration::from_millis(20);
+pub(crate) const LOOK: Duration = Duration::from_millis(20);
 
 /// How long a store without data may take to start, or to end.
 const STORE_PATIENCE: Duration = Duration::from_mins(1);
@@ -66,7 +66,7 @@ pub(crate) struct Scratch {
 
 impl Scratch {
     /// Loads an object and compares, unless that was done before.
-    pub(super) async fn load(
+    pub(crate) async fn verify(
         &self,
         snapshots: &Arc<SnapshotService>,
         place: BackupPlace,
@@ -90,7 +90,7 @@ impl Scratch {
         self.once(question, Box::pin(load)).await
     }
 
-    pub(super) fn staging_order(
+    pub(crate) fn staging_order(
         &self,
         place: BackupPlace,
         part: RestorePart,
@@ -113,7 +113,7 @@ impl Scratch {
     }
 
     /// Gives the store to `work` and cleans up, unless the `question` has its answer already.
-    pub(super) async fn once(
+    pub(crate) async fn once(
         &self,
         question: String,
         work: impl Future<Output = Result<BucketAnswer, JobFailure>>,
@@ -136,7 +136,7 @@ impl Scratch {
         answer
     }
 
-    pub(super) async fn stage(
+    pub(crate) async fn stage(
         &self,
         snapshots: &Arc<SnapshotService>,
         order: RestoreOrder,
@@ -155,7 +155,7 @@ impl Scratch {
     }
 
     /// Starts the store without any data.
-    pub(super) async fn begin_store(
+    pub(crate) async fn begin_store(
         &self,
         store: &dyn StoreBackups,
         expected: &Entry,
@@ -203,12 +203,12 @@ impl Scratch {
         })
     }
 
-    pub(super) fn new_history(&self) -> String {
+    pub(crate) fn new_history(&self) -> String {
         fresh_history(&format!("{} {}", self.site.pod_uid, Timestamp::now()))
     }
 
     /// Makes the store a replica of `primary`.
-    pub(super) async fn follow(&self, primary: Arc<dyn Primary>) -> Result<(), JobFailure> {
+    pub(crate) async fn follow(&self, primary: Arc<dyn Primary>) -> Result<(), JobFailure> {
         self.gate.plays(Some(primary));
         let tunnel = self.site.replication();
         let mut command = redis::cmd("REPLICAOF");
@@ -217,14 +217,14 @@ impl Scratch {
         copies.map_err(|why| {
             away(format!(
                 "the scratch store does not copy: {}",
-                crate::store::describe(&why)
+                dynomite_sidecar::store::describe(&why)
             ))
         })?;
         Ok(())
     }
 
     /// Waits until the store does not run.
-    pub(super) async fn store_ended(&self) -> JobFailure {
+    pub(crate) async fn store_ended(&self) -> JobFailure {
         // An error means that the sidecar is shutting down.
         let _ = self.process.clone().wait_for(|it| !it.running).await;
         let exit = self.process.borrow().last_exit.clone();
@@ -263,14 +263,14 @@ impl Scratch {
         }
     }
 
-    pub(super) async fn ask(&self, command: &redis::Cmd) -> Result<String, redis::RedisError> {
+    pub(crate) async fn ask(&self, command: &redis::Cmd) -> Result<String, redis::RedisError> {
         let socket = self.site.store_private_socket();
         let mut connection = connect(ConnectionAddr::Unix(socket)).await?;
         command.query_async(&mut connection).await
     }
 }
 
-pub(super) fn entry_of(part: &RestorePart) -> Result<Entry, JobFailure> {
+pub(crate) fn entry_of(part: &RestorePart) -> Result<Entry, JobFailure> {
     let message = "a scratch store loads no object without its manifest entry";
     let missing = || JobFailure::permanent("Invalid", message);
     staging::read_entry(part.entry.as_ref().ok_or_else(missing)?)

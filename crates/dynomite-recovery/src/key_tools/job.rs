@@ -11,8 +11,8 @@ use dynomite_engine::archive::{Write, matches};
 use dynomite_protocol::database::Database;
 use dynomite_snapshot::layout::Place;
 
-use crate::job_failure::JobFailure;
-use crate::snapshot::{SnapshotService, upload};
+use dynomite_sidecar::job_failure::JobFailure;
+use dynomite_sidecar::snapshot::{SnapshotService, upload};
 
 /// Bytes of a key that people see.
 const SHOWN_MAX: usize = 128;
@@ -85,12 +85,6 @@ impl KeyJob {
     pub(super) fn report(&self, done: u64, all: u64) {
         let percent = u8::try_from(done * 100 / all.max(1)).unwrap_or(100);
         self.percent.store(percent, Ordering::Relaxed);
-    }
-}
-
-impl From<JobFailure> for anyhow::Error {
-    fn from(failure: JobFailure) -> Self {
-        Self::msg(failure.message)
     }
 }
 

@@ -8,12 +8,12 @@ use dynomite_protocol::store::lifted_limits::{BULK_LIMIT, QUERY_LIMIT};
 use dynomite_protocol::store::{Info, Release};
 use dynomite_snapshot::manifest::Snapshot;
 
-use crate::job_failure::JobFailure;
-use crate::snapshot::backups_of;
-use crate::snapshot::verification::{LOOK, Scratch};
-use crate::store::StoreBefore;
-use crate::store::redis::backup::feed::{Feed, LinkLost, Part};
-use crate::store::redis::backup::state_before;
+use crate::scratch::{LOOK, Scratch};
+use dynomite_sidecar::job_failure::JobFailure;
+use dynomite_sidecar::snapshot::backups_of;
+use dynomite_sidecar::store::StoreBefore;
+use dynomite_sidecar::store::redis::backup::feed::{Feed, LinkLost, Part};
+use dynomite_sidecar::store::redis::backup::state_before;
 
 /// The ring has accepted every value of the log, whatever its limits were. And the bucket may be slow.
 const SETTINGS: [(&str, &str); 4] = [

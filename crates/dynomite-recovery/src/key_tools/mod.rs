@@ -30,10 +30,10 @@ use dynomite_api::contract::{KeyAnswer, KeyRequest, KeyTask, NodeDesired};
 use tokio::net::UnixListener;
 use tokio::sync::{Mutex, Semaphore, watch};
 
-use super::SnapshotService;
-use crate::driver_channels::SidecarView;
-use crate::memory_limit;
 use caller::Caller;
+use dynomite_sidecar::driver_channels::SidecarView;
+use dynomite_sidecar::memory_limit;
+use dynomite_sidecar::snapshot::SnapshotService;
 use job::KeyJob;
 use recovery::Recovery;
 
@@ -46,23 +46,25 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A request holds up to about 64 MiB, and a backup and the archive may run beside it.
 const MEMORY_NEEDED: u64 = 160 << 20;
 
-impl SnapshotService {
-    /// A node serves its clients also without this socket.
-    pub(crate) fn serve_key_tools(self: &Arc<Self>, view: watch::Receiver<SidecarView>) {
-        match self.bind_key_socket() {
-            Ok(listener) => drop(self.worker.spawn(accept(Arc::clone(self), listener, view))),
-            Err(error) => tracing::warn!(%error, "cannot listen for the plugin's requests"),
-        }
+/// A node serves its clients also without this socket.
+pub fn serve(service: &Arc<SnapshotService>, view: watch::Receiver<SidecarView>) {
+    match bind(service) {
+        Ok(listener) => drop(
+            service
+                .worker()
+                .spawn(accept(Arc::clone(service), listener, view)),
+        ),
+        Err(error) => tracing::warn!(%error, "cannot listen for the plugin's requests"),
     }
+}
 
-    fn bind_key_socket(&self) -> io::Result<UnixListener> {
-        let (path, _runtime) = (self.site.keys_socket(), self.worker.enter());
-        // An earlier run leaves its socket behind.
-        let _ = fs::remove_file(&path);
-        let listener = UnixListener::bind(&path)?;
-        fs::set_permissions(path, Permissions::from_mode(0o600))?;
-        Ok(listener)
-    }
+fn bind(service: &SnapshotService) -> io::Result<UnixListener> {
+    let (path, _runtime) = (service.site().keys_socket(), service.worker().enter());
+    // An earlier run leaves its socket behind.
+    let _ = fs::remove_file(&path);
+    let listener = UnixListener::bind(&path)?;
+    fs::set_permissions(path, Permissions::from_mode(0o600))?;
+    Ok(listener)
 }
 
 async fn accept(

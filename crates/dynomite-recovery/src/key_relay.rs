@@ -3,21 +3,13 @@
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
 
-use crate::site::Site;
+use dynomite_sidecar::site::Site;
 
-impl Site {
-    /// The socket at which the running sidecar serves this command.
-    pub(crate) fn keys_socket(&self) -> PathBuf {
-        self.run_dir.join("private/keys.sock")
-    }
-}
-
-pub(crate) fn main(site: &Site) -> anyhow::Result<ExitCode> {
+pub fn main(site: &Site) -> anyhow::Result<ExitCode> {
     let answers = UnixStream::connect(site.keys_socket())
         .context("the sidecar does not answer: try another --node")?;
     let requests = answers.try_clone()?;

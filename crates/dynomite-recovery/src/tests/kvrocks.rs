@@ -15,9 +15,9 @@ use tokio::net::TcpListener;
 use super::bench::{self, Bench, KEYS};
 use super::scratch_load::{ScratchPod, refusal};
 use super::{PATIENCE, entry};
-use crate::copy_stream::Gate;
 use crate::fixture;
-use crate::volume::bytes_below;
+use dynomite_sidecar::copy_stream::Gate;
+use dynomite_sidecar::volume::bytes_below;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dynomite-snapshot/fixtures");
 

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::coverage::Coverage;
 use super::job::KeyJob;
 use crate::chain_reader::{ChainReader, Start};
-use crate::job_failure::JobFailure;
+use dynomite_sidecar::job_failure::JobFailure;
 
 /// A larger entry is not held in memory, and shows as a gap.
 const ENTRY_MAX: usize = 8 << 20;

@@ -8,10 +8,9 @@ use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_rig::{Dir, Store, stores};
 use dynomite_snapshot::manifest::Snapshot;
 
-use super::bench::{self, Bench};
+use super::bench::{self, Bench, range};
 use super::entry;
 use super::scratch_load::ScratchPod;
-use super::staging::range;
 
 /// A store's database, a key and its value.
 type Key = (u32, &'static str, &'static str);

@@ -1,0 +1,10 @@
+//! Backups of real stores, read back by the tools of this crate. They use the sidecar's test bench.
+
+mod databases;
+mod key_tools;
+mod kvrocks;
+mod matrix;
+mod replay;
+mod scratch_load;
+
+use crate::fixture::bench::{self, PATIENCE, entry};

@@ -1,0 +1,74 @@
+//! The sidecar of a node: it checks health, warms the store up from a replica, and uploads
+//! snapshots and the log, all under the operator's direction.
+//!
+//! ```text
+//!  operator ── PUT /v1/desired ──▶ secure_port ── Input ──▶ run::driver ◀──▶ dynomite-lifecycle
+//!  kubelet ─── probes ───────────▶ plain_port ◀─ SidecarView ──┤  Event        Command
+//!                                                              ▼
+//!                                       launch, store, engine_rest, peer_client, the volume
+//! ```
+//!
+//! This crate decides nothing about health or data. The driver gives each observation to the
+//! lifecycle as an event, and runs the commands that come back. `dynomite-recovery` has the
+//! program's `main`, and its commands that read backups.
+//!
+//! # A warm-up
+//!
+//! 1. The operator lists donors in the desired document.
+//! 2. The lifecycle's `warm_up` chooses a donor, and `run::donor_task` asks that node's sidecar.
+//! 3. `run::store_task` sends `REPLICAOF` (`SLAVEOF`), which names the loopback port of `tunnel`.
+//! 4. The tunnel joins the store to the donor's `secure_port::copies`, until the lifecycle cuts the stream.
+//!
+//! # Layers
+//!
+//! A module uses only the modules below it. `cargo xtask tidy` checks that against this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `run` | The driver, and its tasks for the store, the engine, the donor and the disk. |
+//! | `secure_port` | The mutual-TLS port, for the operator and for other sidecars. |
+//! | `plain_port` | Probes, metrics and seeds. |
+//! | `snapshot` | Uploads snapshots and the log, and stages a restore. |
+//! | `comparison` | Compares replicas and repairs keys. |
+//! | `gateway` | Connections to and from other datacenters. |
+//! | `tunnel` | The loopback port at which the store finds its donor. |
+//! | `launch` | PID 1 of each container, which starts and stops one process. |
+//! | `peer_client`, `engine_rest` | The clients of other sidecars and of the engine. |
+//! | `engine_conf` | The engine's configuration file. |
+//! | `driver_channels` | The driver's inputs, and the view that it publishes. |
+//! | `store` | The seam for a kind of store. |
+//! | `copy_stream` | The stream through which a store gets a copy. |
+//! | `volume`, `memory_limit` | The room on the data volume, and in a container. |
+//! | `job_failure` | Why work with a backup failed. |
+//! | `certificates` | The node's certificate and its ring's CA, reloaded when they change. |
+//! | `http`, `connection_limits` | What the servers share. |
+//! | `site` | The node's paths and ports. |
+//! | `rhythm` | Makes periodic timers expire together. |
+
+#[cfg(test)]
+extern crate self as dynomite_sidecar;
+
+pub mod certificates;
+pub mod comparison;
+mod connection_limits;
+pub mod copy_stream;
+pub mod driver_channels;
+mod engine_conf;
+mod engine_rest;
+#[cfg(test)]
+mod fixture;
+mod gateway;
+mod http;
+pub mod job_failure;
+pub mod launch;
+pub mod memory_limit;
+pub mod peer_client;
+mod plain_port;
+mod rhythm;
+pub mod run;
+pub mod secure_port;
+pub mod site;
+pub mod snapshot;
+pub mod store;
+pub mod tunnel;
+pub mod volume;
