@@ -259,9 +259,9 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use dynomite_rig::stores;
-    use dynomite_snapshot::contents::SnapshotFormat;
+    use dynomite_snapshot::contents::{Extent, SnapshotFormat};
     use dynomite_snapshot::envelope::{SALT, Secret, context};
-    use dynomite_snapshot::manifest::{Compression, Extent};
+    use dynomite_snapshot::manifest::Compression;
     use dynomite_snapshot::transfer::SnapshotEncoder;
     use jiff::Timestamp;
     use serde_json::json;

@@ -6,8 +6,8 @@
 use sha2::Digest as _;
 use tar::{EntryType, Header};
 
+use crate::contents::Extent;
 use crate::limits::MAX_FILES;
-use crate::manifest::Extent;
 use crate::sha256::Sha256;
 
 const BLOCK: usize = 512;

@@ -1,11 +1,9 @@
-//! The formats of a snapshot, and the check of a stream in either format.
+//! The formats of a snapshot, and what a verified snapshot holds.
 
-use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
-use crate::archive::ArchiveVerifier;
-use crate::manifest::Extent;
-use crate::rdb::{Summary, Verifier};
-use crate::transfer::TransferError;
+use crate::rdb::Summary;
+use crate::sha256::Sha256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SnapshotFormat {
@@ -51,40 +49,18 @@ impl From<Summary> for Contents {
     }
 }
 
-pub(crate) enum ContentVerifier {
-    Rdb(Box<Verifier>),
-    Archive(Box<ArchiveVerifier>),
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Extent {
+    pub bytes: u64,
+    pub sha256: Sha256,
 }
 
-impl ContentVerifier {
-    pub(crate) fn new(format: SnapshotFormat, now: Timestamp) -> Self {
-        match format {
-            SnapshotFormat::Rdb => Self::Rdb(Box::new(Verifier::new(now))),
-            SnapshotFormat::Archive => Self::Archive(Box::default()),
+impl From<&Summary> for Extent {
+    fn from(summary: &Summary) -> Self {
+        Self {
+            bytes: summary.bytes,
+            sha256: Sha256(summary.sha256),
         }
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        match self {
-            Self::Rdb(verifier) => verifier.bytes(),
-            Self::Archive(verifier) => verifier.bytes(),
-        }
-    }
-
-    pub(crate) fn update(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
-        match self {
-            Self::Rdb(verifier) => Ok(verifier.update(bytes)?),
-            Self::Archive(verifier) => Ok(verifier.update(bytes)?),
-        }
-    }
-
-    pub(crate) fn finish(self) -> Result<Contents, TransferError> {
-        Ok(match self {
-            Self::Rdb(verifier) => verifier.finish()?.into(),
-            Self::Archive(verifier) => Contents {
-                raw: verifier.finish()?,
-                rdb: None,
-            },
-        })
     }
 }

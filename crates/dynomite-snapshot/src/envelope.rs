@@ -14,7 +14,8 @@ use std::io;
 use sha2::{Digest, Sha256};
 use zstd::stream::raw::{CParameter, DParameter, Decoder, Encoder, Operation};
 
-use crate::manifest::{Compression, Extent};
+use crate::contents::Extent;
+use crate::manifest::Compression;
 use crate::sha256;
 use encryption::{Open, Seal};
 

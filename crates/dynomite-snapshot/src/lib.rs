@@ -1,22 +1,29 @@
 //! Snapshots and backups, without IO: reading and re-sharding RDB streams, manifest, object layout,
 //! catalog and retention, compression and encryption.
 //!
-//! | files, in reading order | contents |
+//! # Layers
+//!
+//! A module uses only the modules below it. `cargo xtask tidy` checks that against this table.
+//!
+//! | module | job |
 //! |---|---|
-//! | `rdb/` | reading and verifying an RDB stream |
-//! | `archive`, `contents` | the files of a disk store as one stream, and the choice between the two formats |
-//! | `hidden_keys` | leaving the engine's own keys, and what a move has left behind, out of a snapshot |
-//! | `databases` | the numbers of databases in a backup, and the group that gets them back |
-//! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
-//! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
-//! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
-//! | `log/` | the archive of the log, for a restore to a point in time |
-//! | `task` | the procedures that list, search and delete in a bucket |
-//! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
-//! | `manager_files` | backup files of Dynomite-manager |
-//! | `commands` | a snapshot as Redis commands |
-//! | `future_times` | recorded times that lie in the future |
-//! | `limits` | memory limits |
+//! | `task` | The procedures that list, search and delete in a bucket. |
+//! | `retention` | Which backups and segments may be deleted. |
+//! | `log` | The archive of the log, for a restore to a point in time. |
+//! | `bucket` | The requests of those procedures. |
+//! | `catalog` | The backups in a bucket. |
+//! | `manager_files` | Backup files of Dynomite-manager. |
+//! | `fit` | Whether a backup fits a ring. |
+//! | `transfer`, `envelope` | Compression and encryption, to an object and back. |
+//! | `manifest`, `layout` | The manifest of a backup, and the keys of its objects. |
+//! | `commands` | A snapshot as Redis commands. |
+//! | `hidden_keys` | Leaves the engine's own keys, and what a move has left behind, out of a snapshot. |
+//! | `filter`, `token_ranges` | Re-shards a snapshot. |
+//! | `databases` | The numbers of databases in a backup, and the group that gets them back. |
+//! | `archive` | The files of a disk store as one stream. |
+//! | `contents` | The two formats of a snapshot. |
+//! | `rdb` | Reads and verifies an RDB stream. |
+//! | `sha256`, `future_times`, `limits` | Digests, recorded times that lie in the future, and memory limits. |
 //!
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
 //! random suffixes, keys and salts are arguments.
@@ -25,6 +32,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod archive;
+mod bucket;
 pub mod catalog;
 pub mod commands;
 pub mod contents;

@@ -15,11 +15,10 @@ use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::contents::SnapshotFormat;
+use crate::contents::{Extent, SnapshotFormat};
 use crate::layout::Directory;
 use crate::limits::MAX_MANIFEST;
-use crate::rdb::{Checksum, Counts, Summary, Version};
-use crate::sha256::Sha256;
+use crate::rdb::{Checksum, Counts, Version};
 
 pub use validation::Flaw;
 
@@ -138,13 +137,6 @@ pub struct Archive {
     pub store_kind: StoreKind,
     /// Whether the store surely had no keys.
     pub empty: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Extent {
-    pub bytes: u64,
-    pub sha256: Sha256,
 }
 
 /// The node that gave a snapshot, and the state of its data.
@@ -354,15 +346,6 @@ impl Snapshot {
     /// Keys of all databases.
     pub fn counts(&self) -> Counts {
         Counts::sum(self.keys.values())
-    }
-}
-
-impl From<&Summary> for Extent {
-    fn from(summary: &Summary) -> Self {
-        Self {
-            bytes: summary.bytes,
-            sha256: Sha256(summary.sha256),
-        }
     }
 }
 

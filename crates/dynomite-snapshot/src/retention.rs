@@ -1,7 +1,8 @@
-//! The task that deletes `orphaned_objects`, and the backups that `policy` lets go.
+//! The task that deletes `orphaned_objects`, `needless_segments`, and the backups that `policy` lets go.
 //!
 //! Manifests decide, read again from the bucket: a backup goes only after a newer good backup was seen.
 
+mod needless_segments;
 mod orphaned_objects;
 mod policy;
 
@@ -11,12 +12,12 @@ use dynomite_api::contract::{BucketAction, BucketAnswer};
 use jiff::Timestamp;
 
 use self::orphaned_objects::{ORPHAN_GRACE, window_start};
+use crate::bucket::{KEYS_PER_DELETE, TaskBucket, TaskError, list, manifest_text, request};
 use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::layout::{BackupObject, Directory, Found, Place, find};
 use crate::log::survey::{Depth, Survey};
 use crate::log::{LogRetention, SegmentIndexes};
 use crate::manifest::Manifest;
-use crate::task::{KEYS_PER_DELETE, TaskBucket, TaskError, list, manifest_text, request};
 
 pub use policy::{Policy, RetentionDecision};
 
@@ -209,7 +210,7 @@ async fn read_manifest(
 }
 
 /// Deletes objects, and reports what the bucket keeps.
-pub(crate) async fn expire(
+async fn expire(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
     keys: &[String],

@@ -6,37 +6,18 @@
 
 mod search;
 
-use dynomite_api::contract::{
-    BUCKET_REFUSALS, BucketAction, BucketAnswer, FAILURE_NO_SUCH_OBJECT, ObjectFacts,
-};
+use dynomite_api::contract::{BucketAction, BucketAnswer, FAILURE_NO_SUCH_OBJECT};
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use crate::future_times::is_ahead;
-use crate::layout::{BackupObject, Directory, Found, find};
+use crate::bucket::{KEYS_PER_DELETE, PAGES, backups, list, request};
+use crate::layout::{BackupObject, Directory};
 use crate::log::{Moment, SegmentIndexes, TimeRefusal, TimeSearch, Window, WindowsOrder};
 use crate::manager_files::{Wanted, choose};
-use crate::manifest::Manifest;
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
+pub use crate::bucket::{FailureOrigin, NoAnswer, TaskBucket, TaskError};
 pub use search::{BackupChoice, BackupSearch, Choice};
-pub(crate) use search::{drop_derived_rings, keep_one_ring};
-
-/// The most pages of a listing, of a thousand objects each.
-pub(crate) const PAGES: usize = 100;
-pub(crate) const KEYS_PER_DELETE: usize = 500;
-
-/// Why a request to a bucket got no answer, for people.
-#[derive(Debug)]
-pub struct NoAnswer(pub String);
-
-/// A bucket, as the route of a node offers it.
-pub trait TaskBucket: Send {
-    fn call(
-        &mut self,
-        action: BucketAction,
-    ) -> impl Future<Output = Result<BucketAnswer, NoAnswer>> + Send;
-}
 
 /// A job in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,60 +76,6 @@ pub struct FileHead {
     pub memory_bytes: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskError {
-    pub origin: FailureOrigin,
-    /// One word, for a status.
-    pub reason: String,
-    pub message: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureOrigin {
-    NoAnswer,
-    /// The bucket has a fault that may pass.
-    Outage,
-    /// The bucket refuses the request. Only other credentials or a person can help.
-    Refusal,
-    /// The bucket does not hold what the task needs.
-    Content,
-}
-
-impl TaskError {
-    pub fn no_answer(message: impl Into<String>) -> Self {
-        Self {
-            origin: FailureOrigin::NoAnswer,
-            reason: "Unavailable".to_owned(),
-            message: message.into(),
-        }
-    }
-
-    pub(crate) fn content(reason: &str, message: impl Into<String>) -> Self {
-        Self {
-            origin: FailureOrigin::Content,
-            reason: reason.to_owned(),
-            message: message.into(),
-        }
-    }
-
-    pub fn unexpected(answer: &BucketAnswer) -> Self {
-        Self::content(
-            "UnexpectedAnswer",
-            format!("the node answered something else: {answer:?}"),
-        )
-    }
-
-    /// Whether a retry may succeed without any help.
-    pub fn is_transient(&self) -> bool {
-        matches!(self.origin, FailureOrigin::NoAnswer | FailureOrigin::Outage)
-    }
-
-    /// Whether the bucket rejects the credentials, which may be about to be replaced.
-    pub fn is_denial(&self) -> bool {
-        BUCKET_REFUSALS.contains(&self.reason.as_str())
-    }
-}
-
 impl BucketTask {
     /// Runs the task up to its first failure.
     pub async fn run(
@@ -182,123 +109,6 @@ impl BucketTask {
             Self::Retain(order) => TaskOutput::Retained(retain(bucket, order, known).await?),
         })
     }
-}
-
-/// Sends one request, and turns every failure into an error.
-pub(crate) async fn request(
-    bucket: &mut impl TaskBucket,
-    action: BucketAction,
-) -> Result<BucketAnswer, TaskError> {
-    let answer = bucket.call(action).await;
-    match answer.map_err(|NoAnswer(why)| TaskError::no_answer(why))? {
-        BucketAnswer::Failed {
-            reason,
-            message,
-            retry,
-        } => Err(TaskError {
-            origin: if retry {
-                FailureOrigin::Outage
-            } else {
-                FailureOrigin::Refusal
-            },
-            reason,
-            message,
-        }),
-        answer => Ok(answer),
-    }
-}
-
-/// One page of a listing, and whether more pages follow.
-pub(crate) async fn page(
-    bucket: &mut impl TaskBucket,
-    under: &str,
-    after: Option<String>,
-) -> Result<(Vec<ObjectFacts>, bool), TaskError> {
-    let under = under.to_owned();
-    match request(bucket, BucketAction::List { under, after }).await? {
-        BucketAnswer::Listed { objects, more } if !objects.is_empty() => Ok((objects, more)),
-        BucketAnswer::Listed { .. } | BucketAnswer::Missing => Ok((Vec::new(), false)),
-        other => Err(TaskError::unexpected(&other)),
-    }
-}
-
-/// All objects under a prefix and after a key.
-pub(crate) async fn list(
-    bucket: &mut impl TaskBucket,
-    under: &str,
-    start: Option<String>,
-    pages: usize,
-) -> Result<Vec<ObjectFacts>, TaskError> {
-    let mut all: Vec<ObjectFacts> = Vec::new();
-    for _ in 0..pages {
-        let after = all.last().map(|last| &last.key).or(start.as_ref()).cloned();
-        let (objects, more) = page(bucket, under, after).await?;
-        all.extend(objects);
-        if !more {
-            return Ok(all);
-        }
-    }
-    let why = format!(
-        "more than {} objects lie under {under}: name fewer of them",
-        all.len()
-    );
-    Err(TaskError::content("TooMany", why))
-}
-
-/// The text of the manifest in a directory, if there is a manifest.
-pub(crate) async fn manifest_text(
-    bucket: &mut impl TaskBucket,
-    directory: &Directory,
-) -> Result<Option<String>, TaskError> {
-    text(bucket, directory.key(BackupObject::Manifest)).await
-}
-
-/// The manifest in a directory, unless it is missing or damaged.
-pub(crate) async fn readable_manifest(
-    bucket: &mut impl TaskBucket,
-    directory: &Directory,
-) -> Result<Option<Manifest>, TaskError> {
-    let text = readable_text(bucket, directory.key(BackupObject::Manifest)).await?;
-    Ok(text.and_then(|text| Manifest::read(text.as_bytes()).ok()))
-}
-
-/// The text of an object, unless it is missing, or so damaged that the node cannot give it as a small text.
-pub(crate) async fn readable_text(
-    bucket: &mut impl TaskBucket,
-    key: String,
-) -> Result<Option<String>, TaskError> {
-    match text(bucket, key).await {
-        Err(error) if ["NotText", "TooLarge"].contains(&&*error.reason) => Ok(None),
-        result => result,
-    }
-}
-
-async fn text(bucket: &mut impl TaskBucket, key: String) -> Result<Option<String>, TaskError> {
-    match request(bucket, BucketAction::Get { key }).await? {
-        BucketAnswer::Text { text } => Ok(Some(text)),
-        BucketAnswer::Missing => Ok(None),
-        other => Err(TaskError::unexpected(&other)),
-    }
-}
-
-/// The directories with a manifest in a listing, newest first.
-pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
-    let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
-        Found::Ours(directory, BackupObject::Manifest) => Some((directory, object.modified)),
-        _ => None,
-    };
-    let mut found: Vec<_> = objects.iter().filter_map(with_manifest).collect();
-    found.sort_by_key(|(directory, stored)| {
-        let started = directory.id.started();
-        // A backup cannot begin after its manifest was stored, so the bucket's clock counts then.
-        let at = if is_ahead(started, *stored) {
-            *stored
-        } else {
-            started
-        };
-        std::cmp::Reverse((at, started))
-    });
-    found.into_iter().map(|(directory, _)| directory).collect()
 }
 
 /// The manifest goes first, so that a half-deleted backup is never taken for whole.

@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 
-use crate::archive::ArchiveError;
-use crate::contents::{ContentVerifier, Contents, SnapshotFormat};
+use crate::archive::{ArchiveError, ArchiveVerifier};
+use crate::contents::{Contents, Extent, SnapshotFormat};
 use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack, context};
-use crate::manifest::{Compression, Extent, Manifest, Snapshot};
-use crate::rdb;
+use crate::manifest::{Compression, Manifest, Snapshot};
+use crate::rdb::{self, Verifier};
 
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
@@ -26,6 +26,44 @@ pub enum TransferError {
         found: String,
         expected: String,
     },
+}
+
+enum ContentVerifier {
+    Rdb(Box<Verifier>),
+    Archive(Box<ArchiveVerifier>),
+}
+
+impl ContentVerifier {
+    fn new(format: SnapshotFormat, now: Timestamp) -> Self {
+        match format {
+            SnapshotFormat::Rdb => Self::Rdb(Box::new(Verifier::new(now))),
+            SnapshotFormat::Archive => Self::Archive(Box::default()),
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Rdb(verifier) => verifier.bytes(),
+            Self::Archive(verifier) => verifier.bytes(),
+        }
+    }
+
+    fn update(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
+        match self {
+            Self::Rdb(verifier) => Ok(verifier.update(bytes)?),
+            Self::Archive(verifier) => Ok(verifier.update(bytes)?),
+        }
+    }
+
+    fn finish(self) -> Result<Contents, TransferError> {
+        Ok(match self {
+            Self::Rdb(verifier) => verifier.finish()?.into(),
+            Self::Archive(verifier) => Contents {
+                raw: verifier.finish()?,
+                rdb: None,
+            },
+        })
+    }
 }
 
 impl Manifest {

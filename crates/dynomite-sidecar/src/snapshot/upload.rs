@@ -3,13 +3,11 @@
 use dynomite_api::contract::{ClusterRef, Persistence, SnapshotSource};
 use dynomite_bucket::{Bucket, Throttle, Upload};
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::contents::Contents;
+use dynomite_snapshot::contents::{Contents, Extent};
 use dynomite_snapshot::envelope::{self, EncryptionKey, Secret};
 use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
-use dynomite_snapshot::manifest::{
-    Archive, Cipher, Compression, Encryption, Extent, Snapshot, SourceNode,
-};
+use dynomite_snapshot::manifest::{Archive, Cipher, Compression, Encryption, Snapshot, SourceNode};
 use dynomite_snapshot::transfer::SnapshotEncoder;
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;

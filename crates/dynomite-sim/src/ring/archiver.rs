@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_api::contract::{ArchiveReport, ChainEnd, ClusterRef, NodeReport};
 use dynomite_engine::Files as _;
-use dynomite_engine::archive::{BacklogReader, Continuation};
 use dynomite_lifecycle::{ArchiveDuty, ArchiveOutcome, ArchiveRole, ArchiveStep};
+use dynomite_order::{BacklogReader, Continuation};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::log::{Chain, ChainName, Head, sample};
 

@@ -1,7 +1,8 @@
 //! What the archive finds in the backlogs of a ring that stamps its entries.
 
 use dynomite_api::contract::{ArchiveOrder, BackupPlace, Provider};
-use dynomite_engine::archive::{Continuation, writes};
+use dynomite_engine::archive::writes;
+use dynomite_order::Continuation;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::OrderWish;

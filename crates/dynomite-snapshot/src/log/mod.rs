@@ -51,7 +51,7 @@ fn time_of(unix_millis: u64) -> Timestamp {
     Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX)
 }
 
-fn earlier(time: Timestamp, by: SignedDuration) -> Timestamp {
+pub(crate) fn earlier(time: Timestamp, by: SignedDuration) -> Timestamp {
     time.checked_sub(by).unwrap_or(Timestamp::MIN)
 }
 

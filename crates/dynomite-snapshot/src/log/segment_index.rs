@@ -15,9 +15,9 @@ use dynomite_protocol::cursor::Cursor;
 use jiff::Timestamp;
 
 use super::{Chain, Head, SegmentName};
+use crate::bucket::{TaskBucket, TaskError, page};
 use crate::layout::Place;
 use crate::manifest::LogPosition;
-use crate::task::{TaskBucket, TaskError, page};
 
 /// Pages of a chain that each survey lists again.
 const CHECKED_PAGES: usize = 2;

@@ -9,12 +9,12 @@ use jiff::Timestamp;
 
 use super::segment_index::SegmentIndex;
 use super::{Chain, ChainName, Head, HeadError, SegmentIndexes, SegmentName, Step, Walk};
+use crate::bucket::{
+    PAGES, TaskBucket, TaskError, backups, list, page, readable_manifest, readable_text,
+};
 use crate::catalog::lacks;
 use crate::layout::{Directory, Place};
 use crate::manifest::{LogPosition, Manifest};
-use crate::task::{
-    PAGES, TaskBucket, TaskError, backups, list, page, readable_manifest, readable_text,
-};
 
 /// The survey ends after so many backups in a row that are older than the log, and are no bases.
 const MISSES_MAX: usize = 50;
@@ -39,19 +39,19 @@ pub struct Base {
 
 #[derive(Default)]
 pub(crate) struct Survey {
-    pub(super) chains: BTreeMap<Chain, ChainFacts>,
+    pub(crate) chains: BTreeMap<Chain, ChainFacts>,
     /// Oldest first, by `from`.
     pub(super) bases: Vec<Base>,
     /// All manifests that were read.
     pub(crate) manifests: BTreeMap<Directory, Manifest>,
     /// The newest sound backup that is not derived. It need not be a base.
-    pub(super) newest: Option<Directory>,
+    pub(crate) newest: Option<Directory>,
 }
 
 #[derive(Default)]
-pub(super) struct ChainFacts {
-    pub(super) head: Option<Head>,
-    pub(super) oldest: Option<SegmentName>,
+pub(crate) struct ChainFacts {
+    pub(crate) head: Option<Head>,
+    pub(crate) oldest: Option<SegmentName>,
     /// When the head was written, by the bucket's clock.
     written_at: Timestamp,
     index: SegmentIndex,

@@ -7,9 +7,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::survey::{Depth, Survey};
 use super::{Base, Chain, SegmentIndexes, TICK};
+use crate::bucket::{
+    PAGES, TaskBucket, TaskError, backups, drop_derived_rings, keep_one_ring, list,
+};
 use crate::layout::Place;
 use crate::manifest::{Manifest, Snapshot};
-use crate::task::{PAGES, TaskBucket, TaskError, backups, drop_derived_rings, keep_one_ring, list};
 
 /// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a little more
 /// than the longest pause between two writes of a head.

@@ -3,6 +3,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::rdb::ValueType;
+use crate::sha256::Sha256;
 
 const KVROCKS: &[u8] = include_bytes!("../../fixtures/kvrocks-2.14/manifest.json");
 

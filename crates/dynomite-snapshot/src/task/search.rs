@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::{PAGES, TaskBucket, TaskError, backups, list, manifest_text, readable_manifest};
+use crate::bucket::{
+    PAGES, TaskBucket, TaskError, backups, drop_derived_rings, first_taken, keep_one_ring, list,
+    manifest_text,
+};
 use crate::catalog::lacks;
 use crate::layout::{BackupId, Directory};
 use crate::manifest::Manifest;
@@ -139,66 +142,4 @@ fn no_backup(incomplete: Option<String>, damaged: Option<&String>) -> TaskError 
         None => "the store holds no good backup that matches: check the name, the time, and sourceCluster".to_owned(),
     };
     TaskError::content("NoSuchBackup", why)
-}
-
-/// The first of these backups that is not known to be derived.
-async fn first_taken<'a>(
-    bucket: &mut impl TaskBucket,
-    directories: Vec<&'a Directory>,
-) -> Result<Option<&'a Directory>, TaskError> {
-    for directory in directories {
-        match readable_manifest(bucket, directory).await {
-            Ok(Some(manifest)) if manifest.is_derived() => {}
-            Err(error) if error.is_transient() => return Err(error),
-            _ => return Ok(Some(directory)),
-        }
-    }
-    Ok(None)
-}
-
-/// Leaves rings with only derived backups out of a choice. A new ring derives a backup before it has any data.
-pub(crate) async fn drop_derived_rings(
-    bucket: &mut impl TaskBucket,
-    directories: &mut Vec<Directory>,
-) -> Result<(), TaskError> {
-    let rings: BTreeSet<_> = directories.iter().map(|it| it.place.clone()).collect();
-    if rings.len() > 1 {
-        for ring in rings {
-            let of_ring = directories.iter().filter(|it| it.place == ring).collect();
-            if first_taken(bucket, of_ring).await?.is_none() {
-                directories.retain(|it| it.place != ring);
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Several rings may have had the same name. The own ring comes first; among others a person chooses.
-///
-/// A ring that was created again without its data takes a base at once. So bases alone do not decide the latest data.
-pub(crate) fn keep_one_ring(
-    newest_first: &mut Vec<Directory>,
-    own: &str,
-    wants_latest: bool,
-) -> Result<(), TaskError> {
-    let mut newest: BTreeMap<String, Timestamp> = BTreeMap::new();
-    for directory in newest_first.iter() {
-        let uid = directory.place.uid().to_owned();
-        newest.entry(uid).or_insert(directory.id.started());
-    }
-    let decides = |it: &Directory| it.place.uid() == own && !(wants_latest && it.is_automatic());
-    if newest_first.iter().any(decides) {
-        newest_first.retain(|directory| directory.place.uid() == own);
-    } else if newest.len() > 1 {
-        let rings = newest
-            .iter()
-            .map(|(uid, at)| format!("{uid} (newest backup: {at})"));
-        let why = format!(
-            "the store has backups of {} rings with that name: choose a ring in sourceCluster.uid: {}",
-            newest.len(),
-            rings.collect::<Vec<_>>().join(", ")
-        );
-        return Err(TaskError::content("AmbiguousSource", why));
-    }
-    Ok(())
 }

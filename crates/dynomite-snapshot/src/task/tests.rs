@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll, Waker};
 
+use dynomite_api::contract::ObjectFacts;
 use jiff::SignedDuration;
 use serde_json::json;
 

@@ -134,6 +134,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-api",
             "dynomite-engine",
             "dynomite-lifecycle",
+            "dynomite-order",
             "dynomite-planner",
             "dynomite-protocol",
             "dynomite-snapshot",

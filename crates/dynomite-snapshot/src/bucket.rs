@@ -1,0 +1,259 @@
+//! What the tasks ask of a bucket: its objects, its backups, and why a request failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::contract::{BUCKET_REFUSALS, BucketAction, BucketAnswer, ObjectFacts};
+use jiff::Timestamp;
+
+use crate::future_times::is_ahead;
+use crate::layout::{BackupObject, Directory, Found, find};
+use crate::manifest::Manifest;
+
+/// The most pages of a listing, of a thousand objects each.
+pub(crate) const PAGES: usize = 100;
+pub(crate) const KEYS_PER_DELETE: usize = 500;
+
+/// Why a request to a bucket got no answer, for people.
+#[derive(Debug)]
+pub struct NoAnswer(pub String);
+
+/// A bucket, as the route of a node offers it.
+pub trait TaskBucket: Send {
+    fn call(
+        &mut self,
+        action: BucketAction,
+    ) -> impl Future<Output = Result<BucketAnswer, NoAnswer>> + Send;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskError {
+    pub origin: FailureOrigin,
+    /// One word, for a status.
+    pub reason: String,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureOrigin {
+    NoAnswer,
+    /// The bucket has a fault that may pass.
+    Outage,
+    /// The bucket refuses the request. Only other credentials or a person can help.
+    Refusal,
+    /// The bucket does not hold what the task needs.
+    Content,
+}
+
+impl TaskError {
+    pub fn no_answer(message: impl Into<String>) -> Self {
+        Self {
+            origin: FailureOrigin::NoAnswer,
+            reason: "Unavailable".to_owned(),
+            message: message.into(),
+        }
+    }
+
+    pub(crate) fn content(reason: &str, message: impl Into<String>) -> Self {
+        Self {
+            origin: FailureOrigin::Content,
+            reason: reason.to_owned(),
+            message: message.into(),
+        }
+    }
+
+    pub fn unexpected(answer: &BucketAnswer) -> Self {
+        Self::content(
+            "UnexpectedAnswer",
+            format!("the node answered something else: {answer:?}"),
+        )
+    }
+
+    /// Whether a retry may succeed without any help.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.origin, FailureOrigin::NoAnswer | FailureOrigin::Outage)
+    }
+
+    /// Whether the bucket rejects the credentials, which may be about to be replaced.
+    pub fn is_denial(&self) -> bool {
+        BUCKET_REFUSALS.contains(&self.reason.as_str())
+    }
+}
+
+/// Sends one request, and turns every failure into an error.
+pub(crate) async fn request(
+    bucket: &mut impl TaskBucket,
+    action: BucketAction,
+) -> Result<BucketAnswer, TaskError> {
+    let answer = bucket.call(action).await;
+    match answer.map_err(|NoAnswer(why)| TaskError::no_answer(why))? {
+        BucketAnswer::Failed {
+            reason,
+            message,
+            retry,
+        } => Err(TaskError {
+            origin: if retry {
+                FailureOrigin::Outage
+            } else {
+                FailureOrigin::Refusal
+            },
+            reason,
+            message,
+        }),
+        answer => Ok(answer),
+    }
+}
+
+/// One page of a listing, and whether more pages follow.
+pub(crate) async fn page(
+    bucket: &mut impl TaskBucket,
+    under: &str,
+    after: Option<String>,
+) -> Result<(Vec<ObjectFacts>, bool), TaskError> {
+    let under = under.to_owned();
+    match request(bucket, BucketAction::List { under, after }).await? {
+        BucketAnswer::Listed { objects, more } if !objects.is_empty() => Ok((objects, more)),
+        BucketAnswer::Listed { .. } | BucketAnswer::Missing => Ok((Vec::new(), false)),
+        other => Err(TaskError::unexpected(&other)),
+    }
+}
+
+/// All objects under a prefix and after a key.
+pub(crate) async fn list(
+    bucket: &mut impl TaskBucket,
+    under: &str,
+    start: Option<String>,
+    pages: usize,
+) -> Result<Vec<ObjectFacts>, TaskError> {
+    let mut all: Vec<ObjectFacts> = Vec::new();
+    for _ in 0..pages {
+        let after = all.last().map(|last| &last.key).or(start.as_ref()).cloned();
+        let (objects, more) = page(bucket, under, after).await?;
+        all.extend(objects);
+        if !more {
+            return Ok(all);
+        }
+    }
+    let why = format!(
+        "more than {} objects lie under {under}: name fewer of them",
+        all.len()
+    );
+    Err(TaskError::content("TooMany", why))
+}
+
+/// The text of the manifest in a directory, if there is a manifest.
+pub(crate) async fn manifest_text(
+    bucket: &mut impl TaskBucket,
+    directory: &Directory,
+) -> Result<Option<String>, TaskError> {
+    text(bucket, directory.key(BackupObject::Manifest)).await
+}
+
+/// The manifest in a directory, unless it is missing or damaged.
+pub(crate) async fn readable_manifest(
+    bucket: &mut impl TaskBucket,
+    directory: &Directory,
+) -> Result<Option<Manifest>, TaskError> {
+    let text = readable_text(bucket, directory.key(BackupObject::Manifest)).await?;
+    Ok(text.and_then(|text| Manifest::read(text.as_bytes()).ok()))
+}
+
+/// The text of an object, unless it is missing, or so damaged that the node cannot give it as a small text.
+pub(crate) async fn readable_text(
+    bucket: &mut impl TaskBucket,
+    key: String,
+) -> Result<Option<String>, TaskError> {
+    match text(bucket, key).await {
+        Err(error) if ["NotText", "TooLarge"].contains(&&*error.reason) => Ok(None),
+        result => result,
+    }
+}
+
+async fn text(bucket: &mut impl TaskBucket, key: String) -> Result<Option<String>, TaskError> {
+    match request(bucket, BucketAction::Get { key }).await? {
+        BucketAnswer::Text { text } => Ok(Some(text)),
+        BucketAnswer::Missing => Ok(None),
+        other => Err(TaskError::unexpected(&other)),
+    }
+}
+
+/// The directories with a manifest in a listing, newest first.
+pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
+    let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
+        Found::Ours(directory, BackupObject::Manifest) => Some((directory, object.modified)),
+        _ => None,
+    };
+    let mut found: Vec<_> = objects.iter().filter_map(with_manifest).collect();
+    found.sort_by_key(|(directory, stored)| {
+        let started = directory.id.started();
+        // A backup cannot begin after its manifest was stored, so the bucket's clock counts then.
+        let at = if is_ahead(started, *stored) {
+            *stored
+        } else {
+            started
+        };
+        std::cmp::Reverse((at, started))
+    });
+    found.into_iter().map(|(directory, _)| directory).collect()
+}
+
+/// The first of these backups that is not known to be derived.
+pub(crate) async fn first_taken<'a>(
+    bucket: &mut impl TaskBucket,
+    directories: Vec<&'a Directory>,
+) -> Result<Option<&'a Directory>, TaskError> {
+    for directory in directories {
+        match readable_manifest(bucket, directory).await {
+            Ok(Some(manifest)) if manifest.is_derived() => {}
+            Err(error) if error.is_transient() => return Err(error),
+            _ => return Ok(Some(directory)),
+        }
+    }
+    Ok(None)
+}
+
+/// Leaves rings with only derived backups out of a choice. A new ring derives a backup before it has any data.
+pub(crate) async fn drop_derived_rings(
+    bucket: &mut impl TaskBucket,
+    directories: &mut Vec<Directory>,
+) -> Result<(), TaskError> {
+    let rings: BTreeSet<_> = directories.iter().map(|it| it.place.clone()).collect();
+    if rings.len() > 1 {
+        for ring in rings {
+            let of_ring = directories.iter().filter(|it| it.place == ring).collect();
+            if first_taken(bucket, of_ring).await?.is_none() {
+                directories.retain(|it| it.place != ring);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Several rings may have had the same name. The own ring comes first; among others a person chooses.
+///
+/// A ring that was created again without its data takes a base at once. So bases alone do not decide the latest data.
+pub(crate) fn keep_one_ring(
+    newest_first: &mut Vec<Directory>,
+    own: &str,
+    wants_latest: bool,
+) -> Result<(), TaskError> {
+    let mut newest: BTreeMap<String, Timestamp> = BTreeMap::new();
+    for directory in newest_first.iter() {
+        let uid = directory.place.uid().to_owned();
+        newest.entry(uid).or_insert(directory.id.started());
+    }
+    let decides = |it: &Directory| it.place.uid() == own && !(wants_latest && it.is_automatic());
+    if newest_first.iter().any(decides) {
+        newest_first.retain(|directory| directory.place.uid() == own);
+    } else if newest.len() > 1 {
+        let rings = newest
+            .iter()
+            .map(|(uid, at)| format!("{uid} (newest backup: {at})"));
+        let why = format!(
+            "the store has backups of {} rings with that name: choose a ring in sourceCluster.uid: {}",
+            newest.len(),
+            rings.collect::<Vec<_>>().join(", ")
+        );
+        return Err(TaskError::content("AmbiguousSource", why));
+    }
+    Ok(())
+}
