@@ -2,21 +2,16 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
 use dynomite_api::contract::{BucketAnswer, RestoreOrder, RestoreState, StoreKind};
 use dynomite_lifecycle::{DataObservation, WhichData};
 use dynomite_rig::stores;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
-use tokio::net::TcpListener;
 
-use super::bench::{self, Bench, KEYS};
+use super::bench::{self, Bench, KEYS, until};
+use super::entry;
 use super::scratch_load::{ScratchPod, refusal};
-use super::{PATIENCE, entry};
-use crate::fixture;
-use dynomite_sidecar::copy_stream::Gate;
 use dynomite_sidecar::volume::bytes_below;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dynomite-snapshot/fixtures");
@@ -40,15 +35,6 @@ const READS: [&str; 13] = [
 
 fn fixture_file(name: &str) -> Vec<u8> {
     std::fs::read(Path::new(FIXTURES).join(name)).unwrap()
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.expect(what);
 }
 
 impl Bench {
@@ -83,33 +69,6 @@ impl Bench {
         self.order_restore(order);
         let state = self.staged().await;
         assert!(matches!(state, RestoreState::Staged { .. }), "{state:?}");
-    }
-
-    pub(super) async fn load(&self, restore: &str, which: WhichData) {
-        let primary = self
-            .snapshots
-            .primary(StoreKind::Kvrocks, restore, which, String::new());
-        let (primary, _) = primary.unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        self.ask(&format!(
-            "REPLICAOF 127.0.0.1 {}",
-            listener.local_addr().unwrap().port()
-        ));
-        let serving = tokio::spawn(async move {
-            while let Ok((store, _)) = listener.accept().await {
-                let primary = Arc::clone(&primary);
-                tokio::spawn(async move { primary.serve(store, &Gate::default()).await });
-            }
-        });
-        until("it is loaded", || {
-            // A store that loads refuses the `QUIT` for which `ask` waits.
-            let store = fixture::real_store::connect(&self.site().store_private_socket());
-            let info = store.and_then(|mut it| redis::cmd("INFO").query::<String>(&mut it).ok());
-            info.is_some_and(|it| it.contains("master_link_status:up"))
-        })
-        .await;
-        self.ask("REPLICAOF NO ONE");
-        serving.abort();
     }
 }
 

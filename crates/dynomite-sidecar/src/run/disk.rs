@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn the_newest_of_the_files_that_are_loaded_tells_the_last_write() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         assert_eq!(last_written(&site, &store::redis::Redis), None);
         let log = site.data_dir.join("store/appendonlydir");
         fs::create_dir_all(&log).expect("can be made");
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn the_files_of_a_rescaled_node_are_unreadable_for_earlier_sidecars() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         prepare(&site).expect("can be made");
         for rescale in [None, Some(crate::fixture::rescale())] {
             let is_plain = rescale.is_none();

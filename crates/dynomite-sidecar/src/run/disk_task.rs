@@ -127,7 +127,7 @@ mod tests {
     #[tokio::test]
     async fn a_document_that_could_not_be_saved_is_saved_with_the_next_record() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = Arc::new(super::super::tests::site_in(directory.path()));
+        let site = Arc::new(crate::fixture::site_in(directory.path()));
         let view = watch::Sender::new(fixture::view());
         let (requests, heard) = mpsc::channel(4);
         let (events, _answers) = mpsc::channel(4);

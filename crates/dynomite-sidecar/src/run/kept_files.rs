@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_failed_move_leaves_the_older_set() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         fs::write(site.store_dir().join("dump.rdb"), "older").expect("can be written");
         keep(&site, at(1000)).expect("there is room");
         fs::remove_dir(site.store_dir()).expect("is empty");
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn one_set_is_kept_until_a_backup_has_succeeded_it_or_there_is_no_room() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         let log = site.data_dir.join("store/appendonly.aof");
         for (round, second) in [("first", 1000), ("second", 2000)] {
             fs::write(&log, round).expect("can be written");

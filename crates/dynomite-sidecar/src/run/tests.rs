@@ -1,6 +1,6 @@
 //! The driver against a fake pod that speaks the real protocols.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn spoilt_files_are_moved_and_never_removed() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         let store = site.store_dir();
         for round in 0..SETS_ASIDE {
             fs::write(store.join("dump.rdb"), round.to_string()).expect("can be written");

@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn the_files_beside_an_unreadable_record_outlive_a_copy() {
         let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
+        let site = crate::fixture::site_in(directory.path());
         let log = site.store_dir().join("appendonlydir");
         fs::create_dir_all(&log).expect("can be made");
         fs::write(log.join("1.aof"), "unique").expect("can be written");

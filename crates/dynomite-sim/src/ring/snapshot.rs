@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{NodeDesired, SnapshotOrder, SnapshotReport, SnapshotState};
-use dynomite_engine::archive::Continuation;
+use dynomite_order::Continuation;
 use dynomite_protocol::applied_position::Bound;
 use dynomite_protocol::cursor::Cursor;
 use dynomite_protocol::order::LogIndex;

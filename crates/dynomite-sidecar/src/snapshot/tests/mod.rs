@@ -10,10 +10,8 @@ mod staging;
 mod stream;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use dynomite_api::contract::{SnapshotSource, SnapshotState};
-use dynomite_snapshot::manifest::Snapshot;
+use dynomite_api::contract::SnapshotSource;
 use dynomite_snapshot::rdb::Checksum;
 
 use crate::fixture::bench::{self, Bench, KEYS, PATIENCE, entry, failure, fake};
