@@ -1,8 +1,8 @@
 //! The clients' databases 0 to 15, and their places in a store.
 //!
 //! ```text
-//!   a store's database   0   1                  2        3 to 15   16   17
-//!   holds the clients'   0   (bookmark, ledger) (drafts) 3 to 15   1    2
+//!   a store's database   0   1                  2          3 to 15   16   17
+//!   holds the clients'   0   (records)          (overlays) 3 to 15   1    2
 //! ```
 //!
 //! The engine's own keys never move, so every volume, backlog and copy has one meaning in all releases.
@@ -13,32 +13,53 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-use crate::order::{BOOKMARK_DATABASE, DRAFT_DATABASE};
-
 /// How many of a store's databases the engine takes for itself.
 pub const ENGINE_DATABASES: u32 = 2;
 
-/// Begins a [qualified](Database::qualify) key.
+/// Begins a [`QualifiedKey`].
 const QUALIFIER: &[u8] = b"\0dynomite:database:";
 
-/// The store's number for a database of a backup. An imported file may have more than 16 databases.
-pub fn number_in_store(number: u32) -> u32 {
-    match number {
-        BOOKMARK_DATABASE => 16,
-        DRAFT_DATABASE => 17,
-        16.. => number.saturating_add(ENGINE_DATABASES),
-        _ => number,
+/// A database by the number that it has in a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StoreDatabase(pub u32);
+
+impl StoreDatabase {
+    pub const ZERO: Self = Self(0);
+    /// Has the applied position and the engine's other records.
+    pub const RECORDS: Self = Self(1);
+    /// Has the values that local writes have changed ahead of the log.
+    pub const OVERLAYS: Self = Self(2);
+
+    /// The place of a backup's database. An imported file may have more than 16 databases.
+    pub fn of_backup(number: u32) -> Self {
+        Self(match number {
+            1 => 16,
+            2 => 17,
+            16.. => number.saturating_add(ENGINE_DATABASES),
+            _ => number,
+        })
+    }
+
+    /// The reverse of [`of_backup`](Self::of_backup); `None` for the engine's databases.
+    pub fn in_backup(self) -> Option<u32> {
+        match self.0 {
+            1 | 2 => None,
+            16 => Some(1),
+            17 => Some(2),
+            18.. => Some(self.0 - ENGINE_DATABASES),
+            number => Some(number),
+        }
+    }
+
+    /// `None` if no client can select this database.
+    pub fn for_clients(self) -> Option<Database> {
+        Database::new(self.in_backup()?)
     }
 }
 
-/// The reverse of [`number_in_store`]; `None` for the engine's databases.
-pub fn number_for_clients(in_store: u32) -> Option<u32> {
-    match in_store {
-        BOOKMARK_DATABASE | DRAFT_DATABASE => None,
-        16 => Some(BOOKMARK_DATABASE),
-        17 => Some(DRAFT_DATABASE),
-        18.. => Some(in_store - ENGINE_DATABASES),
-        _ => Some(in_store),
+impl fmt::Display for StoreDatabase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }
 
@@ -60,37 +81,61 @@ impl Database {
         (0..Self::COUNT).map(Self)
     }
 
-    /// `None` for a store's database that no client can select.
-    pub fn of_store(in_store: impl TryInto<u32>) -> Option<Self> {
-        Self::new(number_for_clients(in_store.try_into().ok()?)?)
-    }
-
     pub fn number(self) -> u8 {
         self.0
     }
 
-    pub fn in_store(self) -> u32 {
-        number_in_store(self.0.into())
+    pub fn in_store(self) -> StoreDatabase {
+        StoreDatabase::of_backup(self.0.into())
+    }
+
+    /// Whether a store has it under another number.
+    pub fn is_renumbered(self) -> bool {
+        self.in_store().0 != u32::from(self.0)
     }
 
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
 
-    /// One name for a database and a key. Keys of database 0 keep their names, as earlier releases expect.
-    pub fn qualify(self, key: &[u8]) -> Bytes {
-        if self.is_zero() && !key.starts_with(QUALIFIER) {
+    pub fn qualify(self, key: &[u8]) -> QualifiedKey {
+        QualifiedKey(if self.is_zero() && !key.starts_with(QUALIFIER) {
             Bytes::copy_from_slice(key)
         } else {
             [QUALIFIER, &[self.0], key].concat().into()
-        }
+        })
+    }
+}
+
+/// A key with its database.
+///
+/// The log and other nodes get the encoded form. Keys of database 0 keep their names in it, as earlier
+/// releases expect.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QualifiedKey(Bytes);
+
+impl QualifiedKey {
+    pub fn decode(encoded: Bytes) -> Self {
+        Self(encoded)
     }
 
-    /// The reverse of [`qualify`](Self::qualify).
-    pub fn split(qualified: &[u8]) -> (Self, &[u8]) {
-        match qualified.strip_prefix(QUALIFIER) {
-            Some([number @ ..Self::COUNT, key @ ..]) => (Self(*number), key),
-            _ => (Self::ZERO, qualified),
+    pub fn encode(self) -> Bytes {
+        self.0
+    }
+
+    pub fn encoded_len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn split(&self) -> (Database, &[u8]) {
+        Self::split_encoded(&self.0)
+    }
+
+    /// Decodes a borrowed key.
+    pub fn split_encoded(encoded: &[u8]) -> (Database, &[u8]) {
+        match encoded.strip_prefix(QUALIFIER) {
+            Some([number @ ..Database::COUNT, key @ ..]) => (Database(*number), key),
+            _ => (Database::ZERO, encoded),
         }
     }
 }
@@ -140,21 +185,27 @@ mod tests {
     #[test]
     fn no_database_shares_its_place_with_another_or_with_the_engine() {
         for number in 0..100 {
-            assert_eq!(number_for_clients(number_in_store(number)), Some(number));
+            assert_eq!(StoreDatabase::of_backup(number).in_backup(), Some(number));
         }
-        assert_eq!([0, 1, 2, 3, 15].map(number_in_store), [0, 16, 17, 3, 15]);
-        assert_eq!([1, 2, 18, -1].map(Database::of_store), [None; 4]);
+        assert_eq!(
+            [0, 1, 2, 3, 15].map(|it| StoreDatabase::of_backup(it).0),
+            [0, 16, 17, 3, 15]
+        );
+        assert_eq!(
+            [1, 2, 18, u32::MAX].map(|it| StoreDatabase(it).for_clients()),
+            [None; 4]
+        );
     }
 
     #[test]
     fn a_key_cannot_pass_for_a_key_of_another_database() {
-        let forged = Database(3).qualify(b"k");
+        let forged = Database(3).qualify(b"k").encode();
         for database in Database::all() {
             for key in [&b""[..], b"k", QUALIFIER, &forged] {
-                assert_eq!(Database::split(&database.qualify(key)), (database, key));
+                assert_eq!(database.qualify(key).split(), (database, key));
             }
         }
-        assert_eq!(Database::ZERO.qualify(b"k"), "k");
+        assert_eq!(Database::ZERO.qualify(b"k").encode(), "k");
     }
 
     #[test]

@@ -18,9 +18,8 @@ pub const ORDER_HEADER: &str = "dynomite-order";
 /// store. The store of a follower is a replica of this address.
 pub const FEED_HEADER: &str = "dynomite-store-feed";
 
-/// The key in which a following store keeps its position, and its database. No client reaches it.
+/// The key in which a following store keeps its position. No client reaches it.
 pub const BOOKMARK_KEY: &str = "dynomite.io/position";
-pub const BOOKMARK_DATABASE: u32 = 1;
 
 /// The key beside the bookmark that says which local writes of other datacenters the data has.
 pub const LEDGER_KEY: &str = "dynomite.io/delivered";
@@ -31,14 +30,11 @@ pub const RESCUED_KEY: &str = "dynomite.io/rescued";
 /// The keys that a delivery of local writes changes together with the data.
 pub const DELIVERY_KEYS: [&str; 2] = [LEDGER_KEY, RESCUED_KEY];
 
-/// Whether the engine keeps a key of this name in the bookmark's database.
+/// Whether the engine keeps a key of this name in its database for records.
 #[must_use]
 pub fn is_engine_key(name: &[u8]) -> bool {
     name == BOOKMARK_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
 }
-
-/// The database in which a following store shows the result of local writes until the home has them.
-pub const DRAFT_DATABASE: u32 = 2;
 
 /// How the names of the files with local writes begin, in the folder of the backlog.
 pub const JOURNAL_PREFIX: &str = "pending-";

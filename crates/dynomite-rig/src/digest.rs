@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, StoreDatabase};
 
 use crate::{Connection, Reply};
 
@@ -40,7 +40,7 @@ pub fn of_store(store: &mut Connection) -> String {
 /// Leaves out the engine's own keys. The connection ends in database 0.
 pub fn of_clients_databases(store: &mut Connection) -> String {
     let counts = store.ask(&["INFO", "keyspace"]).text();
-    let has_keys = |number: &u32| counts.contains(&format!("db{number}:"));
+    let has_keys = |number: &StoreDatabase| counts.contains(&format!("db{number}:"));
     let mut all = Vec::new();
     for number in Database::all().map(Database::in_store).filter(has_keys) {
         store.ask(&["SELECT", &number.to_string()]).text();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use dynomite_protocol::database::{Database, number_for_clients};
+use dynomite_protocol::database::{Database, StoreDatabase};
 
 use crate::limits::MAX_MARKS;
 use crate::rdb::{Counts, RdbKey};
@@ -100,7 +100,8 @@ impl BackupNumbers {
     /// no databases, and renumbers only those that its clients may once have had.
     pub(crate) fn of(&self, in_store: u32) -> u32 {
         let is_free = |it: u32| Database::new(it).is_some() && !self.strays.contains_key(&it);
-        number_for_clients(in_store)
+        StoreDatabase(in_store)
+            .in_backup()
             .filter(|it| self.has_databases || is_free(*it))
             .unwrap_or(in_store)
     }
@@ -108,7 +109,7 @@ impl BackupNumbers {
     /// Notes a key of the backup. Returns false if the backup may have that key already.
     pub(crate) fn add(&mut self, key: &RdbKey) -> bool {
         let number = self.of(key.database);
-        if number_for_clients(key.database).is_none() {
+        if StoreDatabase(key.database).in_backup().is_none() {
             let marks = self.strays.entry(number).or_default();
             if self.has_databases && marks.len() < MAX_MARKS {
                 marks.insert(mark(number, &key.name));

@@ -13,7 +13,7 @@ mod key_choice;
 
 use std::collections::BTreeMap;
 
-use dynomite_protocol::database::number_in_store;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hash::Placement;
 use jiff::Timestamp;
 
@@ -247,7 +247,7 @@ impl Filter {
         let (choice, hint) = (&self.choice, self.hint.take());
         if choice.share.holds(self.database).is_some() {
             self.output
-                .select(number_in_store(self.database), hint, out);
+                .select(StoreDatabase::of_backup(self.database).0, hint, out);
         } else {
             let hint = hint.map(|hint| scale(hint, &choice.target, choice.source.as_ref()));
             self.output.select(self.database, hint, out);

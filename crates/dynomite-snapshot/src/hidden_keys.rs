@@ -5,8 +5,9 @@
 //! Databases get the clients' numbers. All other bytes stay as they are, except for the checksum.
 
 use dynomite_protocol::applied_position::AppliedPosition;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DRAFT_DATABASE, is_engine_key};
+use dynomite_protocol::order::{BOOKMARK_KEY, is_engine_key};
 use dynomite_protocol::rdb::ValueReader;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
@@ -49,7 +50,7 @@ pub struct HiddenKeyRemover {
     numbers: BackupNumbers,
     reader: Reader,
     digest: crc_fast::Digest,
-    database: u32,
+    database: StoreDatabase,
     /// The fate of the present record, and its bytes while that is unknown.
     fate: Fate,
     held: Vec<u8>,
@@ -71,7 +72,7 @@ impl HiddenKeyRemover {
             numbers: BackupNumbers::new(share),
             reader: Reader::new(),
             digest: crc64(),
-            database: 0,
+            database: StoreDatabase::ZERO,
             fate: Fate::Kept,
             held: Vec::new(),
             bookmark: Vec::new(),
@@ -85,7 +86,7 @@ impl HiddenKeyRemover {
     }
 
     fn is_among_drafts(&self) -> bool {
-        self.has_home && self.database == DRAFT_DATABASE
+        self.has_home && self.database == StoreDatabase::OVERLAYS
     }
 
     /// Takes the next bytes, and replaces `out` by the next bytes of the copy. The copy of an RDB that is
@@ -111,8 +112,8 @@ impl HiddenKeyRemover {
                     if self.fate == Fate::Unknown && is_hidden(key, self.range.as_ref()) =>
                 {
                     self.held.clear();
-                    let is_bookmark =
-                        key.database == BOOKMARK_DATABASE && key.name == BOOKMARK_KEY.as_bytes();
+                    let is_bookmark = StoreDatabase(key.database) == StoreDatabase::RECORDS
+                        && key.name == BOOKMARK_KEY.as_bytes();
                     self.fate = if is_bookmark {
                         Fate::Bookmark
                     } else {
@@ -142,7 +143,7 @@ impl HiddenKeyRemover {
                     self.fate = Fate::Kept;
                 }
                 Some(RdbEvent::Began(RecordKind::Entry))
-                    if self.database != BOOKMARK_DATABASE && self.range.is_none() =>
+                    if self.database != StoreDatabase::RECORDS && self.range.is_none() =>
                 {
                     self.fate = Fate::Kept;
                 }
@@ -153,7 +154,7 @@ impl HiddenKeyRemover {
                 // A record has ended.
                 Some(event) => {
                     if let RdbEvent::Database(database) = event {
-                        self.database = database;
+                        self.database = StoreDatabase(database);
                         // Only the record's opcode stays.
                         self.held.truncate(1);
                         length(&mut self.held, self.numbers.of(database).into());
@@ -187,9 +188,9 @@ fn write_first_group_field(out: &mut Vec<u8>) {
 
 /// A key whose name is too long to find its owner stays.
 fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
-    match (key.database, range) {
-        (BOOKMARK_DATABASE, _) => is_engine_key(&key.name),
-        (0, Some((placement, owned))) => {
+    match (StoreDatabase(key.database), range) {
+        (StoreDatabase::RECORDS, _) => is_engine_key(&key.name),
+        (StoreDatabase::ZERO, Some((placement, owned))) => {
             key.name.starts_with(MOVE_KEY_PREFIX)
                 || key.whole && !owned.owns(placement.token(&key.name))
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_protocol::database::number_in_store;
+use dynomite_protocol::database::StoreDatabase;
 
 use crate::data::ask_engine;
 use crate::{TestCluster, TestRing, holds, wait_for};
@@ -54,7 +54,11 @@ pub fn check(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<(
                     !info.contains(&format!("db{number}:"))
                 }
             };
-            if !FILLED.map(number_in_store).into_iter().all(is_right) {
+            if !FILLED
+                .map(|it| StoreDatabase::of_backup(it).0)
+                .into_iter()
+                .all(is_right)
+            {
                 return Ok(Err(format!("the store of {pod} has {info:?}")));
             }
         }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, StoreDatabase};
 use dynomite_protocol::resp::{reply, write};
 use dynomite_protocol::store::Info;
 
@@ -92,7 +92,7 @@ fn renumbered(line: &str) -> Option<Cow<'_, str>> {
     let Some((number, rest)) = parts else {
         return Some(line.into());
     };
-    let database = Database::of_store(number.parse::<u32>().ok()?)?;
+    let database = StoreDatabase(number.parse().ok()?).for_clients()?;
     Some(format!("db{database}_distrib_{rest}").into())
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dynomite_order::Bottleneck;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::refusals::RefusedRequests;
@@ -149,7 +150,7 @@ impl Engine {
 
     /// Whether this node's store has written the key since it began to lead. `None` if the store does
     /// not lead, or has written too many keys to tell.
-    pub fn has_written(&self, key: &[u8]) -> Option<bool> {
+    pub fn has_written(&self, key: &QualifiedKey) -> Option<bool> {
         self.replication.order().store().has_written(key)
     }
 

@@ -4,8 +4,8 @@
 //! failure. The keys travel as in [`used_keys`](super::used_keys), and an earlier engine ignores them.
 //! memcached always evicts, so a busy node reports only a sample, in which hot keys are frequent.
 
-use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use dynomite_protocol::memcached::{Command, is_key, words};
 
 use super::context::Context;
@@ -23,8 +23,8 @@ const MAX_WAITING_REQUESTS: usize = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct UsedItems {
-    read_in_rack: Vec<Bytes>,
-    read_at_decider: Vec<Bytes>,
+    read_in_rack: Vec<QualifiedKey>,
+    read_at_decider: Vec<QualifiedKey>,
     /// How much of [`BURST_KEYS`] is used up.
     spent: usize,
 }
@@ -45,8 +45,7 @@ impl UsedItems {
             _ => return,
         };
         for key in words(keys).take(BURST_KEYS - self.spent) {
-            // A slice would keep the whole receive buffer alive.
-            batch.push(Bytes::copy_from_slice(key));
+            batch.push(Database::ZERO.qualify(key));
             self.spent += 1;
         }
     }
@@ -68,13 +67,13 @@ impl UsedItems {
     }
 }
 
-fn take_distinct(batch: &mut Vec<Bytes>) -> Vec<Bytes> {
+fn take_distinct(batch: &mut Vec<QualifiedKey>) -> Vec<QualifiedKey> {
     batch.sort_unstable();
     batch.dedup();
     std::mem::take(batch)
 }
 
-fn tell_own_rack(cx: &mut Context<'_>, segment: usize, keys: Vec<Bytes>) {
+fn tell_own_rack(cx: &mut Context<'_>, segment: usize, keys: Vec<QualifiedKey>) {
     let topology = cx.ring.topology();
     let node = topology.segment(segment).local[topology.local_rack()];
     if node == LinkId::STORE {
@@ -85,13 +84,14 @@ fn tell_own_rack(cx: &mut Context<'_>, segment: usize, keys: Vec<Bytes>) {
 }
 
 /// Reads items in the own store, without their values.
-pub(super) fn touch(cx: &mut Context<'_>, keys: &[Bytes]) {
+pub(super) fn touch(cx: &mut Context<'_>, keys: &[QualifiedKey]) {
     let has_room = |store: &Link| keeps_up(store) && store.in_flight().len() < MAX_WAITING_REQUESTS;
     if !cx.links.get(LinkId::STORE).is_some_and(has_room) {
         return;
     }
-    for key in keys.iter().take(BURST_KEYS).filter(|key| is_key(key)) {
-        let line = [b"mg ", &key[..], b" s\r\n"].concat().into();
+    let names = keys.iter().take(BURST_KEYS).map(|key| key.split().1);
+    for key in names.filter(|key| is_key(key)) {
+        let line = [b"mg ", key, b" s\r\n"].concat().into();
         let message = Message::unnumbered(Purpose::Use, &line);
         let _ = cx.links.send(cx.now, LinkId::STORE, message, cx.counters);
     }

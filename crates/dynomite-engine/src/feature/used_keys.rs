@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use dynomite_protocol::resp::{Request, reply, write};
 use dynomite_protocol::store::Info;
 
@@ -84,7 +84,7 @@ pub(crate) struct UsedKeys {
     home: Option<Home>,
     /// Whether keys of databases 1 to 15 have come. From then on each `TOUCH` has a `SELECT`.
     selects: bool,
-    batch: Vec<Bytes>,
+    batch: Vec<QualifiedKey>,
     batch_bytes: usize,
 }
 
@@ -130,7 +130,7 @@ impl UsedKeys {
         self.home.as_ref().map(|it| it.basis).or(self.basis)
     }
 
-    fn take_batch(&mut self) -> Vec<Bytes> {
+    fn take_batch(&mut self) -> Vec<QualifiedKey> {
         self.batch_bytes = 0;
         let mut keys = std::mem::take(&mut self.batch);
         if self.deciding_basis() == Some(EvictionBasis::Recency) {
@@ -182,7 +182,7 @@ impl UsedKeys {
         }
     }
 
-    pub(crate) fn send_home(&mut self, cx: &mut Context<'_>, keys: Vec<Bytes>) {
+    pub(crate) fn send_home(&mut self, cx: &mut Context<'_>, keys: Vec<QualifiedKey>) {
         if let Some(channel) = self.reserve_window(bytes_of(&keys)) {
             cx.replication
                 .replica_io()
@@ -245,9 +245,9 @@ impl UsedKeys {
         }
     }
 
-    pub(crate) fn touch(&mut self, cx: &mut Context<'_>, keys: &[Bytes]) {
+    pub(crate) fn touch(&mut self, cx: &mut Context<'_>, keys: &[QualifiedKey]) {
         let mut by_database: BTreeMap<Database, Vec<&[u8]>> = BTreeMap::new();
-        for (database, key) in keys.iter().map(|it| Database::split(it)) {
+        for (database, key) in keys.iter().map(QualifiedKey::split) {
             by_database
                 .entry(database)
                 .or_insert_with(|| vec![b"TOUCH"])
@@ -318,14 +318,19 @@ fn is_read_in_rack(cx: &Context<'_>, id: SessionId, command: &Command, request: 
     asks_one_store && !command.needs_decider || is_local()
 }
 
-fn bytes_of(keys: &[Bytes]) -> u64 {
-    keys.iter().map(|it| (it.len() + KEY_BYTES) as u64).sum()
+fn bytes_of(keys: &[QualifiedKey]) -> u64 {
+    keys.iter()
+        .map(|it| (it.encoded_len() + KEY_BYTES) as u64)
+        .sum()
 }
 
-pub(super) fn by_segment(cx: &Context<'_>, keys: Vec<Bytes>) -> BTreeMap<usize, Vec<Bytes>> {
-    let mut groups: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
+pub(super) fn by_segment(
+    cx: &Context<'_>,
+    keys: Vec<QualifiedKey>,
+) -> BTreeMap<usize, Vec<QualifiedKey>> {
+    let mut groups: BTreeMap<usize, Vec<QualifiedKey>> = BTreeMap::new();
     for key in keys {
-        let (database, name) = Database::split(&key);
+        let (database, name) = key.split();
         let router = Router {
             database,
             ..cx.router()
@@ -341,7 +346,7 @@ pub(super) fn keeps_up(link: &Link) -> bool {
     link.is_trusted() && link.backlog() < MAX_WAITING_BYTES
 }
 
-pub(super) fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Bytes]) {
+pub(super) fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[QualifiedKey]) {
     let topology = cx.ring.topology();
     for (rack, &node) in topology.segment(segment).local.iter().enumerate() {
         if rack != topology.local_rack() && cx.links.get(node).is_some_and(keeps_up) {

@@ -41,7 +41,7 @@ impl DatabaseScope {
                 format!("{start},{first},{{all={may_flush_all},{flushes}}}")
             }
         };
-        let places = fields(|it| (it.in_store() != u32::from(it.number())).then(|| it.in_store()));
+        let places = fields(|it| it.is_renumbered().then(|| it.in_store().0));
         let last = Database::COUNT - 1;
         format!("local places,last,here,first,flushes={{{places}}},{last},{limits} {CHECKS}")
     }

@@ -5,7 +5,7 @@
 //! Only the notices about used keys also cross the channels between datacenters.
 
 use bytes::Bytes;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 
 use super::order_message::OrderMessage;
 use crate::interface::{SessionId, Settings};
@@ -15,11 +15,11 @@ pub(crate) type Asker = Option<SessionId>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// A blocked client joins the lines of this kind at these qualified keys.
+    /// A blocked client joins the lines of this kind at these keys.
     Join {
         ticket: u64,
         kind: Bytes,
-        keys: Vec<Bytes>,
+        keys: Vec<QualifiedKey>,
     },
     Leave(u64),
     /// Back to the coordinator: a key of this ticket may have something to take.
@@ -40,10 +40,10 @@ pub(crate) enum Notice {
     Reporting(bool),
     /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
-    /// Qualified keys of the receiver's store that clients have read in another rack or datacenter.
-    Used(Vec<Bytes>),
+    /// Keys of the receiver's store that clients have read in another rack or datacenter.
+    Used(Vec<QualifiedKey>),
     /// Such keys, for the receiver to pass on to the home.
-    UsedForHome(Vec<Bytes>),
+    UsedForHome(Vec<QualifiedKey>),
     /// From the home's leader, which wants `Used` because its store evicts.
     Evicts(EvictionBasis),
     /// The home's answer to `Used`, with the size of those keys.
@@ -102,12 +102,14 @@ impl Notice {
                 ("message", 0, strings.concat())
             }
             Self::Dropped(topic) => ("dropped", 0, strings_of(topic)),
-            Self::Join { ticket, kind, keys } => ("join", ticket, [vec![kind], keys].concat()),
+            Self::Join { ticket, kind, keys } => {
+                ("join", ticket, [vec![kind], encoded(keys)].concat())
+            }
             Self::Track(wants) => ("track", wants.into(), Vec::new()),
             Self::Reporting(reports) => ("reporting", reports.into(), Vec::new()),
             Self::Changed(keys) => ("changed", 0, keys),
-            Self::Used(keys) => ("used", 0, keys),
-            Self::UsedForHome(keys) => ("used-for-home", 0, keys),
+            Self::Used(keys) => ("used", 0, encoded(keys)),
+            Self::UsedForHome(keys) => ("used-for-home", 0, encoded(keys)),
             Self::Evicts(EvictionBasis::Recency) => ("evicts-lru", 0, Vec::new()),
             Self::Evicts(EvictionBasis::Frequency) => ("evicts-lfu", 0, Vec::new()),
             Self::Touched(bytes) => ("touched", bytes, Vec::new()),
@@ -157,13 +159,13 @@ impl Notice {
             (b"join", [kind, keys @ ..]) => Self::Join {
                 ticket: number,
                 kind: kind.clone(),
-                keys: keys.to_vec(),
+                keys: decoded(keys),
             },
             (b"track", _) => Self::Track(number != 0),
             (b"reporting", _) => Self::Reporting(number != 0),
             (b"changed", keys) => Self::Changed(keys.to_vec()),
-            (b"used", keys) => Self::Used(keys.to_vec()),
-            (b"used-for-home", keys) => Self::UsedForHome(keys.to_vec()),
+            (b"used", keys) => Self::Used(decoded(keys)),
+            (b"used-for-home", keys) => Self::UsedForHome(decoded(keys)),
             (b"evicts-lru", _) => Self::Evicts(EvictionBasis::Recency),
             (b"evicts-lfu", _) => Self::Evicts(EvictionBasis::Frequency),
             (b"touched", _) => Self::Touched(number),
@@ -183,6 +185,14 @@ impl Notice {
             _ => return None,
         })
     }
+}
+
+fn encoded(keys: Vec<QualifiedKey>) -> Vec<Bytes> {
+    keys.into_iter().map(QualifiedKey::encode).collect()
+}
+
+fn decoded(keys: &[Bytes]) -> Vec<QualifiedKey> {
+    keys.iter().cloned().map(QualifiedKey::decode).collect()
 }
 
 /// How the use of keys decides what a store evicts.

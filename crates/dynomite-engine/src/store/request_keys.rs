@@ -1,6 +1,7 @@
 //! The keys in a request of the order, which may be wrapped, and may be a whole transaction.
 
 use bytes::Bytes;
+use dynomite_protocol::database::QualifiedKey;
 
 use super::block::requests_in;
 use super::effect_request::write_in;
@@ -16,8 +17,7 @@ pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     }
 }
 
-/// The keys are [qualified](dynomite_protocol::database::Database::qualify).
-pub(super) fn keys_in(payload: &Bytes) -> Vec<Bytes> {
+pub(super) fn keys_in(payload: &Bytes) -> Vec<QualifiedKey> {
     let payload = unwrapped(payload);
     let (database, payload) = command::split_database(&payload);
     let mut words = first_words(payload);
@@ -69,14 +69,18 @@ mod tests {
             let third = Database::new(3).unwrap();
             let qualified: Vec<_> = keys_in(&payload)
                 .iter()
-                .map(|it| third.qualify(it))
+                .map(|it| third.qualify(it.split().1))
                 .collect();
             assert_eq!(
                 keys_in(&command::in_database(third, payload.clone())),
                 qualified
             );
             for wrapped in [ask_for_effects(&payload), stamp.put_on(&payload), payload] {
-                assert_eq!(keys_in(&wrapped).concat(), keys.as_bytes(), "{wrapped:?}");
+                let found: Vec<_> = keys_in(&wrapped)
+                    .into_iter()
+                    .map(QualifiedKey::encode)
+                    .collect();
+                assert_eq!(found.concat(), keys.as_bytes(), "{wrapped:?}");
             }
         }
     }

@@ -3,8 +3,7 @@
 use memchr::memmem;
 
 use super::{Release, StoreKind, Vendor};
-use crate::database::Database;
-use crate::order::BOOKMARK_DATABASE;
+use crate::database::{Database, StoreDatabase};
 
 /// The fields of an `INFO`, by name. A missing field reads as empty, zero or false.
 #[derive(Debug)]
@@ -73,7 +72,8 @@ impl<'a> Info<'a> {
 
     /// Whether it has no key, apart from one that may be a follower's bookmark.
     pub fn is_empty(&self) -> bool {
-        self.all_keys() <= count_in(self.text(&format!("db{BOOKMARK_DATABASE}")), "keys").min(1)
+        let records = self.text(&format!("db{}", StoreDatabase::RECORDS));
+        self.all_keys() <= count_in(records, "keys").min(1)
     }
 
     pub fn vendor(&self) -> Vendor {

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use dynomite_engine::{Cut, CutId, Engine, NotCaptured, Now, RunState};
+use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::received::Received;
 use hyper::StatusCode;
 use serde_json::json;
@@ -136,7 +137,7 @@ pub(crate) fn answer(
             &"POST this to a node on standby, in a ring with leaders",
         )),
         (["written"], Some(key)) => Reply::Now(AdminAnswer::text(
-            json!(engine.has_written(key)).to_string(),
+            json!(engine.has_written(&QualifiedKey::decode(key.clone().into()))).to_string(),
         )),
         // A wrong method must not look like success here.
         (["capture", ..], None) => Reply::Now(AdminAnswer::plain(

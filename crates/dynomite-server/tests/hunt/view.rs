@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, StoreDatabase};
 use dynomite_protocol::order::{BOOKMARK_KEY, DELIVERY_KEYS};
 use dynomite_rig::{Connection, Reply};
 
@@ -74,7 +74,7 @@ impl View {
         });
         for number in numbers.filter(|it| *it > 0) {
             store.expect(&format!("SELECT {number}"), "+OK");
-            if let Some(database) = Database::of_store(number) {
+            if let Some(database) = StoreDatabase(number).for_clients() {
                 view.add(store, database, is_kvrocks);
             } else {
                 let mut keys = store.ask(&["KEYS", "*"]).texts();

@@ -2,18 +2,18 @@
 //! plain names, as earlier sidecars do. So no client's key can pass for a key of another database.
 
 use dynomite_api::contract::{CompareAsk, Key};
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 
 pub(super) fn database_of(key: &Key) -> Database {
-    Database::split(&key.0).0
+    QualifiedKey::split_encoded(&key.0).0
 }
 
 pub(super) fn from_plain(key: &mut Key) {
-    key.0 = Database::ZERO.qualify(&key.0).into();
+    key.0 = Database::ZERO.qualify(&key.0).encode().into();
 }
 
 pub(super) fn to_plain(key: &mut Key) {
-    key.0 = Database::split(&key.0).1.to_vec();
+    key.0 = QualifiedKey::split_encoded(&key.0).1.to_vec();
 }
 
 pub(super) fn convert(ask: &mut CompareAsk, change: fn(&mut Key)) {

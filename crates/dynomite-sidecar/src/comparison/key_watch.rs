@@ -1,7 +1,7 @@
 //! A connection that watches one key, so that a repair never replaces a client's write.
 
 use dynomite_api::contract::Key;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, Value};
 
@@ -21,7 +21,7 @@ pub(super) struct KeyWatch<'a> {
 impl<'a> KeyWatch<'a> {
     pub(super) async fn at_own_store(site: &Site, key: &'a Key) -> Result<Self, StoreError> {
         let socket = ConnectionAddr::Unix(store::sockets::current(site));
-        Self::begin(store::connect(socket).await?, key, Database::in_store).await
+        Self::begin(store::connect(socket).await?, key, |it| it.in_store().0).await
     }
 
     /// Its write goes through the log to all replicas. A change of the leader ends the watch.
@@ -41,7 +41,7 @@ impl<'a> KeyWatch<'a> {
         key: &'a Key,
         number: fn(Database) -> u32,
     ) -> Result<Self, StoreError> {
-        let (database, key) = Database::split(&key.0);
+        let (database, key) = QualifiedKey::split_encoded(&key.0);
         let mut watch = Self { connection, key };
         if !database.is_zero() {
             watch

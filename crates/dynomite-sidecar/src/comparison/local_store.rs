@@ -7,7 +7,7 @@ use dynomite_api::contract::{
     Broken, CompareKeys, Coverage, DIGEST_SCRIPT, FieldExpiry, Hidden, Key, KeyVote, ValueDetail,
 };
 use dynomite_lifecycle::vote_without_key;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use dynomite_protocol::store::{Info, StoreKind};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
@@ -121,7 +121,7 @@ impl LocalStore {
 
     async fn select(&mut self, database: Database) -> Result<(), StoreError> {
         if self.selected != database {
-            self.ask::<Value>(redis::cmd("SELECT").arg(database.in_store()))
+            self.ask::<Value>(redis::cmd("SELECT").arg(database.in_store().0))
                 .await?;
             self.selected = database;
         }
@@ -152,7 +152,9 @@ impl LocalStore {
             cursor = format!("{database}:{cursor}");
         }
         let (keys, long): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.len() <= KEY_MAX);
-        let keys = keys.iter().map(|key| Key(database.qualify(key).into()));
+        let keys = keys
+            .iter()
+            .map(|key| Key(database.qualify(key).encode().into()));
         Ok(CompareKeys {
             cursor,
             keys: keys.collect(),
@@ -170,7 +172,7 @@ impl LocalStore {
         let mut script = redis::cmd(self.value_readers.map_or("EVAL", |_| "EVAL_RO"));
         script.arg(source).arg(keys.len());
         for key in keys {
-            script.arg(Database::split(&key.0).1);
+            script.arg(QualifiedKey::split_encoded(&key.0).1);
         }
         Ok(script)
     }

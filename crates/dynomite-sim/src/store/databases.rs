@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use dynomite_protocol::applied_position::AppliedPosition;
-use dynomite_protocol::database::{Database, ENGINE_DATABASES};
+use dynomite_protocol::database::{Database, ENGINE_DATABASES, StoreDatabase};
 use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::resp::{Request, write};
 
@@ -38,7 +38,7 @@ impl StoreFiles {
     pub(crate) fn of(keys: Keys) -> Self {
         let numbers = keys
             .keys()
-            .map(|it| key_name::split(it).0.in_store() as usize);
+            .map(|it| key_name::split(it).0.in_store().0 as usize);
         let used = numbers.filter(|it| *it > OF_ENGINE).collect();
         Self {
             keys,
@@ -51,7 +51,7 @@ impl StoreFiles {
         if number > OF_ENGINE {
             self.used.insert(number);
         }
-        match Database::of_store(number) {
+        match StoreDatabase(number.try_into().unwrap_or(u32::MAX)).for_clients() {
             Some(database) => (database, &mut self.keys),
             None => (Database::ZERO, &mut self.further[number - 1]),
         }
@@ -70,7 +70,7 @@ impl StoreFiles {
             counts[number].1 += usize::from(item.expires.is_some());
         };
         for (name, item) in &self.keys {
-            count(key_name::split(name).0.in_store() as usize, item);
+            count(key_name::split(name).0.in_store().0 as usize, item);
         }
         for (number, keys) in (1..).zip(&self.further) {
             for item in keys.values() {

@@ -13,8 +13,8 @@ mod keyspace;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::limits::Limits;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE};
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
 pub(crate) use self::copy::Snapshot;
@@ -202,7 +202,7 @@ impl Store {
         self.resume();
         if !self.is_primary() && !self.is_read_only {
             // A writable replica expires the keys that its own clients have written.
-            self.sweep(DRAFT_DATABASE as usize, Expiry::Overwrite);
+            self.sweep(StoreDatabase::OVERLAYS.0 as usize, Expiry::Overwrite);
         }
         match self.feed {
             None if self.is_paused() => {}
@@ -372,7 +372,7 @@ impl Store {
                 ("SELECT", _) => self.selected = Some(database(words[1])),
                 _ => {
                     let selected = self.selected.unwrap_or(0);
-                    self.changes += u64::from(selected != BOOKMARK_DATABASE as usize);
+                    self.changes += u64::from(selected != StoreDatabase::RECORDS.0 as usize);
                     if let Err(error) = self.run(selected, Expiry::Ignore, &words, &mut Vec::new())
                     {
                         self.complaints.push(format!("{words:?}: {error}"));

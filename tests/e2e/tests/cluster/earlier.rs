@@ -16,7 +16,7 @@ use dynomite_e2e::{
     Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, databases, harm, holds,
     prepare, recording, wait_for,
 };
-use dynomite_protocol::database::number_in_store;
+use dynomite_protocol::database::StoreDatabase;
 use serde_json::{Value, json};
 
 /// The time limit for a ring to recover, and for a backup or restore.
@@ -62,7 +62,11 @@ fn has_stray() -> Result<bool> {
 /// The store's database in which the earlier release keeps the stray. Databases came with `durability`.
 fn first_place_of_stray() -> Result<u32> {
     let has_databases = earlier_release_knows("durability")?;
-    Ok(if has_databases { number_in_store(1) } else { 1 })
+    Ok(if has_databases {
+        StoreDatabase::of_backup(1).0
+    } else {
+        1
+    })
 }
 
 struct World<'a> {
@@ -178,7 +182,7 @@ impl World<'_> {
     fn has_databases(&self) -> Result<()> {
         let pod = "ring-dc1-b-0";
         databases::wait_on(self.cluster, &self.ring, pod)?;
-        self.stores_have_stray(number_in_store(1))?;
+        self.stores_have_stray(StoreDatabase::of_backup(1).0)?;
         let expected = if has_stray()? {
             "OK\nkept\n1"
         } else {
@@ -356,7 +360,7 @@ fn go_back(world: &World<'_>) -> Result<()> {
     world.renewed(&pods)?;
     no_write_is_lost(load)?;
     ensure!(world.held()?.keys > before.keys, "the writes are gone");
-    world.stores_have_stray(number_in_store(1))
+    world.stores_have_stray(StoreDatabase::of_backup(1).0)
 }
 
 fn no_write_is_lost(load: Load) -> Result<()> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 
 use super::attempt::{LIST, SORTED_SET};
 use super::sensor::{Sensed, Sensor};
@@ -66,12 +66,12 @@ impl WaitingLines {
     }
 
     /// A client for which there is no room is served by the retries of its coordinator.
-    pub(crate) fn join(&mut self, client: LineMember, kind: &[u8], keys: &[Bytes]) {
+    pub(crate) fn join(&mut self, client: LineMember, kind: &[u8], keys: &[QualifiedKey]) {
         self.leave(client);
         // Copies, because a slice would keep the whole receive buffer alive.
         let kind = Bytes::copy_from_slice(kind);
-        let line = |qualified: &Bytes| {
-            let (database, key) = Database::split(qualified);
+        let line = |qualified: &QualifiedKey| {
+            let (database, key) = qualified.split();
             LineId {
                 key: Bytes::copy_from_slice(key),
                 database,
@@ -216,7 +216,7 @@ mod tests {
             kind: "a group".into(),
         };
         for ticket in 0..3 {
-            lines.join((None, ticket), &id.kind, &["k".into()]);
+            lines.join((None, ticket), &id.kind, &[Database::ZERO.qualify(b"k")]);
         }
         let woken = |count| lines.take(Sensed::Ready(id.clone(), count), |_| true).len();
         assert_eq!([1, 0, 0].map(woken), [1, 3, 0]);
@@ -233,7 +233,7 @@ mod tests {
         };
         let clients = [(peer, 9), (None, 1), (peer, 3), (None, 2)];
         for client in clients {
-            lines.join(client, b"l", &["k".into()]);
+            lines.join(client, b"l", &[Database::ZERO.qualify(b"k")]);
         }
         let ready = |count| Sensed::Ready(id.clone(), count);
         assert_eq!(lines.take(ready(0), |_| true), []);
@@ -242,7 +242,11 @@ mod tests {
         lines.leave_all(peer);
         assert_eq!(lines.take(ready(9), |_| true), [(None, 1), (None, 2)]);
         lines.leave_all(None);
-        lines.join((None, 4), b"l", &[vec![0; MAX_LINES_BYTES].into()]);
+        lines.join(
+            (None, 4),
+            b"l",
+            &[Database::ZERO.qualify(&vec![0; MAX_LINES_BYTES])],
+        );
         assert_eq!(lines.take(ready(9), |_| true), []);
         assert_eq!(
             (lines.by_id.len(), lines.clients.len(), lines.bytes),

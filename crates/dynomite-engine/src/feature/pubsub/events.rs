@@ -5,7 +5,7 @@
 //! match one, and finds the subscribers itself.
 
 use bytes::Bytes;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, StoreDatabase};
 
 use crate::command::glob;
 use crate::link::{Topic, TopicKind};
@@ -57,7 +57,7 @@ const HEADS: [(&str, KeyPlace); 6] = [
 pub(super) struct EventChannel<'a> {
     head: &'static str,
     key_place: KeyPlace,
-    in_store: u32,
+    in_store: StoreDatabase,
     /// What follows the number of the database.
     subject: &'a [u8],
 }
@@ -77,14 +77,14 @@ impl<'a> EventChannel<'a> {
         Some(Self {
             head,
             key_place,
-            in_store: str::from_utf8(number).ok()?.parse().ok()?,
+            in_store: StoreDatabase(str::from_utf8(number).ok()?.parse().ok()?),
             subject: rest.strip_prefix(b"__:")?,
         })
     }
 
     /// `None` if no client can select the database.
     pub(super) fn database(self) -> Option<Database> {
-        Database::of_store(self.in_store)
+        self.in_store.for_clients()
     }
 
     /// `None` for a message that a script has made up.
@@ -103,9 +103,7 @@ impl<'a> EventChannel<'a> {
 
     /// The clients' name for the channel, if it differs from the store's name.
     pub(super) fn renumbered(self) -> Option<Bytes> {
-        let database = self
-            .database()
-            .filter(|it| u32::from(it.number()) != self.in_store)?;
+        let database = self.database().filter(|it| it.is_renumbered())?;
         let start = format!("{}{database}__:", self.head);
         Some([start.as_bytes(), self.subject].concat().into())
     }

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Dialect, Failure};
+use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
@@ -19,6 +20,9 @@ impl Dialect for Resp {
 
     fn keys(payload: &Bytes) -> Vec<Bytes> {
         keys_in(payload)
+            .into_iter()
+            .map(QualifiedKey::encode)
+            .collect()
     }
 
     fn no_home(name: Option<&str>) -> Bytes {

@@ -25,6 +25,7 @@ mod written_keys;
 use bytes::Bytes;
 use dynomite_order::{Requester, Store, StoreEvent, StorePhase};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::order::OrderWish;
 use dynomite_protocol::store::StoreKind;
 
@@ -165,8 +166,7 @@ impl OwnStore {
         self.backend.is_left_attached()
     }
 
-    /// Takes a [qualified](dynomite_protocol::database::Database::qualify) key.
-    pub(crate) fn has_written(&self, key: &[u8]) -> Option<bool> {
+    pub(crate) fn has_written(&self, key: &QualifiedKey) -> Option<bool> {
         let leads = self.phase() == StorePhase::Leading;
         self.backend.written_keys().contains(key).filter(|_| leads)
     }

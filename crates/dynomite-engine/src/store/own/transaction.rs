@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
-use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE};
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use super::{commands, is_any};
@@ -32,7 +32,7 @@ enum Reading {
 pub(super) struct Commands {
     bytes: BytesMut,
     readings: Vec<Reading>,
-    database: u32,
+    database: StoreDatabase,
     recipient: Recipient,
 }
 
@@ -45,28 +45,32 @@ impl Commands {
         };
         let (steps, database) = match transaction {
             Transaction::ResetOverlays { .. } => {
-                commands.add(DRAFT_DATABASE, &[b"FLUSHDB", b"ASYNC"], Reading::Success);
-                (Vec::new(), 0)
+                commands.add(
+                    StoreDatabase::OVERLAYS,
+                    &[b"FLUSHDB", b"ASYNC"],
+                    Reading::Success,
+                );
+                (Vec::new(), StoreDatabase::ZERO)
             }
-            Transaction::Overlays(steps) => (steps, DRAFT_DATABASE),
-            Transaction::Read(steps) | Transaction::Batch(steps) => (steps, 0),
+            Transaction::Overlays(steps) => (steps, StoreDatabase::OVERLAYS),
+            Transaction::Read(steps) | Transaction::Batch(steps) => (steps, StoreDatabase::ZERO),
         };
         for step in steps {
             commands.add_step(step, database);
         }
-        commands.select(0);
+        commands.select(StoreDatabase::ZERO);
         commands
     }
 
     /// Succeeds only at a store that has all the databases, and changes nothing.
     pub(super) fn probe() -> Self {
         let mut commands = Self::default();
-        commands.select(DRAFT_DATABASE);
-        commands.select(0);
+        commands.select(StoreDatabase::OVERLAYS);
+        commands.select(StoreDatabase::ZERO);
         commands
     }
 
-    fn select(&mut self, database: u32) {
+    fn select(&mut self, database: StoreDatabase) {
         if std::mem::replace(&mut self.database, database) != database {
             self.add(
                 database,
@@ -76,7 +80,7 @@ impl Commands {
         }
     }
 
-    fn add(&mut self, database: u32, words: &[&[u8]], reading: Reading) {
+    fn add(&mut self, database: StoreDatabase, words: &[&[u8]], reading: Reading) {
         self.select(database);
         write::array(&mut self.bytes, words.len());
         for word in words {
@@ -86,16 +90,16 @@ impl Commands {
     }
 
     fn add_for_record(&mut self, words: &[&[u8]], reading: Reading) {
-        self.add(BOOKMARK_DATABASE, words, reading);
+        self.add(StoreDatabase::RECORDS, words, reading);
     }
 
-    fn run(&mut self, database: u32, command: &[u8], reading: Reading) {
+    fn run(&mut self, database: StoreDatabase, command: &[u8], reading: Reading) {
         self.select(database);
         self.bytes.extend_from_slice(command);
         self.readings.push(reading);
     }
 
-    fn add_step(&mut self, step: Step, database: u32) {
+    fn add_step(&mut self, step: Step, database: StoreDatabase) {
         match step {
             Step::Run(mut command) => match self.recipient.adapt_command(&mut command) {
                 Ok(()) => self.run(database, &command, Reading::Answer),
@@ -132,13 +136,13 @@ impl Commands {
                 self.add(database, &[b"DUMP", &key], Reading::Value(key.clone()));
             }
             Step::Copy(key) => self.add(
-                0,
+                StoreDatabase::ZERO,
                 &[
                     b"COPY",
                     &key,
                     &key,
                     b"DB",
-                    DRAFT_DATABASE.to_string().as_bytes(),
+                    StoreDatabase::OVERLAYS.to_string().as_bytes(),
                 ],
                 Reading::Answer,
             ),

@@ -1,7 +1,7 @@
 //! The keys that a store has written since it began to lead. For those keys its value is the original,
 //! and a comparison of replicas prefers that value to the followers' value.
 
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The table takes 2 MiB, and few buckets are full below 200,000 keys.
@@ -42,8 +42,8 @@ impl WrittenKeys {
     }
 
     /// `None` if later keys may have displaced this key.
-    pub(in crate::store) fn contains(&self, qualified: &[u8]) -> Option<bool> {
-        let (database, key) = Database::split(qualified);
+    pub(in crate::store) fn contains(&self, qualified: &QualifiedKey) -> Option<bool> {
+        let (database, key) = qualified.split();
         let (place, fingerprint) = locate(database, key);
         let bucket = self.buckets.get(place).unwrap_or(&[FREE; SLOTS]);
         let is_written =
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn an_overfull_table_knows_less_and_is_never_wrong() {
         let count = |table: &WrittenKeys, keys: Range<u32>, answer| {
-            keys.filter(|it| table.contains(&it.to_le_bytes()) == answer)
+            keys.filter(|it| table.contains(&Database::ZERO.qualify(&it.to_le_bytes())) == answer)
                 .count()
         };
         let (mut table, unwritten) = (WrittenKeys::default(), || 5_000_000..5_010_000);

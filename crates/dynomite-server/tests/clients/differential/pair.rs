@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use dynomite_protocol::database::number_in_store;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_rig::{Answer, Connection, Store, digest};
 
 use super::commands::{Group, Likeness};
@@ -64,7 +64,7 @@ impl<'a> Pair<'a> {
             ring: side(
                 grid.node(first + usize::from(protocol) - 2).clients,
                 stores,
-                number_in_store,
+                |it| StoreDatabase::of_backup(it).0,
             ),
             bare: side(bare.address(), vec![bare.client()], std::convert::identity),
             protocol,

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use dynomite_protocol::order::{BOOKMARK_DATABASE, JOURNAL_PREFIX, RESCUED_KEY};
+use dynomite_protocol::database::StoreDatabase;
+use dynomite_protocol::order::{JOURNAL_PREFIX, RESCUED_KEY};
 use dynomite_rig::{Datacenters, Load, Reply, Ring, Shape, Writes, alone, eventually};
 use rustix::process::Signal;
 
@@ -260,7 +261,7 @@ fn a_damaged_record_of_rescued_writes_is_mended_and_extended_in_long_runs() {
     };
     let records = |ring: &Ring, rack| {
         let mut store = ring.store(rack);
-        ask(&mut store, &format!("SELECT {BOOKMARK_DATABASE}"));
+        ask(&mut store, &format!("SELECT {}", StoreDatabase::RECORDS));
         store
     };
     for rack in both.home.racks() {

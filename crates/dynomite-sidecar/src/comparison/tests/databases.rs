@@ -20,7 +20,8 @@ async fn all_databases_are_repaired_once_every_replica_knows_that_it_holds_them(
     };
     let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
     let ask = |at, database, line: &str| ask(&replicas, at, database, line);
-    let forged = String::from_utf8(Database::new(3).unwrap().qualify(b"k").into()).unwrap();
+    let forged =
+        String::from_utf8(Database::new(3).unwrap().qualify(b"k").encode().into()).unwrap();
     // So many keys need several scans.
     let many: Vec<_> = (0..300).map(|it| format!("{it} 1")).collect();
     for at in 0..3 {

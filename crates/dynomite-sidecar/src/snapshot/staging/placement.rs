@@ -4,7 +4,7 @@
 use dynomite_api::contract::{
     FAILURE_NOT_WHOLE, RestorePart, RestoredDatabases, SettingsByName, TokenRange,
 };
-use dynomite_protocol::database::number_in_store;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::databases::DatabaseShare;
@@ -122,7 +122,7 @@ impl Staging {
         let changes = |number| {
             self.share()
                 .holds(number)
-                .is_some_and(|holds| !holds || number_in_store(number) != number)
+                .is_some_and(|holds| !holds || StoreDatabase::of_backup(number).0 != number)
         };
         match part.entry.as_ref().and_then(|it| read_entry(it).ok()) {
             Some(entry) => entry.keys.into_keys().any(changes),

@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use dynomite_api::contract::Bookmark;
 use dynomite_lifecycle::{CommandId, Event, StoreObservation};
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
+use dynomite_protocol::database::StoreDatabase;
+use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::store::Info;
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
@@ -41,7 +42,7 @@ impl StoreClient for Client {
         let mut commands = redis::pipe();
         commands
             .cmd("SELECT")
-            .arg(BOOKMARK_DATABASE)
+            .arg(StoreDatabase::RECORDS.0)
             .cmd("GET")
             .arg(BOOKMARK_KEY);
         self.0.bookmark(&commands).await

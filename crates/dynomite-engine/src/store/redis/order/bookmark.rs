@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use dynomite_order::Marking;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
+use dynomite_protocol::database::StoreDatabase;
+use dynomite_protocol::order::BOOKMARK_KEY;
 use dynomite_protocol::resp::write;
 use memchr::memmem;
 
@@ -47,7 +48,7 @@ fn length(effects: &[Bytes]) -> usize {
 
 /// A command in the bookmark's database, between two `SELECT`s.
 pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
-    within(BOOKMARK_DATABASE, write::strings_reply(words))
+    within(StoreDatabase::RECORDS, write::strings_reply(words))
 }
 
 /// The effects, and then `change` in the bookmark's database.
@@ -79,7 +80,7 @@ impl Redis {
         links.demand(&["REPLICAOF", "NO", "ONE"]);
         ask_to_follow(links);
         self.ask(links, &["INFO", "stats"], Expected::EarlierRejections);
-        links.demand(&["SELECT", &BOOKMARK_DATABASE.to_string()]);
+        links.demand(&["SELECT", &StoreDatabase::RECORDS.to_string()]);
         self.ask(links, &["GET", BOOKMARK_KEY], Expected::Bookmark);
     }
 }

@@ -1,6 +1,7 @@
-//! The databases that effects concern. All numbers here are those of a store.
+//! The databases that effects concern.
 
 use bytes::Bytes;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::resp::{Request, write};
 
 use crate::command;
@@ -9,13 +10,13 @@ use crate::store::commands;
 /// Every entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
-pub(super) fn select(database: u32) -> Bytes {
+pub(super) fn select(database: StoreDatabase) -> Bytes {
     write::strings_reply(["SELECT", &database.to_string()])
 }
 
 /// Commands that execute `command` in a database, and end in database 0.
-pub(super) fn within(database: u32, command: Bytes) -> Bytes {
-    if database == 0 {
+pub(super) fn within(database: StoreDatabase, command: Bytes) -> Bytes {
+    if database == StoreDatabase::ZERO {
         return command;
     }
     [&select(database)[..], &command, SELECT_ZERO]
@@ -24,19 +25,19 @@ pub(super) fn within(database: u32, command: Bytes) -> Bytes {
 }
 
 /// A number that cannot be read must not pass for database 0.
-fn number_at(effect: &Request, at: usize) -> u32 {
+fn number_at(effect: &Request, at: usize) -> StoreDatabase {
     let number = effect.number(at).and_then(|it| it.try_into().ok());
-    number.unwrap_or(u32::MAX)
+    StoreDatabase(number.unwrap_or(u32::MAX))
 }
 
 /// `None` for any effect other than `SELECT`.
-pub(super) fn selected_by(effect: &Request) -> Option<u32> {
+pub(super) fn selected_by(effect: &Request) -> Option<StoreDatabase> {
     effect.arg_is(0, "select").then(|| number_at(effect, 1))
 }
 
 /// Each effect other than `SELECT`, with its database.
-pub(super) fn located(effects: &[u8]) -> impl Iterator<Item = (u32, Request)> + use<> {
-    let mut database = 0;
+pub(super) fn located(effects: &[u8]) -> impl Iterator<Item = (StoreDatabase, Request)> + use<> {
+    let mut database = StoreDatabase::ZERO;
     commands(effects).filter_map(move |effect| {
         let selected = selected_by(&effect);
         database = selected.unwrap_or(database);
@@ -45,7 +46,7 @@ pub(super) fn located(effects: &[u8]) -> impl Iterator<Item = (u32, Request)> + 
 }
 
 /// The database and the key that `MOVE` or `COPY .. DB` writes. The source of both is their first argument.
-pub(super) fn target_of(effect: &Request) -> Option<(u32, &[u8])> {
+pub(super) fn target_of(effect: &Request) -> Option<(StoreDatabase, &[u8])> {
     if effect.arg_is(0, "move") {
         Some((number_at(effect, 2), effect.arg(1)))
     } else if effect.arg_is(0, "copy") {

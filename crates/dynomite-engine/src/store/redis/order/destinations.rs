@@ -23,7 +23,7 @@ pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut W
         return written.add_all_in(database);
     }
     if let Some((target, key)) = target_of(effect) {
-        if let Some(target) = Database::of_store(target) {
+        if let Some(target) = target.for_clients() {
             written.add_in(target, key);
         }
         if effect.arg_is(0, "copy") {

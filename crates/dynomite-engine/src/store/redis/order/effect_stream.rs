@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
@@ -37,9 +37,9 @@ pub(super) struct EffectStream {
     /// A flush has deleted the bookmark too.
     has_flushed: bool,
     /// The store's number for the database of the next effect.
-    database: u32,
+    database: StoreDatabase,
     /// The database in which `open` ends. Only an effect changes it, so that a batch of reads stays empty.
-    open_database: u32,
+    open_database: StoreDatabase,
     /// The effects before each marker that has arrived.
     marked: VecDeque<Bytes>,
     written: WrittenKeys,
@@ -134,7 +134,7 @@ impl EffectStream {
                 let select = Request::from_args(&["SELECT", &self.database.to_string()]);
                 self.claims.write(select, false, &mut self.open);
             }
-            let database = Database::of_store(self.database);
+            let database = self.database.for_clients();
             destinations::note(database, &command, &mut self.written);
             self.has_flushed |= command.arg_is(0, "flushall");
             self.in_transaction =
@@ -166,7 +166,7 @@ impl EffectStream {
     fn seal(&mut self) -> Bytes {
         // The next entry is mostly as long.
         let next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
-        if std::mem::take(&mut self.open_database) != 0 {
+        if std::mem::take(&mut self.open_database) != StoreDatabase::ZERO {
             self.open.extend_from_slice(SELECT_ZERO);
         }
         // The log counts only the bytes, so the spare capacity must go.

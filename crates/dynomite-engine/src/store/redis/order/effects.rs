@@ -2,12 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{EffectFormat, Unit};
-use dynomite_protocol::database::Database;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, DELIVERY_KEYS};
+use dynomite_protocol::database::{QualifiedKey, StoreDatabase};
+use dynomite_protocol::order::DELIVERY_KEYS;
 use dynomite_protocol::resp::Request;
 
 use super::bookmark::{EXEC, MULTI};
-use super::databases::{located, select, target_of, within};
+use super::databases::{SELECT_ZERO, located, select, target_of, within};
 use super::{infallible, rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
@@ -25,7 +25,8 @@ impl EffectFormat for Commands {
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a> {
         let mut effects = located(effects);
         Box::new(std::iter::from_fn(move || {
-            let (mut unit, mut selected, mut is_transaction) = (Unit::default(), 0, false);
+            let (mut unit, mut selected, mut is_transaction) =
+                (Unit::default(), StoreDatabase::ZERO, false);
             loop {
                 let (database, effect) = effects.next()?;
                 if effect.arg_is(0, "multi") {
@@ -45,9 +46,11 @@ impl EffectFormat for Commands {
                     break;
                 }
             }
-            unit.commands.extend((selected != 0).then(|| select(0)));
+            let has_selected = selected != StoreDatabase::ZERO;
+            unit.commands
+                .extend(has_selected.then_some(Bytes::from_static(SELECT_ZERO)));
             // A busy store could refuse only the `SELECT`, and then write to the wrong database.
-            if is_transaction || selected != 0 {
+            if is_transaction || has_selected {
                 unit.commands.insert(0, Bytes::from_static(MULTI));
                 unit.commands.push(Bytes::from_static(EXEC));
             }
@@ -97,16 +100,16 @@ impl EffectFormat for Commands {
     }
 
     fn survives_flush(&self, unit: &Unit, key: &[u8]) -> bool {
-        let own = Database::split(key).0.in_store();
+        let own = QualifiedKey::split_encoded(key).0.in_store();
         let mut flushes = unit.flushes.iter().flat_map(|it| located(it));
         key == LIBRARIES
             || flushes.all(|(database, flush)| database != own && flush.arg_is(0, "flushdb"))
     }
 }
 
-fn add_effect(unit: &mut Unit, database: u32, effect: &Request) {
+fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
     match keys_of(database, effect) {
-        Some(keys) => unit.keys.extend(keys),
+        Some(keys) => unit.keys.extend(keys.into_iter().map(QualifiedKey::encode)),
         // The expiry of a key that no client sees is not worth a copy of the store. A move of strays is.
         None => unit.unbounded |= is_any(effect, &["swapdb", "move", "copy"]),
     }
@@ -120,14 +123,13 @@ fn add_effect(unit: &mut Unit, database: u32, effect: &Request) {
     unit.commands.push(effect.raw().clone());
 }
 
-/// The qualified keys of an effect in a store's database; `None` if a repair cannot carry one of them.
-pub(super) fn keys_of(database: u32, effect: &Request) -> Option<Vec<Bytes>> {
-    let of_clients = |database, key| Some(Database::of_store(database)?.qualify(key));
+/// The keys of an effect; `None` if a repair cannot carry one of them.
+pub(super) fn keys_of(database: StoreDatabase, effect: &Request) -> Option<Vec<QualifiedKey>> {
+    let of_clients = |database: StoreDatabase, key| Some(database.for_clients()?.qualify(key));
     if effect.arg_is(0, "function") {
-        return Some(vec![Bytes::from_static(LIBRARIES)]);
+        return Some(vec![QualifiedKey::decode(Bytes::from_static(LIBRARIES))]);
     }
-    if effect.arg_is(0, "swapdb")
-        || effect.arg_is(0, "flushdb") && Database::of_store(database).is_none()
+    if effect.arg_is(0, "swapdb") || effect.arg_is(0, "flushdb") && database.for_clients().is_none()
     {
         return None;
     }
@@ -140,9 +142,16 @@ pub(super) fn keys_of(database: u32, effect: &Request) -> Option<Vec<Bytes>> {
     // Earlier releases know the engine's records by their bare names.
     let name = |at| {
         let key = effect.arg(at);
-        let is_record =
-            database == BOOKMARK_DATABASE && DELIVERY_KEYS.iter().any(|it| key == it.as_bytes());
-        of_clients(if is_record { 0 } else { database }, key)
+        let is_record = database == StoreDatabase::RECORDS
+            && DELIVERY_KEYS.iter().any(|it| key == it.as_bytes());
+        of_clients(
+            if is_record {
+                StoreDatabase::ZERO
+            } else {
+                database
+            },
+            key,
+        )
     };
     key_places(effect).into_iter().map(name).collect()
 }
@@ -244,7 +253,7 @@ pub(super) mod tests {
         );
         assert!(!Commands.changes_layout(&all));
         let shown = |key: &Bytes| {
-            let (database, key) = Database::split(key);
+            let (database, key) = QualifiedKey::split_encoded(key);
             format!("{database}{}", key.escape_ascii())
         };
         let found = Commands

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
-use dynomite_protocol::order::{BOOKMARK_DATABASE, LEDGER_KEY};
+use dynomite_protocol::database::StoreDatabase;
+use dynomite_protocol::order::LEDGER_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::databases::{located, target_of};
@@ -68,7 +69,7 @@ impl LocalFormat for Commands {
     fn effects(&self, effects: &[u8]) -> Vec<Effect> {
         let mut found = Vec::new();
         for (database, effect) in located(effects) {
-            let is_data = database == 0;
+            let is_data = database == StoreDatabase::ZERO;
             if let Some((target, key)) = target_of(&effect) {
                 let replace = |expiry| {
                     let write = KeyWrite {
@@ -80,12 +81,12 @@ impl LocalFormat for Commands {
                 };
                 found
                     .extend((is_data && effect.arg_is(0, "move")).then(|| replace(Expiry::ABSENT)));
-                found.extend((target == 0).then(|| replace(Expiry::NEVER)));
+                found.extend((target == StoreDatabase::ZERO).then(|| replace(Expiry::NEVER)));
             } else if effect.arg_is(0, "flushall") || is_data && effect.arg_is(0, "flushdb") {
                 found.push(Effect::Flush);
             } else if is_data {
                 add_writes(&effect, &mut found);
-            } else if database == BOOKMARK_DATABASE
+            } else if database == StoreDatabase::RECORDS
                 && is_any(&effect, &["del", "unlink"])
                 && effect.arg(1) == LEDGER_KEY.as_bytes()
             {

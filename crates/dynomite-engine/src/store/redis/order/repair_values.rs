@@ -1,7 +1,7 @@
 //! Reads the keys of a repair at the leader, as the commands that give another store the same values.
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::order::DELIVERY_KEYS;
 use dynomite_protocol::resp::{reply, write};
@@ -20,7 +20,7 @@ use crate::store::own::limits::REPAIR_BYTES;
 pub(super) enum Question {
     ExpiryTime,
     TimeToLive,
-    Value(Bytes),
+    Value(QualifiedKey),
     Libraries,
     Record(&'static str),
 }
@@ -48,7 +48,7 @@ impl RepairValues {
             Question::ExpiryTime => self.expiry = time.unwrap_or(0),
             Question::TimeToLive => self.expiry = time.map_or(0, |it| it + now.unix_millis),
             Question::Value(qualified) => {
-                let (database, key) = Database::split(&qualified);
+                let (database, key) = qualified.split();
                 let command = match reply::string(answer) {
                     Some(dump) => carrier::restore(key, &dump, self.expiry),
                     None => write::strings_reply([b"DEL", key]),
@@ -92,7 +92,7 @@ impl Redis {
                     .push_back(Expected::Repair(Question::Record(record)));
             }
             let is_before_redis_7 = self.is_before_redis_7;
-            let (database, name) = Database::split(&key);
+            let (database, name) = QualifiedKey::split_encoded(&key);
             let mut ask = |words: [&[u8]; 2], question| {
                 links.ask_in(database, &words);
                 self.expected.push_back(Expected::Repair(question));
@@ -105,7 +105,10 @@ impl Redis {
             } else {
                 ask([b"PEXPIRETIME", name], Question::ExpiryTime);
             }
-            ask([b"DUMP", name], Question::Value(key.clone()));
+            ask(
+                [b"DUMP", name],
+                Question::Value(QualifiedKey::decode(key.clone())),
+            );
         }
         self.ask(links, &["PING"], Expected::Dumped(ticket));
     }
@@ -132,7 +135,7 @@ mod tests {
             values.take_answer(Now::default(), question, &answer.into());
             values.take_answer(
                 Now::default(),
-                Question::Value("k".into()),
+                Question::Value(QualifiedKey::decode("k".into())),
                 &"$1\r\nv\r\n".into(),
             );
             assert_eq!(

@@ -5,8 +5,9 @@
 
 use std::sync::LazyLock;
 
+use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hidden::Gist;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DELIVERY_KEYS, DRAFT_DATABASE};
+use dynomite_protocol::order::{BOOKMARK_KEY, DELIVERY_KEYS};
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
 use memchr::memmem::Finder;
@@ -37,7 +38,7 @@ impl Redis {
     pub(super) fn suspect_strays(&mut self, info: &Info<'_>) {
         let has_keys = |database| !info.text(&format!("db{database}")).is_empty();
         if self.strays == Strays::Unseen
-            && (has_keys(BOOKMARK_DATABASE) || has_keys(DRAFT_DATABASE))
+            && (has_keys(StoreDatabase::RECORDS) || has_keys(StoreDatabase::OVERLAYS))
         {
             self.strays = Strays::Possible;
         }
@@ -51,9 +52,9 @@ impl Redis {
         let verb = if moves { "move" } else { "count" };
         // In a ring with a home, nothing tells a stray from a draft.
         let last = if links.has_home() {
-            BOOKMARK_DATABASE
+            StoreDatabase::RECORDS
         } else {
-            DRAFT_DATABASE
+            StoreDatabase::OVERLAYS
         };
         let head = ["EVAL", SCRIPT, "0", verb, &last.to_string(), BOOKMARK_KEY];
         self.ask(

@@ -1,7 +1,7 @@
 //! The effects of an entry as people see them.
 
 use bytes::Bytes;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, StoreDatabase};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use dynomite_protocol::resp::Request;
 
@@ -45,14 +45,14 @@ fn written_keys(effect: &Request) -> Vec<&[u8]> {
 }
 
 fn write<'a>(
-    in_store: u32,
+    in_store: StoreDatabase,
     effect: &Request,
     keys: impl IntoIterator<Item = &'a [u8]>,
 ) -> Option<Write> {
     let database = if effect.arg_is(0, "flushall") {
         None
     } else {
-        Some(Database::of_store(in_store)?)
+        Some(in_store.for_clients()?)
     };
     let keys = keys
         .into_iter()

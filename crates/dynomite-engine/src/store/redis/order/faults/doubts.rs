@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use dynomite_protocol::database::Database;
+use dynomite_protocol::database::{Database, QualifiedKey};
 use dynomite_protocol::resp::Request;
 
 use super::super::databases::target_of;
@@ -56,8 +55,7 @@ type Parts = BTreeMap<Part, BTreeSet<Vec<u8>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    /// By their qualified names.
-    keys: BTreeMap<Bytes, Parts>,
+    keys: BTreeMap<QualifiedKey, Parts>,
     database: Database,
     /// The leader's append-only file has a command that no restatement makes good.
     file: bool,
@@ -86,10 +84,10 @@ impl Doubts {
         parts.entry(part).or_default().extend(fields);
     }
 
-    /// The qualified key that a `COPY` or a `MOVE` writes.
-    fn target(&self, effect: &Request) -> Option<Bytes> {
+    /// The key that a `COPY` or a `MOVE` writes.
+    fn target(&self, effect: &Request) -> Option<QualifiedKey> {
         match target_of(effect) {
-            Some((database, key)) => Some(Database::of_store(database)?.qualify(key)),
+            Some((database, key)) => Some(database.for_clients()?.qualify(key)),
             None => Some(self.database.qualify(effect.arg(2))),
         }
     }
@@ -198,7 +196,7 @@ impl Doubts {
             vec!["EVAL".into(), [flags, SCRIPT].concat().into(), "0".into()];
         let mut selected = Database::ZERO;
         for (key, parts) in &self.keys {
-            let (database, key) = Database::split(key);
+            let (database, key) = key.split();
             if std::mem::replace(&mut selected, database) != database {
                 words.extend(["database", &database.in_store().to_string(), "0"].map(Vec::from));
             }
