@@ -60,6 +60,7 @@
 //! | `state` | part | in the order or not, the role, the admission |
 //! | `leader`, `remote`, `follower` | parts | the state of each role; channels to other datacenters |
 //! | `election`, `group`, `announced`, `workload` | parts | the promise and its timers; what each peer has said, and was told; slow requests |
+//! | `layout` | part | what the replica carries for its host: the epoch of the ring map, the stamps for the archive, and the group with the databases |
 //! | `losses` | part | the last losses of acknowledged writes, which all replicas keep |
 //! | `pace` | part | how quick this replica is, and the pauses between handovers for slowness |
 //! | `driver`, `rejection`, `repair` | part | keeps the store in step with the log; two ways to mend its keys |
@@ -82,6 +83,7 @@ mod extension;
 mod follower;
 mod group;
 mod interface;
+mod layout;
 mod leader;
 pub mod limits;
 mod local;

@@ -107,8 +107,11 @@ impl Field for Status {
             .field(&(state.may_inherit(), state.reads_in_sync()))
             .field(&(self.unapplied, self.repairs_rejections))
             .field(&self.delays)
-            .field(&(state.databases.known, state.databases.known_by_peers))
-            .field(&state.databases.first_group.map(|it| u64::from(it.0)))
+            .field(&(
+                self.layout.knows_databases,
+                self.layout.peers_know_databases,
+            ))
+            .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
             .field(&state.wanted_leader);
     }
@@ -149,9 +152,10 @@ impl Field for Status {
         };
         (status.unapplied, status.repairs_rejections) = (later(from), later(from));
         status.delays = later(from);
-        (state.databases.known, state.databases.known_by_peers) = later(from);
+        let layout = &mut status.layout;
+        (layout.knows_databases, layout.peers_know_databases) = later(from);
         let first_group: Option<u64> = later(from);
-        state.databases.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
+        layout.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
         state.wanted_leader = later(from);
         Some(status)

@@ -10,9 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, LogIndex, Loss, OrderPosition, Term};
+use dynomite_protocol::token::Token;
 
 pub(crate) use self::peer_state::{
-    Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
+    Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::interface::{Attempt, Delays, NodeId, Now, Opaque, Operation, Uptime, WallTime};
 use crate::log::{Cursor, Entry, Log, Run, Span};
@@ -78,6 +79,17 @@ pub(crate) struct Status {
     pub delays: Option<Delays>,
     /// False for engines that take each [`Body::Confirm`] for the progress of a store.
     pub knows_receipts: bool,
+    pub layout: LayoutNote,
+}
+
+/// What a heartbeat carries for the [host](crate::layout). The operators of linked rings learn from it when to
+/// switch on databases 1 to 15, and on which group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct LayoutNote {
+    /// False for earlier engines.
+    pub knows_databases: bool,
+    pub peers_know_databases: bool,
+    pub first_group: Option<Token>,
 }
 
 impl Status {

@@ -1,7 +1,6 @@
 //! What a replica says of itself in each heartbeat. Elections are decided from these states alone.
 
 use dynomite_protocol::order::Term;
-use dynomite_protocol::token::Token;
 
 use crate::interface::NodeId;
 
@@ -30,7 +29,6 @@ pub(crate) struct PeerState {
     pub wanted_leader: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
-    pub databases: DatabaseState,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -150,16 +148,6 @@ pub(crate) struct VolumeState {
     /// The replica has no log yet, but may resume with entries of this history.
     pub files_of: Option<u64>,
     pub is_nearly_full: bool,
-}
-
-/// The operators of linked rings learn from this when to switch on databases 1 to 15, and on which group.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct DatabaseState {
-    /// False for earlier engines.
-    pub known: bool,
-    /// The replica hears all its peers, and they know databases too. Only beacons say so.
-    pub known_by_peers: bool,
-    pub first_group: Option<Token>,
 }
 
 impl PeerState {

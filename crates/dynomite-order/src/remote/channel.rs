@@ -8,7 +8,7 @@ use crate::group::Peer;
 use crate::interface::{Attempt, CallerId, NodeId, Now};
 use crate::limits::{BEACON, DEAD_CHANNEL, MESSAGE_BYTES, SILENT_CHANNEL};
 use crate::log::{Log, Run};
-use crate::message::{Beacon, Body, PeerState, Status, Subscribe};
+use crate::message::{Beacon, Body, LayoutNote, PeerState, Status, Subscribe};
 use crate::output::Outbox;
 use crate::volume::Volume;
 
@@ -116,6 +116,7 @@ impl Channel {
         &mut self,
         now: Now,
         (state, beacon): (PeerState, Beacon),
+        layout: LayoutNote,
         log: Option<&Log>,
         applied: LogIndex,
         out: &mut Outbox,
@@ -132,7 +133,7 @@ impl Channel {
         let status = Status {
             state,
             position: log.map(|it| it.position_at(applied)),
-
+            layout,
             joined: self.stream_attempt().unwrap_or(Attempt::NONE),
             ..common
         };

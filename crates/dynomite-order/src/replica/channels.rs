@@ -7,6 +7,7 @@ use dynomite_protocol::order::LogIndex;
 use super::Replica;
 use crate::extension::{Event, Extension};
 use crate::interface::{Attempt, CallerId, Recipient};
+use crate::layout;
 use crate::log::Log;
 use crate::message::{Beacon, Body, Piece, Subscribe};
 use crate::remote::{Channel, Reader};
@@ -174,9 +175,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.remotes
             .prune(self.view().home().is_some(), &mut self.out);
         let (view, log) = (self.view(), self.life.based_log());
-        let (mut state, applied) = (announcement::own_state(&view), view.applied);
-        let able_peers = self.group.states().filter(|it| it.databases.known);
-        state.databases.known_by_peers = able_peers.count() == self.group.peers().len();
+        let (state, applied) = (announcement::own_state(&view), view.applied);
+        let notes = self.group.peers().map(|it| Some(it.heard()?.layout));
+        let note = layout::beacon_note(&self.config, notes);
         let mut beacon = Beacon {
             serves: state.is_active()
                 && self.role.reader().is_none()
@@ -194,7 +195,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 .role
                 .reader()
                 .map_or(Attempt::NONE, |it| it.attempt_at(channel.caller()));
-            channel.send_beacon(self.now, (state, beacon), log, applied, &mut self.out);
+            channel.send_beacon(self.now, (state, beacon), note, log, applied, &mut self.out);
         }
     }
 

@@ -9,7 +9,6 @@ mod rejection;
 mod replication;
 mod restart;
 mod roles;
-mod stamps;
 
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use crate::interface::{
     Attempt, CallerId, Config, CutId, Incarnation, Membership, NodeId, Now, PeerId, Protections,
     Recipient,
 };
+use crate::layout::{self, Layout};
 use crate::leader::{Application, Progress};
 use crate::limits::SECOND;
 use crate::log::Log;
@@ -94,9 +94,7 @@ pub struct Replica<S, E> {
     ticks: u32,
     config: Config,
     is_leader_pinned: bool,
-    map_epoch: Option<u64>,
-    /// When an entry without effects is stamped again.
-    next_stamp: Duration,
+    layout: Layout,
     group: Group,
     remotes: Remotes,
     observations: Observations,
@@ -138,8 +136,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             now: Now::default(),
             ticks: 0,
             is_leader_pinned: false,
-            map_epoch: Some(0),
-            next_stamp: Duration::ZERO,
+            layout: Layout::new(),
             config: Config {
                 timeout,
                 ..Config::default()
@@ -372,6 +369,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 takes_direct_answers: true,
                 unapplied: log.map_or(0, |it| it.committed().since(self.driver.applied())),
                 delays,
+                layout: layout::note(&self.config),
                 ..common
             };
             self.out.send(peer.id(), Body::Status(Box::new(status)));
@@ -424,6 +422,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if has_jumped(std::mem::replace(&mut self.now, now), now) {
             self.deviate("its clock has jumped, so its expiry times are wrong");
         }
+    }
+
+    /// Sets the epoch of the ring map, which is 0 at first; `None` while keys may move between groups.
+    pub fn set_map_epoch(&mut self, epoch: Option<u64>) {
+        self.layout.set_map_epoch(epoch);
     }
 
     /// Counts one tick. After a stall, call it once, and do not make up for the missed ticks.

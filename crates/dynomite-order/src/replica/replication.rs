@@ -198,7 +198,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(tally) = tally {
             entry.set_tally(tally);
         }
-        self.stamp(&mut entry);
+        let format = self.store().effect_format();
+        self.layout
+            .stamp(self.now, &self.config, format, &mut entry);
         let Some(log) = self.life.log_mut().filter(|log| !log.has_ended()) else {
             return;
         };
@@ -251,9 +253,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         true
     }
 
+    /// Shows the archive that nothing was written until now. Call it only while the leader may execute
+    /// requests: to the consensus, this entry is then the same as the entry of a read.
+    fn stamp_idle_log(&mut self) {
+        if self.layout.is_stamp_due(self.now, &self.config)
+            && self.store().is_idle()
+            && self.view().is_followed_by_majority()
+        {
+            self.write_empty_entry();
+        }
+    }
+
     pub(super) fn take_receipts(&mut self) {
         // The steps of a move, and the extension, expect answered writes in the store.
-        let is_free = self.map_epoch.is_some() && self.extension.is_none();
+        let is_free = !self.layout.keys_may_move() && self.extension.is_none();
         let term = receipts::term(&self.view()).filter(|_| is_free);
         if let Some(log) = self.life.log() {
             self.driver.take_receipts(self.now, log, term);

@@ -9,7 +9,7 @@ use dynomite_protocol::home::{
 use dynomite_protocol::order::{BacklogSize, OrderPosition, Term};
 
 use crate::limits::LOG_BYTES;
-use crate::message::DatabaseState;
+use crate::message::LayoutNote;
 use crate::remote::Channel;
 use crate::rules::{epoch, reading};
 use crate::view::View;
@@ -24,7 +24,7 @@ struct Observation {
     /// When the following side last lacked no write, in milliseconds since 1970.
     in_sync_at: u64,
     store_rank: u32,
-    databases: DatabaseState,
+    layout: LayoutNote,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -69,7 +69,7 @@ impl Observations {
                 let seen = self.by_name.entry(channel.name().to_owned()).or_default();
                 (seen.id, seen.at) = (channel.datacenter(), view.now.since_start);
                 (seen.epoch, seen.position) = (status.state.promised.epoch(), channel.position());
-                seen.databases = status.state.databases;
+                seen.layout = status.layout;
             }
         }
         for seen in self.by_name.values_mut() {
@@ -138,8 +138,8 @@ impl Observations {
             epoch: it.epoch,
             lag: lag(view, it),
             store_rank: it.store_rank,
-            knows_databases: it.databases.known_by_peers,
-            first_group: it.databases.first_group,
+            knows_databases: it.layout.peers_know_databases,
+            first_group: it.layout.first_group,
             is_ahead: it
                 .position
                 .zip(view.position())

@@ -6,7 +6,7 @@ use super::{epoch, merging, resume};
 use crate::interface::NodeId;
 use crate::leader::Leader;
 use crate::message::{
-    Availability, DatabaseState, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
+    Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::state::{Life, Role, Source};
 use crate::view::View;
@@ -48,11 +48,6 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             has_backlog: view.volume.is_some_and(|it| it.archived().is_some()),
             files_of: resume::history_of_files(view),
             is_nearly_full: view.is_nearly_full(),
-        },
-        databases: DatabaseState {
-            known: true,
-            known_by_peers: false,
-            first_group: view.config.desired.and_then(|it| it.first_group),
         },
     }
 }

@@ -78,10 +78,8 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
     check("knows_receipts", |it| it.knows_receipts);
     check("is_nearly_full", |it| it.state.volume.is_nearly_full);
     check("wanted_leader", |it| it.state.wanted_leader != NodeId::NONE);
-    check("knows_databases", |it| it.state.databases.known);
-    check("peers_know_databases", |it| {
-        it.state.databases.known_by_peers
-    });
+    check("knows_databases", |it| it.layout.knows_databases);
+    check("peers_know_databases", |it| it.layout.peers_know_databases);
 }
 
 #[test]
