@@ -84,6 +84,7 @@
 //! | `proof` | `Prover`, `Opening` | when data counts as complete, and when it stops counting |
 //! | `rescale` | `Rescale` | saving the ring map, and moved keys |
 //! | `settings` | `Settings` | configuration files, and changes at run time |
+//! | `durability` | | the rules of a ring with `durability: Disk` |
 //! | `context` | | the five layers below, as one argument |
 //! | `recorder` | `Recorder` | every change of the node record |
 //! | `volume` | `DataVolume` | the room on the data volume, and the flaw of the store's files |
@@ -110,6 +111,7 @@ mod copy_memory;
 mod desired;
 mod donor_search;
 mod drain;
+mod durability;
 mod effect;
 mod event;
 mod health;

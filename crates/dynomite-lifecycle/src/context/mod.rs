@@ -4,9 +4,7 @@ mod hold_request;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{
-    AppliedPosition, Bookmark, EngineState, HomeFacts, NodeDesired, OrderFacts, StoreRole,
-};
+use dynomite_api::contract::{Bookmark, EngineState, HomeFacts, NodeDesired, OrderFacts};
 use jiff::Timestamp;
 
 use crate::desired::Desired;
@@ -132,13 +130,6 @@ impl Context {
             }
             _ => Bookmark::Unread,
         }
-    }
-
-    /// The position of files with which the node can take part in an election of a durable ring.
-    pub(crate) fn durable_files(&self) -> Option<AppliedPosition> {
-        let copies = self.store.last()?.facts.role != StoreRole::Primary;
-        let found = self.bookmark().found().copied();
-        found.filter(|it| it.claim.is_some() && it.position.history != 0 && !copies)
     }
 
     pub(crate) fn home_facts(&self) -> Option<&HomeFacts> {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::Bookmark;
-
 use super::Lifecycle;
 use crate::drain::Drain;
+use crate::durability;
 use crate::effect::Why;
 use crate::hold::Hold;
 use crate::process::complains;
@@ -15,7 +14,7 @@ use crate::proof::{
 };
 use crate::reason;
 use crate::state::State;
-use crate::warm_up::{WarmUp, check_resumable, leave_for_files};
+use crate::warm_up::{WarmUp, check_resumable};
 
 impl Lifecycle {
     /// Lets the part that is at work take one step.
@@ -66,8 +65,7 @@ impl Lifecycle {
             cx.record
                 .prefer_copy("its files were mended, or a write to them had failed");
         }
-        // Only the bookmark shows whether these files may be replaced.
-        let awaits_bookmark = cx.desired.is_durable() && cx.bookmark() == Bookmark::Unread;
+        let awaits_bookmark = durability::awaits_position(cx);
         if !awaits_bookmark {
             check_resumable(cx, &store);
         }
@@ -97,7 +95,9 @@ impl Lifecycle {
         if let Some((reason, message)) = breach(cx, proof) {
             return Some(Next::Unproven(reason, message));
         }
-        if let Some(next) = leave_for_files(cx) {
+        if durability::must_return_to_files(cx) {
+            let message = "the engine has lost its connection to the store";
+            let next = Next::Unproven(reason::WRITES_MISSED, message.to_owned());
             return Some(next);
         }
         if let Some(hold) = Hold::begin(cx, proof) {

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use super::opening::{OpeningCause, RESUME_LIMIT};
 use super::{Next, Prover, new_proof};
 use crate::context::Context;
+use crate::durability;
 use crate::effect::Command;
 use crate::event::StoreInfo;
 use crate::reason;
@@ -105,7 +106,7 @@ pub(crate) fn command_spent_bootstrap(cx: &mut Context) -> bool {
 /// their files. A durable ring always goes on, so that an election finds its last writes.
 fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
     let has_stopped = cx.record.account.as_ref().is_some_and(|it| it.complete);
-    let is_durable = cx.durable_files().is_some();
+    let is_durable = durability::files(cx).is_some();
     let is_home = cx.home_facts().is_some() && cx.record.resumable && has_stopped;
     // Other replicas must copy files with a flaw, because equal positions would not mean equal data.
     let continues = matches!(grant, Grant::AcceptLocal { .. })

@@ -11,8 +11,8 @@ use super::Outcome;
 use super::attempt::{Step, WarmUp, ask};
 use super::cut::IN_FLIGHT_WAIT;
 use super::fill::FillStep;
-use super::resumption::{Standing, followers_elect, shares_history, standing};
 use crate::context::Context;
+use crate::durability::{Standing, followers_elect, shares_history, standing};
 use crate::effect::Command;
 use crate::event::DonorObservation;
 use crate::process::CopyProgress;
@@ -73,7 +73,8 @@ impl WarmUp {
                 self.donor_bytes = donor.data_bytes;
                 let standing = standing(cx, donor);
                 self.is_ahead = standing == Standing::Behind;
-                if self.is_ahead && followers_elect(cx, prover, donor) {
+                if self.is_ahead && followers_elect(cx, donor, |at| prover.was_unproven_before(at))
+                {
                     return Outcome::FollowersElect;
                 }
                 if self.is_ahead {

@@ -35,7 +35,7 @@ use resumption::{resuming_why, source_of_resumption};
 pub(crate) use attempt::WarmUp;
 pub(crate) use fill::{FillStep, fills_by_key};
 pub(crate) use renewal::{Renewal, give_up_proof};
-pub(crate) use resumption::{check_resumable, leave_for_files, track_resumable};
+pub(crate) use resumption::{check_resumable, track_resumable};
 
 /// The pause after an attempt with too many restarts, which cost the donor several forks. It
 /// doubles.
