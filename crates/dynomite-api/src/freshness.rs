@@ -1,7 +1,7 @@
 //! The freshest data: which replica of a token has the most writes, when no replica has a proof.
 //!
 //! ```text
-//! bookmarks of a durable ring, in one history   -> the one with the highest rank, or its best follower
+//! applied positions of a durable ring, in one history   -> the one with the highest rank, or its best follower
 //! a replica was proven after another had ended  -> it has what the other had, or replaced it
 //! all have positions in one order               -> the one with the highest position
 //! positions that cannot be compared             -> the one that took the last write
@@ -11,7 +11,7 @@
 //!
 //! Files with a flaw, such as a mended hole, give way to other files that seem to have as much.
 //!
-//! A follower's position is the bookmark in its files. Without a bookmark, clocks help: a replica that
+//! A follower's position is the applied position in its files. Without an applied position, clocks help: a replica that
 //! was killed has more than its account says: the account is written once a second.
 //! Its connections were open until it ended, so it counts as having what they brought until then.
 
@@ -55,7 +55,7 @@ pub struct Volume<'a> {
     /// The account of its writes.
     pub received: Option<&'a Received>,
     /// The position in its files.
-    pub bookmark: Option<&'a AppliedPosition>,
+    pub applied_position: Option<&'a AppliedPosition>,
     /// Keys of its store.
     pub keys: u64,
     /// Whether the files may lack writes before their position.
@@ -70,12 +70,15 @@ impl<'a> Volume<'a> {
         let store = store.filter(|store| store.role == StoreRole::Primary)?;
         let lag = clock_lag(report, now);
         let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
-        let bookmark = bookmark(report);
+        let applied_position = applied_position(report);
         let is_flawed = report.unproven.as_ref().is_some_and(|it| it.is_flawed);
         let Some(account) = account(report) else {
             // The first release recorded whole minutes only.
             // A copy may have reached the files before its first account.
-            let unproven = report.unproven.as_ref().filter(|_| bookmark.is_some());
+            let unproven = report
+                .unproven
+                .as_ref()
+                .filter(|_| applied_position.is_some());
             let until = ours(report.proof.served_until.or(unproven.map(|it| it.since))?);
             return Some(Self {
                 node,
@@ -85,7 +88,7 @@ impl<'a> Volume<'a> {
                 exact: false,
                 complete: false,
                 received: None,
-                bookmark,
+                applied_position,
                 keys: store.keys,
                 is_flawed,
             });
@@ -98,7 +101,7 @@ impl<'a> Volume<'a> {
             exact: true,
             complete: account.complete,
             received: account.received.as_ref(),
-            bookmark,
+            applied_position,
             keys: store.keys,
             is_flawed,
         })
@@ -112,55 +115,59 @@ impl<'a> Volume<'a> {
 
     fn position(&self) -> Option<OrderPosition> {
         let noted = self.received.and_then(|it| it.position);
-        let Some(bookmark) = self.exact_bookmark() else {
+        let Some(applied_position) = self.exact_position() else {
             return noted;
         };
         // Only the account knows what the replica has acknowledged alone.
-        let same = noted.filter(|it| it.term == bookmark.position.term);
+        let same = noted.filter(|it| it.term == applied_position.position.term);
         Some(OrderPosition {
             unconfirmed: same.map_or(0, |it| it.unconfirmed),
-            ..bookmark.position
+            ..applied_position.position
         })
     }
 
-    fn exact_bookmark(&self) -> Option<&'a AppliedPosition> {
-        self.bookmark.filter(|it| it.bound() == Bound::Exact)
+    fn exact_position(&self) -> Option<&'a AppliedPosition> {
+        self.applied_position
+            .filter(|it| it.bound() == Bound::Exact)
     }
 
     /// One of its times, for the comparison with files that name no position, as those of a leader.
     fn with_handicap(&self, time: Timestamp) -> Timestamp {
-        let is_crashed_follower = self.exact_bookmark().is_some() && !self.complete;
+        let is_crashed_follower = self.exact_position().is_some() && !self.complete;
         time.checked_sub(FOLLOWER_HANDICAP)
             .ok()
             .filter(|_| is_crashed_follower)
             .unwrap_or(time)
     }
 
-    /// The bookmark of a replica that was part of a durable ring.
-    fn durable_bookmark(&self) -> Option<&'a AppliedPosition> {
-        self.bookmark
+    /// The applied position of a replica that was part of a durable ring.
+    fn durable_position(&self) -> Option<&'a AppliedPosition> {
+        self.applied_position
             .filter(|it| it.claim.is_some() && it.position.history != 0)
     }
 
     /// Whether the files have every write that their replica has confirmed.
     pub fn is_whole(&self) -> bool {
-        !self.is_flawed && self.bookmark.is_some_and(AppliedPosition::is_whole)
+        !self.is_flawed && self.applied_position.is_some_and(AppliedPosition::is_whole)
     }
 
     /// Whether both volumes belong to one history of a durable ring, so that their ranks can be compared.
     pub fn is_ranked_with(&self, other: &Self) -> bool {
-        let both = self.durable_bookmark().zip(other.durable_bookmark());
+        let both = self.durable_position().zip(other.durable_position());
         both.is_some_and(|(own, other)| own.position.history == other.position.history)
     }
 
     fn history(&self) -> Option<u64> {
-        let position = self.bookmark.map(|it| it.position).or(self.position());
+        let position = self
+            .applied_position
+            .map(|it| it.position)
+            .or(self.position());
         position.map(|it| it.history).filter(|it| *it != 0)
     }
 }
 
-fn bookmark(report: &NodeReport) -> Option<&AppliedPosition> {
-    report.unproven.as_ref()?.bookmark.found()
+fn applied_position(report: &NodeReport) -> Option<&AppliedPosition> {
+    report.unproven.as_ref()?.applied_position.found()
 }
 
 fn account(report: &NodeReport) -> Option<&Account> {
@@ -169,7 +176,7 @@ fn account(report: &NodeReport) -> Option<&Account> {
 
 /// Whether a store that is empty now was empty when the node noted its writes last.
 pub fn ended_empty(report: &NodeReport) -> bool {
-    bookmark(report).is_some()
+    applied_position(report).is_some()
         || account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
 }
 
@@ -230,7 +237,7 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
 
 /// Whether `own` has every write of `other`, as far as their positions are exact.
 fn is_level_with(own: &Volume<'_>, other: &Volume<'_>) -> bool {
-    let is_exact = other.complete || other.exact_bookmark().is_some();
+    let is_exact = other.complete || other.exact_position().is_some();
     match in_one_history(&[own, other]).as_deref() {
         Some([(_, at), (_, theirs)]) => {
             // The first entry of a term has no write.
@@ -290,22 +297,27 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// The best volume of a durable ring. A volume without a bookmark holds half of a copy. `None` unless some
+/// The best volume of a durable ring. A volume without an applied position holds half of a copy. `None` unless some
 /// volume is whole, because the stores may not have synced yet.
 fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
-    let has_synced = |it: &&&Volume<'_>| it.bookmark.is_some_and(AppliedPosition::is_whole);
+    let has_synced = |it: &&&Volume<'_>| it.applied_position.is_some_and(AppliedPosition::is_whole);
     let whole = volumes.iter().find(has_synced)?;
     let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
     // Every acknowledged write is on a follower's disk. If the followers elect one of their own, only the former
     // leader needs a copy.
-    let can_resume = |it: &Volume<'_>| it.is_whole() && it.exact_bookmark().is_some();
-    let has_led = |it: &Volume<'_>| it.bookmark.is_some_and(|at| at.bound() == Bound::Term);
+    let can_resume = |it: &Volume<'_>| it.is_whole() && it.exact_position().is_some();
+    let has_led = |it: &Volume<'_>| {
+        it.applied_position
+            .is_some_and(|at| at.bound() == Bound::Term)
+    };
     let followers = || volumes.iter().filter(|it| !has_led(it));
     let can_elect =
         followers().all(|it| can_resume(it)) && followers().count() >= (volumes.len() - 1).max(2);
     let candidates = volumes.iter().filter(|it| !can_elect || !has_led(it));
     let ranked = candidates.filter_map(|volume| {
-        let at = volume.bookmark.filter(|_| volume.history().is_some())?;
+        let at = volume
+            .applied_position
+            .filter(|_| volume.history().is_some())?;
         // The others can resume from an exact position.
         Some((
             (at.rank(), volume.is_whole(), at.bound() == Bound::Exact),
@@ -395,8 +407,9 @@ fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
     let unsure = if own.exact { CLOCKS } else { MINUTES };
     let after = |since: Timestamp| since.duration_since(own.until) > unsure;
     // Positions of one history need no clock.
-    let has_position =
-        own.bookmark.is_some() && own.history().is_some() && own.history() == other.history();
+    let has_position = own.applied_position.is_some()
+        && own.history().is_some()
+        && own.history() == other.history();
     other.node != own.node && !has_position && other.since.is_some_and(after)
 }
 
@@ -477,7 +490,7 @@ mod tests {
             complete: true,
             received,
             is_flawed: false,
-            bookmark: None,
+            applied_position: None,
             keys: 50,
         }
     }
@@ -633,10 +646,10 @@ mod tests {
         }
     }
 
-    fn bookmark_at(counter: u64, number: u64, claim: Option<Claim>) -> AppliedPosition {
+    fn position_at(counter: u64, number: u64, claim: Option<Claim>) -> AppliedPosition {
         let position = placed(1, counter, number, 0).position.expect("it is set");
         AppliedPosition {
-            lineage: 1,
+            data_id: 1,
             position: OrderPosition {
                 level: false,
                 unconfirmed: 0,
@@ -647,11 +660,11 @@ mod tests {
     }
 
     #[test]
-    fn bookmarks_outrank_clocks_accounts_and_keys() {
+    fn positions_outrank_clocks_accounts_and_keys() {
         use Bound::{AtLeast, Exact};
-        let plain = |number| Some(bookmark_at(2, number, None));
+        let plain = |number| Some(position_at(2, number, None));
         let claimed = |counter, number, bound, is_whole| {
-            Some(bookmark_at(
+            Some(position_at(
                 counter,
                 number,
                 Some(Claim { bound, is_whole }),
@@ -674,12 +687,12 @@ mod tests {
         ] {
             let (few, many) = (placed(1, 2, 10, 0), placed(1, 2, 95, 0));
             let best = Volume {
-                bookmark: best.as_ref(),
+                applied_position: best.as_ref(),
                 keys: 0,
                 ..volume("b", 100, Some(&few))
             };
             let other = Volume {
-                bookmark: other.as_ref(),
+                applied_position: other.as_ref(),
                 since: Some(at(200)),
                 complete: false,
                 ..volume("a", 300, Some(&many))
@@ -693,7 +706,7 @@ mod tests {
     #[test]
     fn whole_followers_elect_without_their_leader() {
         use Bound::{AtLeast, Exact, Term};
-        let at = |number, bound, is_whole| bookmark_at(2, number, Some(Claim { bound, is_whole }));
+        let at = |number, bound, is_whole| position_at(2, number, Some(Claim { bound, is_whole }));
         let (leader, follower) = (at(1, Term, true), at(50, Exact, true));
         for (third, expected) in [
             (at(49, Exact, true), "b"),
@@ -703,7 +716,7 @@ mod tests {
         ] {
             let volumes =
                 [("a", &leader), ("b", &follower), ("c", &third)].map(|(node, at)| Volume {
-                    bookmark: Some(at),
+                    applied_position: Some(at),
                     ..volume(node, 100, None)
                 });
             assert_eq!(found(&volumes).0, expected, "{third:?}");
@@ -746,9 +759,9 @@ mod tests {
             ("a later term", 3, 101, false, "follower"),
             ("a clean shutdown", 2, 101, true, "follower"),
         ] {
-            let bookmark = bookmark_at(term, 50, None);
+            let applied_position = position_at(term, 50, None);
             let follower = Volume {
-                bookmark: Some(&bookmark),
+                applied_position: Some(&applied_position),
                 complete,
                 ..volume("follower", until, Some(&account))
             };
@@ -799,7 +812,7 @@ mod tests {
                 complete: life.ends[i].1,
                 received: Some(&noted[i].1),
                 is_flawed: false,
-                bookmark: None,
+                applied_position: None,
                 keys: 50,
             }).collect();
             let (node, basis) = found(&volumes);

@@ -18,7 +18,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 const VALUE_BYTES: usize = 1 << 10;
 const BATCH: u64 = 512;
 const WRITERS: usize = 12;
-/// Rounds of the rig's waits, which take a tenth of a second each. A quiet store has its last bookmark by then.
+/// Rounds of the rig's waits, which take a tenth of a second each. A quiet store has its last applied position by then.
 const SETTLING: u32 = 25;
 
 #[derive(clap::Args)]

@@ -44,7 +44,7 @@ pub const VOLUME_FULL: &[u8] =
 
 /// The journal of local writes has reached its limit.
 pub const JOURNAL_FULL: &[u8] = b"-OOM Dynomite: Not executed: this write and those that wait for the home datacenter would exceed spec.home.journalSize: raise that size, write less at once, or repair the link if it is down\r\n";
-pub const NO_DRAFTS: &[u8] = b"-ERR Dynomite: Not executed: local writes need a store with 3 databases: raise the store's setting databases\r\n";
+pub const NO_OVERLAYS: &[u8] = b"-ERR Dynomite: Not executed: local writes need a store with 3 databases: raise the store's setting databases\r\n";
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 
 /// The connection to the peer broke, or it did not answer in time.

@@ -7,7 +7,7 @@
 //! | after a loss of all replicas | the accepted node begins a new history | it goes on with its log, so that an election finds the last writes |
 //! | the engine loses its store | the node copies | it [returns to its files](must_return_to_files) |
 
-use dynomite_api::contract::{AppliedPosition, Bookmark, Bound, OrderRole, StoreRole};
+use dynomite_api::contract::{AppliedPosition, Bound, OrderRole, StoreRole, StoredPosition};
 use jiff::Timestamp;
 
 use crate::context::Context;
@@ -19,13 +19,13 @@ const AWAY_SECONDS: u64 = 5;
 /// The position of files with which the node can take part in an election of a durable ring.
 pub(crate) fn files(cx: &Context) -> Option<AppliedPosition> {
     let copies = cx.store.last()?.facts.role != StoreRole::Primary;
-    let found = cx.bookmark().found().copied();
+    let found = cx.applied_position().found().copied();
     found.filter(|it| it.claim.is_some() && it.position.history != 0 && !copies)
 }
 
 /// Only the applied position shows whether the files may be replaced.
 pub(crate) fn awaits_position(cx: &Context) -> bool {
-    cx.desired.is_durable() && cx.bookmark() == Bookmark::Unread
+    cx.desired.is_durable() && cx.applied_position() == StoredPosition::Unread
 }
 
 /// Whether the files of a durable ring and the donor have one history. Such a donor has given up no write.
@@ -33,7 +33,7 @@ pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     let theirs = donor.order.as_ref().and_then(|it| it.position);
     let is_same =
         |own: &AppliedPosition| theirs.is_some_and(|it| it.history == own.position.history);
-    cx.desired.is_durable() && cx.bookmark().found().is_some_and(is_same)
+    cx.desired.is_durable() && cx.applied_position().found().is_some_and(is_same)
 }
 
 /// How a donor stands to the own files of a durable ring.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    Bookmark, CutPoint, EngineFacts, NodeDesired, OrderFacts, StoreFacts,
+    CutPoint, EngineFacts, NodeDesired, OrderFacts, StoreFacts, StoredPosition,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -142,7 +142,7 @@ pub struct StoreInfo {
     /// Whether a write has failed, after which this process takes no other. Its data is in its files.
     pub needs_restart: bool,
     /// It is read only while the node has no proof, and may be that of a donor.
-    pub bookmark: Bookmark,
+    pub applied_position: StoredPosition,
     /// Changes since the last snapshot. The count grows while writes arrive.
     pub changes: u64,
     pub saving: bool,

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 
 use anyhow::Result;
 use dynomite_api::contract::{
-    Bookmark, DesiredWriteOrder, Grant, NodePhase, NodeReport, OrderFacts, OrderRole, Permission,
-    Persistence,
+    DesiredWriteOrder, Grant, NodePhase, NodeReport, OrderFacts, OrderRole, Permission,
+    Persistence, StoredPosition,
 };
 use dynomite_api::freshness::{Volume, freshest, was_emptied};
 use jiff::{SignedDuration, Timestamp};
@@ -131,7 +131,7 @@ impl Replicas {
         }
         let heard = || {
             self.reports()
-                .filter(|it| has_read_its_files(it) && has_read_its_bookmark(it))
+                .filter(|it| has_read_its_files(it) && has_read_its_position(it))
         };
         let names = self.0.iter().map(|(name, _)| name.clone());
         let mut missing: Vec<_> = names
@@ -173,9 +173,9 @@ fn witnesses(volumes: &[Volume<'_>]) -> usize {
     })
 }
 
-fn has_read_its_bookmark(report: &NodeReport) -> bool {
+fn has_read_its_position(report: &NodeReport) -> bool {
     let unproven = report.unproven.as_ref();
-    unproven.is_none_or(|it| it.bookmark != Bookmark::Unread)
+    unproven.is_none_or(|it| it.applied_position != StoredPosition::Unread)
 }
 
 /// Whether the node has a proof, or may get one without a donor.
@@ -220,7 +220,7 @@ mod tests {
             since: NOW,
             permission: None,
             account,
-            bookmark: Bookmark::Absent,
+            applied_position: StoredPosition::Absent,
             is_flawed: false,
         });
         report
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn a_majority_of_whole_volumes_goes_on_after_a_short_wait() {
         let found = |history, is_whole| {
-            Bookmark::from(Some(AppliedPosition {
+            StoredPosition::from(Some(AppliedPosition {
                 position: OrderPosition {
                     history,
                     ..OrderPosition::default()
@@ -273,7 +273,7 @@ mod tests {
                     bound: Bound::Exact,
                     is_whole,
                 }),
-                lineage: 1,
+                data_id: 1,
             }))
         };
         let missing = || Verdict::Missing(vec!["c".into()]);
@@ -282,17 +282,17 @@ mod tests {
             (found(1, true), 0, missing()),
             (found(1, false), 1, missing()),
             (found(2, true), 1, missing()),
-            (Bookmark::Absent, 1, missing()),
+            (StoredPosition::Absent, 1, missing()),
             (
-                Bookmark::Unread,
+                StoredPosition::Unread,
                 1,
                 Verdict::Missing(vec!["b".into(), "c".into()]),
             ),
         ] {
-            let [first, second] = [found(1, true), second].map(|bookmark| {
+            let [first, second] = [found(1, true), second].map(|applied_position| {
                 let mut report = waiting(5, Some(60));
                 let unproven = report.unproven.as_mut().unwrap();
-                unproven.bookmark = bookmark;
+                unproven.applied_position = applied_position;
                 unproven.since -= SignedDuration::from_secs(waited);
                 Some(report)
             });

@@ -128,7 +128,7 @@ impl View<'_> {
                 up_to: debt.up_to.filter(|_| confirms_nothing),
                 ..debt
             }),
-            lineage: self.volume.map_or(0, Volume::lineage),
+            data_id: self.volume.map_or(0, Volume::data_id),
         }
     }
 
@@ -196,19 +196,19 @@ impl View<'_> {
         self.config.is_durable() && self.saves_position()
     }
 
-    pub(crate) fn saved_lineage(&self) -> u64 {
-        self.volume.map_or(0, |it| it.hard_state().saved().lineage)
+    pub(crate) fn saved_data_id(&self) -> u64 {
+        self.volume.map_or(0, |it| it.hard_state().saved().data_id)
     }
 
-    /// The lineage of the store's applied position; `None` if the store can have no exact one.
-    pub(crate) fn lineage(&self) -> Option<u64> {
+    /// The data id of the store's applied position; `None` if the store can have no exact one.
+    pub(crate) fn data_id(&self) -> Option<u64> {
         // Before the first commit, the history may still change.
         let is_lasting = self
             .life
             .based_log()
             .is_some_and(|log| log.committed() > LogIndex::ZERO && !log.has_ended());
-        let lineage = self.volume?.lineage();
-        (lineage != 0 && is_lasting && self.saves_position() && !self.deviates).then_some(lineage)
+        let data_id = self.volume?.data_id();
+        (data_id != 0 && is_lasting && self.saves_position() && !self.deviates).then_some(data_id)
     }
 
     pub(crate) fn yields(&self) -> bool {

@@ -111,7 +111,7 @@ pub(crate) struct Life {
     /// The account of the writes in its files.
     pub(crate) account: Option<Account>,
     /// The position in its files.
-    pub(crate) bookmark: Option<AppliedPosition>,
+    pub(crate) applied_position: Option<AppliedPosition>,
     /// Since when it has been without a proof.
     pub(crate) unproven_since: Option<Timestamp>,
     /// Its donor.

@@ -1,4 +1,4 @@
-//! Raft's `lastApplied`, which a store keeps among its data, as its *bookmark*.
+//! Raft's `lastApplied`, which a store keeps among its data.
 //!
 //! It changes in the same atomic step as the data, so every state of the store's files has the right
 //! position or none. A leading store cannot keep such a position, and neither can a store inside a large
@@ -21,7 +21,8 @@ const WITH_CLAIM: u64 = 3;
 pub struct AppliedPosition {
     /// Identifies the copy or the beginning from which the data descends, and must match the hard state.
     /// A copy brings its donor's applied position along, which an earlier release does not keep up to date.
-    pub lineage: u64,
+    #[cfg_attr(feature = "serde", serde(rename = "lineage"))]
+    pub data_id: u64,
     pub position: OrderPosition,
     /// Absent unless the ring is durable.
     pub claim: Option<Claim>,
@@ -68,10 +69,10 @@ impl AppliedPosition {
         entry
     }
 
-    /// What holds for a replica whose hard state has this lineage. Files with another lineage are a copy that
+    /// What holds for a replica whose hard state has this data id. Files with another data id are a copy that
     /// was not finished, or have lost their hard state.
-    pub fn seen_from(self, lineage: u64) -> Option<Self> {
-        if self.lineage == lineage {
+    pub fn seen_from(self, data_id: u64) -> Option<Self> {
+        if self.data_id == data_id {
             return Some(self);
         }
         let claim = self.claim.and(Some(Claim {
@@ -85,7 +86,7 @@ impl AppliedPosition {
     fn numbers(&mut self, format: u64) -> impl Iterator<Item = &mut u64> {
         let at = &mut self.position;
         let all = [
-            &mut self.lineage,
+            &mut self.data_id,
             &mut at.history,
             &mut at.base,
             &mut at.term.counter,

@@ -19,9 +19,9 @@ pub const ORDER_HEADER: &str = "dynomite-order";
 pub const FEED_HEADER: &str = "dynomite-store-feed";
 
 /// The key in which a following store keeps its position. No client reaches it.
-pub const BOOKMARK_KEY: &str = "dynomite.io/position";
+pub const POSITION_KEY: &str = "dynomite.io/position";
 
-/// The key beside the bookmark that says which local writes of other datacenters the data has.
+/// The key beside the applied position that says which local writes of other datacenters the data has.
 pub const LEDGER_KEY: &str = "dynomite.io/delivered";
 
 /// The key beside the ledger that names the local writes which only some keys have, because a rescue has restored them.
@@ -33,7 +33,7 @@ pub const DELIVERY_KEYS: [&str; 2] = [LEDGER_KEY, RESCUED_KEY];
 /// Whether the engine keeps a key of this name in its database for records.
 #[must_use]
 pub fn is_engine_key(name: &[u8]) -> bool {
-    name == BOOKMARK_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
+    name == POSITION_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
 }
 
 /// How the names of the files with local writes begin, in the folder of the backlog.
@@ -234,10 +234,13 @@ pub struct OrderFacts {
     pub losses: Option<Vec<Loss>>,
     /// Whether the store keeps its position with its data, so that the node may resume after a restart.
     pub resumable: bool,
-    /// The [lineage](crate::applied_position::AppliedPosition::lineage) in its saved votes; 0 if they have
+    /// The [data id](crate::applied_position::AppliedPosition::data_id) in its saved votes; 0 if they have
     /// none. Absent at earlier engines, which also ignore [`OrderWish::is_durable`].
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
-    pub lineage: Option<u64>,
+    #[cfg_attr(
+        feature = "serde",
+        serde(rename = "lineage", skip_serializing_if = "Option::is_none")
+    )]
+    pub data_id: Option<u64>,
     /// Whether the replica is admitted, and has each entry on its disk before it confirms that entry.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub is_durable: bool,
@@ -385,7 +388,7 @@ pub enum BacklogSize {
     #[default]
     Usual,
     InMemory(u64),
-    /// The store then also keeps its position in [`BOOKMARK_KEY`].
+    /// The store then also keeps its position in [`POSITION_KEY`].
     OnVolume(u64),
 }
 

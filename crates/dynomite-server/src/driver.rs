@@ -154,8 +154,8 @@ impl Driver {
         if let Some(dir) = log_dir() {
             let (background, events) = (self.background.clone(), self.events.clone());
             let report = move |event| background.block_on(events.send(DriverEvent::Volume(event)));
-            let (volume, ballot) = Volume::open(dir, report)?;
-            self.engine.open_volume(ballot);
+            let (volume, hard_state) = Volume::open(dir, report)?;
+            self.engine.open_volume(hard_state);
             self.volume = Some(volume);
         }
         Ok(())

@@ -10,7 +10,7 @@
 //! | `access_file/`, `driver/admission`, `tls_handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
-//! | `volume`, `ballot_file`, `volume_watch` | the backlog, the saved votes, and whether the volume takes writes |
+//! | `volume`, `hard_state_file`, `volume_watch` | the backlog, the saved votes, and whether the volume takes writes |
 //! | `journal_files` | writing and syncing the files with local writes |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
@@ -18,12 +18,12 @@
 mod access_file;
 mod admin;
 mod background;
-mod ballot_file;
 mod clock;
 mod driver;
 mod driver_event;
 mod environment;
 mod flags;
+mod hard_state_file;
 mod journal_files;
 mod limits;
 mod listener;

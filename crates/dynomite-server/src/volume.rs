@@ -1,4 +1,4 @@
-//! The engine's directory on the data volume: the file `ballot`, and the folder `backlog`.
+//! The engine's directory on the data volume: the file `hard_state`, and the folder `backlog`.
 //!
 //! Each has a thread, so that no request waits for the volume, and no vote waits for the backlog.
 //! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal,
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use dynomite_engine::{Backlog, BacklogJob, Files, VolumeEvent, VolumeJob};
 use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX};
 
-use crate::ballot_file::BallotFile;
+use crate::hard_state_file::HardStateFile;
 use crate::journal_files::JournalFiles;
 use crate::volume_watch::{self, WriteFailure};
 
@@ -40,7 +40,7 @@ struct Queue {
 }
 
 pub(crate) struct Volume {
-    ballots: Sender<Bytes>,
+    hard_states: Sender<Bytes>,
     /// `None` follows the last job.
     jobs: Sender<Option<BacklogJob>>,
     queue: Arc<Queue>,
@@ -54,14 +54,14 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// Starts the threads, which `report` their outcomes. Returns the saved ballot too.
+    /// Starts the threads, which `report` their outcomes. Returns the saved hard state too.
     pub(crate) fn open(
         dir: PathBuf,
         report: impl Fn(VolumeEvent) + Clone + Send + 'static,
     ) -> io::Result<(Self, Bytes)> {
         let failure = WriteFailure::default();
-        let (mut file, saved) = BallotFile::open(&dir, failure.clone());
-        let ((ballots, new_ballots), (jobs, new_jobs)) = (channel::<Bytes>(), channel());
+        let (mut file, saved) = HardStateFile::open(&dir, failure.clone());
+        let ((hard_states, new_hard_states), (jobs, new_jobs)) = (channel::<Bytes>(), channel());
         let journal = Arc::new(JournalFiles::new(dir.join(BACKLOG_FOLDER)));
         let (is_open, closing) = channel();
         let folder = Folder {
@@ -86,14 +86,14 @@ impl Volume {
             volume_watch::watch(&dir, &failure, &unwatched, report);
         })?;
         named("ballot").spawn(move || {
-            for ballot in new_ballots {
-                file.replace(&ballot);
+            for hard_state in new_hard_states {
+                file.replace(&hard_state);
                 report(VolumeEvent::HardStateSaved);
             }
         })?;
         Ok((
             Self {
-                ballots,
+                hard_states,
                 jobs,
                 queue,
                 syncing,
@@ -108,7 +108,7 @@ impl Volume {
     /// The threads end only with this value, so sending cannot fail.
     pub(crate) fn give(&mut self, job: VolumeJob) {
         match job {
-            VolumeJob::SaveHardState(ballot) => drop(self.ballots.send(ballot)),
+            VolumeJob::SaveHardState(hard_state) => drop(self.hard_states.send(hard_state)),
             VolumeJob::Backlog(job) => {
                 let (bytes, queued) = (job.bytes(), self.queue.bytes.load(Ordering::Relaxed));
                 if queued == 0 {

@@ -1,6 +1,6 @@
 //! The protections that a test can take out.
 
-use dynomite_api::contract::{Bookmark, NodeReport};
+use dynomite_api::contract::{NodeReport, StoredPosition};
 use dynomite_engine::Protection;
 
 /// A protection that is removed from a world, to check that its oracles notice.
@@ -35,7 +35,7 @@ pub enum Without {
     /// Nodes forget the account of their writes when they end.
     Accounts,
     /// The planner does not learn the positions in the stores' files.
-    Bookmarks,
+    AppliedPositions,
     /// A node does not learn how far its donor is.
     DonorPosition,
     /// The donor's stream runs past the cut, unnoticed.
@@ -60,8 +60,8 @@ impl Without {
         if let (Self::OrderOfDocuments, Some(mark)) = (self, &mut report.desired) {
             mark.cluster_generation = 0;
         }
-        if let (Self::Bookmarks, Some(unproven)) = (self, &mut report.unproven) {
-            unproven.bookmark = Bookmark::Absent;
+        if let (Self::AppliedPositions, Some(unproven)) = (self, &mut report.unproven) {
+            unproven.applied_position = StoredPosition::Absent;
         }
         let Some(engine) = &mut report.engine else {
             return;

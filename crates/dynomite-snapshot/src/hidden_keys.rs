@@ -1,5 +1,5 @@
 //! Takes the keys that no client sees out of a snapshot while it streams, so that no backup has them.
-//! These are a follower's bookmark, the ledger and the drafts of local writes and, in a rescaled ring,
+//! These are a follower's applied position, the ledger and the overlays of local writes and, in a rescaled ring,
 //! the keys of other groups and of moves.
 //!
 //! Databases get the clients' numbers. All other bytes stay as they are, except for the checksum.
@@ -7,7 +7,7 @@
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::order::{BOOKMARK_KEY, is_engine_key};
+use dynomite_protocol::order::{POSITION_KEY, is_engine_key};
 use dynomite_protocol::rdb::ValueReader;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
@@ -17,8 +17,8 @@ use crate::limits::MAX_HELD;
 use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
 use crate::token_ranges::Ownership;
 
-/// More bytes than any bookmark has.
-const MAX_BOOKMARK: usize = 1024;
+/// More bytes than any applied position has.
+const MAX_POSITION: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemoverError {
@@ -38,7 +38,7 @@ enum Fate {
     Kept,
     Removed,
     /// Removed, but its value is remembered.
-    Bookmark,
+    StoredPosition,
 }
 
 /// Copies an RDB without its hidden keys.
@@ -54,12 +54,12 @@ pub struct HiddenKeyRemover {
     /// The fate of the present record, and its bytes while that is unknown.
     fate: Fate,
     held: Vec<u8>,
-    /// The value of the bookmark, as the RDB has it.
-    bookmark: Vec<u8>,
+    /// The value of the applied position, as the RDB has it.
+    applied_position: Vec<u8>,
 }
 
 impl HiddenKeyRemover {
-    /// Only a ring with a home has drafts. In other rings, their database may hold imported keys.
+    /// Only a ring with a home has overlays. In other rings, their database may hold imported keys.
     pub fn new(
         range: Option<(Placement, Ownership)>,
         has_home: bool,
@@ -75,17 +75,17 @@ impl HiddenKeyRemover {
             database: StoreDatabase::ZERO,
             fate: Fate::Kept,
             held: Vec::new(),
-            bookmark: Vec::new(),
+            applied_position: Vec::new(),
         }
     }
 
-    /// The bookmark that was removed, once it has passed.
-    pub fn bookmark(&self) -> Option<AppliedPosition> {
-        let mut value = ValueReader::new(&self.bookmark, MAX_BOOKMARK);
+    /// The applied position that was removed, once it has passed.
+    pub fn applied_position(&self) -> Option<AppliedPosition> {
+        let mut value = ValueReader::new(&self.applied_position, MAX_POSITION);
         AppliedPosition::parse(&value.text()?).filter(|_| value.at_end())
     }
 
-    fn is_among_drafts(&self) -> bool {
+    fn is_among_overlays(&self) -> bool {
         self.has_home && self.database == StoreDatabase::OVERLAYS
     }
 
@@ -94,7 +94,7 @@ impl HiddenKeyRemover {
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RemoverError> {
         out.clear();
         loop {
-            let is_among_drafts = self.is_among_drafts();
+            let is_among_overlays = self.is_among_overlays();
             let (taken, event) = self.reader.read(bytes)?;
             let (piece, rest) = bytes.split_at(taken);
             bytes = rest;
@@ -102,9 +102,11 @@ impl HiddenKeyRemover {
                 Fate::Unknown => self.held.extend_from_slice(piece),
                 Fate::Kept => out.extend_from_slice(piece),
                 Fate::Removed => {}
-                Fate::Bookmark => self
-                    .bookmark
-                    .extend(piece.iter().take(MAX_BOOKMARK - self.bookmark.len())),
+                Fate::StoredPosition => self.applied_position.extend(
+                    piece
+                        .iter()
+                        .take(MAX_POSITION - self.applied_position.len()),
+                ),
             }
             let is_last = event.is_none();
             match event {
@@ -112,15 +114,15 @@ impl HiddenKeyRemover {
                     if self.fate == Fate::Unknown && is_hidden(key, self.range.as_ref()) =>
                 {
                     self.held.clear();
-                    let is_bookmark = StoreDatabase(key.database) == StoreDatabase::RECORDS
-                        && key.name == BOOKMARK_KEY.as_bytes();
-                    self.fate = if is_bookmark {
-                        Fate::Bookmark
+                    let is_position = StoreDatabase(key.database) == StoreDatabase::RECORDS
+                        && key.name == POSITION_KEY.as_bytes();
+                    self.fate = if is_position {
+                        Fate::StoredPosition
                     } else {
                         Fate::Removed
                     };
                 }
-                Some(RdbEvent::Began(RecordKind::Entry)) if is_among_drafts => {
+                Some(RdbEvent::Began(RecordKind::Entry)) if is_among_overlays => {
                     self.held.clear();
                     self.fate = Fate::Removed;
                 }
@@ -136,7 +138,7 @@ impl HiddenKeyRemover {
                     }
                     self.fate = Fate::Kept;
                 }
-                Some(RdbEvent::Key(key)) if !is_among_drafts => {
+                Some(RdbEvent::Key(key)) if !is_among_overlays => {
                     if !self.numbers.add(key) {
                         return Err(RemoverError::KeyTwice(self.numbers.of(key.database)));
                     }
@@ -234,9 +236,9 @@ mod tests {
         Ok(all)
     }
 
-    /// An RDB with the bookmark's name in database 0, and these keys in database 1.
+    /// An RDB with the applied position's name in database 0, and these keys in database 1.
     fn rdb(keys: &[&str]) -> Vec<u8> {
-        rdb_with(&[BOOKMARK_KEY], keys)
+        rdb_with(&[POSITION_KEY], keys)
     }
 
     fn rdb_with(visible: &[&str], keys: &[&str]) -> Vec<u8> {
@@ -263,10 +265,10 @@ mod tests {
     fn only_the_keys_of_the_engine_go_in_whatever_pieces_they_come() {
         let real = include_bytes!("../fixtures/valkey-9.1.rdb");
         for piece in [1, 2, 7, 100_000] {
-            assert_eq!(copy(&rdb(&[BOOKMARK_KEY]), piece), Ok(rdb(&[])));
+            assert_eq!(copy(&rdb(&[POSITION_KEY]), piece), Ok(rdb(&[])));
             assert_eq!(
                 copy(
-                    &rdb(&["a", BOOKMARK_KEY, LEDGER_KEY, RESCUED_KEY, "b"]),
+                    &rdb(&["a", POSITION_KEY, LEDGER_KEY, RESCUED_KEY, "b"]),
                     piece
                 ),
                 Ok(rdb(&["a", "b"]))
@@ -276,11 +278,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_ring_with_a_home_leaves_out_the_database_of_the_drafts() {
-        let with = |drafts: &[u8]| {
+    fn only_a_ring_with_a_home_leaves_out_the_database_of_the_overlays() {
+        let with = |overlays: &[u8]| {
             let mut bytes = [
                 b"REDIS0009\xfe\0\0\x01a\x01v\xfe\x02",
-                drafts,
+                overlays,
                 b"\xfe\x03\0\x01c\x01v\xff",
             ]
             .concat();
@@ -290,8 +292,8 @@ mod tests {
         let expiring = b"\xfc\x01\0\0\0\0\0\0\0\0\x01a\x01w".to_vec();
         let length = u32::try_from(2 * MAX_HELD).unwrap().to_be_bytes();
         let long_name = [b"\0\x80", &length[..], &vec![b'k'; 2 * MAX_HELD], b"\x01w"].concat();
-        for (draft, piece) in [(&expiring, 1), (&expiring, 100), (&long_name, 10_000)] {
-            let source = with(&draft.repeat(2));
+        for (overlay, piece) in [(&expiring, 1), (&expiring, 100), (&long_name, 10_000)] {
+            let source = with(&overlay.repeat(2));
             let copy = |has_home| {
                 copy_with(
                     HiddenKeyRemover::new(None, has_home, DatabaseShare::Zero),
@@ -307,7 +309,7 @@ mod tests {
     #[test]
     fn a_rescaled_node_gives_only_the_keys_of_its_range() {
         let tokens = [b"a", b"b"].map(|key| Placement::default().token(key));
-        let source = rdb_with(&["a", "\0dynomite:move:1", "b"], &[BOOKMARK_KEY, "c"]);
+        let source = rdb_with(&["a", "\0dynomite:move:1", "b"], &[POSITION_KEY, "c"]);
         let real = include_bytes!("../fixtures/valkey-9.1.rdb");
         for piece in [1, 7, 100_000] {
             for (token, key) in tokens.into_iter().zip(["a", "b"]) {
@@ -350,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_damaged_snapshot_gets_no_new_checksum() {
-        let mut damaged = rdb(&[BOOKMARK_KEY]);
+        let mut damaged = rdb(&[POSITION_KEY]);
         damaged[15] ^= 1;
         assert!(copy(&damaged, 7).is_err());
     }

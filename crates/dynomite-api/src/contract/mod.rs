@@ -73,4 +73,4 @@ pub use restore::{
 };
 pub use service_url::{ServiceUrl, without_url_secrets};
 pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};
-pub use write_order::{Bookmark, DesiredLog, DesiredWriteOrder};
+pub use write_order::{DesiredLog, DesiredWriteOrder, StoredPosition};

@@ -376,8 +376,12 @@ pub struct Unproven {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<Account>,
     /// Unlike the account, it is never behind the files, and never ahead of them.
-    #[serde(default, skip_serializing_if = "super::Bookmark::is_absent")]
-    pub bookmark: super::Bookmark,
+    #[serde(
+        rename = "bookmark",
+        default,
+        skip_serializing_if = "super::StoredPosition::is_absent"
+    )]
+    pub applied_position: super::StoredPosition,
     /// Whether the store has loaded files that may lack writes before their end.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flawed: bool,

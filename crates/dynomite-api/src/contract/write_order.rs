@@ -39,7 +39,7 @@ impl DesiredWriteOrder {
 /// The position that a store keeps with its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
-pub enum Bookmark {
+pub enum StoredPosition {
     /// The files have no position, or the sidecar is too old to read one.
     #[default]
     Absent,
@@ -49,7 +49,7 @@ pub enum Bookmark {
     Found(Box<AppliedPosition>),
 }
 
-impl Bookmark {
+impl StoredPosition {
     /// The position, if there is one.
     pub fn found(&self) -> Option<&AppliedPosition> {
         match self {
@@ -64,7 +64,7 @@ impl Bookmark {
     }
 }
 
-impl From<Option<AppliedPosition>> for Bookmark {
+impl From<Option<AppliedPosition>> for StoredPosition {
     fn from(found: Option<AppliedPosition>) -> Self {
         found.map_or(Self::Absent, |it| Self::Found(Box::new(it)))
     }

@@ -132,9 +132,9 @@ impl Engine {
         self.replication.replica_io().resume(now)
     }
 
-    /// Gives a new engine a volume, before any other event. `ballot` is empty if the volume has none.
-    pub fn open_volume(&mut self, ballot: Bytes) {
-        self.replication.replica_io().open_volume(ballot);
+    /// Gives a new engine a volume, before any other event. `hard_state` is empty if the volume has none.
+    pub fn open_volume(&mut self, hard_state: Bytes) {
+        self.replication.replica_io().open_volume(hard_state);
     }
 
     /// Takes the outcome of an [`Output::Volume`](crate::Output::Volume).

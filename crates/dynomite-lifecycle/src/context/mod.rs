@@ -4,7 +4,7 @@ mod hold_request;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Bookmark, EngineState, HomeFacts, NodeDesired, OrderFacts};
+use dynomite_api::contract::{EngineState, HomeFacts, NodeDesired, OrderFacts, StoredPosition};
 use jiff::Timestamp;
 
 use crate::desired::Desired;
@@ -110,25 +110,28 @@ impl Context {
     }
 
     /// The position in the store's files, as far as this node's saved votes bear it out.
-    pub(crate) fn bookmark(&self) -> Bookmark {
+    pub(crate) fn applied_position(&self) -> StoredPosition {
         if !self.desired.get().is_some_and(NodeDesired::keeps_position) {
-            return Bookmark::Absent;
+            return StoredPosition::Absent;
         }
-        match (self.store.last().map(|it| &it.bookmark), self.engine.last()) {
-            (Some(Bookmark::Absent), _) => Bookmark::Absent,
-            (Some(Bookmark::Found(found)), Some(_)) => {
-                // Only a durable ring keeps its bookmark right in every role of the store.
+        match (
+            self.store.last().map(|it| &it.applied_position),
+            self.engine.last(),
+        ) {
+            (Some(StoredPosition::Absent), _) => StoredPosition::Absent,
+            (Some(StoredPosition::Found(found)), Some(_)) => {
+                // Only a durable ring keeps its applied position right in every role of the store.
                 let is_kept = match found.claim {
                     Some(_) => self.desired.is_durable(),
                     None => self.record.resumable,
                 };
-                let lineage = self.order_facts().and_then(|it| it.lineage);
-                lineage
+                let data_id = self.order_facts().and_then(|it| it.data_id);
+                data_id
                     .and_then(|it| found.seen_from(it))
                     .filter(|_| is_kept)
                     .into()
             }
-            _ => Bookmark::Unread,
+            _ => StoredPosition::Unread,
         }
     }
 

@@ -65,15 +65,15 @@ impl Lifecycle {
             cx.record
                 .prefer_copy("its files were mended, or a write to them had failed");
         }
-        let awaits_bookmark = durability::awaits_position(cx);
-        if !awaits_bookmark {
+        let awaits_position = durability::awaits_position(cx);
+        if !awaits_position {
             check_resumable(cx, &store);
         }
         let can_prove = !complains(&store) && cx.store_process.is_up() && !cx.is_held_alone();
         if can_prove && let Some(load) = self.restore.begin(cx, None) {
             return Some(self.enter(State::Loading(Box::new(load))));
         }
-        if !can_prove || awaits_bookmark || cx.awaits_home_facts() {
+        if !can_prove || awaits_position || cx.awaits_home_facts() {
             cx.command_standby();
             return None;
         }

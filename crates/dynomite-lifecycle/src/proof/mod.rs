@@ -164,7 +164,7 @@ impl Prover {
             since: self.unproven_since.unwrap_or(now),
             permission,
             account: cx.record.account.clone(),
-            bookmark: cx.bookmark(),
+            applied_position: cx.applied_position(),
             is_flawed: cx.volume.has_loaded_flaw(),
         }
     }

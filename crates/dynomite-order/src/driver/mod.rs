@@ -1,6 +1,6 @@
 //! Keeps the store in step with the log and with the replica's role.
 
-mod bookmark;
+mod applied_position;
 mod damage;
 mod receipts;
 mod recovery;
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
-use self::bookmark::Bookmark;
-pub(crate) use self::bookmark::Label;
+pub(crate) use self::applied_position::Label;
+use self::applied_position::PositionWriter;
 pub(crate) use self::damage::{Damage, Stage};
 use self::receipts::Receipts;
 use self::recovery::Recovery;
@@ -34,7 +34,7 @@ pub(crate) struct Driver<S> {
     receipts: Receipts,
     confirmed_on_receipt: u64,
 
-    bookmark: Bookmark,
+    applied_position: PositionWriter,
     /// The last request id of each coordinator that is in the store and not yet in the log.
     taken: BTreeMap<u64, u64>,
     /// Cuts that wait for an idle store, and cuts that wait for its answer.
@@ -61,7 +61,7 @@ impl<S: Store> Driver<S> {
             receipts: Receipts::default(),
             confirmed_on_receipt: 0,
 
-            bookmark: Bookmark::default(),
+            applied_position: PositionWriter::default(),
             taken: BTreeMap::new(),
             waiting_cuts: Vec::new(),
             asked_cuts: Vec::new(),
@@ -130,7 +130,7 @@ impl<S: Store> Driver<S> {
             self.applied = self.store.applied().unwrap_or(self.applied);
             self.recovery.note_applied(self.applied);
             self.receipts.note_applied(self.applied);
-            self.bookmark
+            self.applied_position
                 .note_progress(self.applied, self.store.is_idle());
         }
     }
@@ -139,31 +139,31 @@ impl<S: Store> Driver<S> {
         (self.fed, self.applied) = (applied, applied);
         self.receipts = Receipts::after(applied);
         self.deviates = false;
-        self.bookmark.forget();
+        self.applied_position.forget();
         self.recovery.note_copy();
         self.store.attach(applied);
     }
 
     /// The store was attached at its own applied position.
     pub(crate) fn note_position(&mut self, found: &AppliedPosition) {
-        self.bookmark.note_found(found);
+        self.applied_position.note_found(found);
     }
 
     pub(crate) fn note_erased_position(&mut self) {
-        self.bookmark.forget();
+        self.applied_position.forget();
     }
 
     /// Entries without effects move the applied position only after this call, so that reads cause few writes.
     pub(crate) fn refresh_position(&mut self) {
-        self.bookmark.refresh();
+        self.applied_position.refresh();
     }
 
     pub(crate) fn has_saved_position(&self) -> bool {
-        self.bookmark.is_at(self.fed) && self.store.is_idle()
+        self.applied_position.is_at(self.fed) && self.store.is_idle()
     }
 
     pub(crate) fn has_label(&self, label: Label) -> bool {
-        self.bookmark.is_stored(label)
+        self.applied_position.is_stored(label)
     }
 
     /// Sends a following store its next entries, and an applied position with this `label` or none.
@@ -172,7 +172,7 @@ impl<S: Store> Driver<S> {
         let after = std::mem::replace(&mut self.fed, last);
         let has_effects = effects.iter().any(|it| !it.is_empty());
         let marking = self
-            .bookmark
+            .applied_position
             .advance(label, log, Span { after, last }, has_effects);
         self.store.feed(effects, last, marking);
     }
@@ -218,7 +218,8 @@ impl<S: Store> Driver<S> {
     /// Gives the store its role, and a following store its entries. Returns true when nothing is
     /// left to give, because the order has ended.
     pub(crate) fn steer(&mut self, now: Now, log: &Log, leads: bool, label: Option<Label>) -> bool {
-        let owes = |own: &Self| own.fed < log.last() || own.bookmark.is_owed(label, own.fed);
+        let owes =
+            |own: &Self| own.fed < log.last() || own.applied_position.is_owed(label, own.fed);
         let awaits_cut = !self.waiting_cuts.is_empty() || !self.asked_cuts.is_empty();
         match self.store.phase() {
             StorePhase::Following if awaits_cut || self.damage().is_some() => {}
@@ -232,7 +233,7 @@ impl<S: Store> Driver<S> {
             StorePhase::Following | StorePhase::Leading if log.has_ended() => return true,
             StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
             // Only a following store takes a position without passing it on as an effect.
-            StorePhase::Leading if !leads || self.bookmark.differs_from(label) => {
+            StorePhase::Leading if !leads || self.applied_position.differs_from(label) => {
                 self.store.demote();
             }
             StorePhase::Demoting => self.store.finish_demotion(now, log.last()),
@@ -301,7 +302,7 @@ impl<S: Store> Driver<S> {
         self.store.rewind_to(common);
         (self.applied, self.fed) = (common, last);
         self.receipts = Receipts::after(last);
-        let marking = self.bookmark.lower(log, common);
+        let marking = self.applied_position.lower(log, common);
         self.recovery.note_suffix_repair(last, &values);
         self.store.feed(vec![commands, values], last, marking);
     }

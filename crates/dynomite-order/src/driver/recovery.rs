@@ -109,7 +109,7 @@ impl<S: Store> Driver<S> {
             .begin(now, format, log, span)
             .ok_or("the keys around it are unknown")?;
         // The hard state that voids the applied position may wait for a slow volume.
-        let marking = self.bookmark.lower(log, after);
+        let marking = self.applied_position.lower(log, after);
         self.store.feed(Vec::new(), last, marking);
         Ok(())
     }

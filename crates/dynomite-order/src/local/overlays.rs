@@ -1,5 +1,5 @@
 //! Copy-on-write overlays: which keys have one in the store, and whether each still shows the home's value with
-//! the pending writes. The store keeps them as *drafts*, in `StoreDatabase::OVERLAYS`.
+//! the pending writes. The store keeps them in `StoreDatabase::OVERLAYS`.
 
 use std::collections::HashMap;
 use std::time::Duration;

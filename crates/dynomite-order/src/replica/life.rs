@@ -87,15 +87,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// The store's data was replaced by data without a position.
     pub fn forget_log(&mut self) {
         self.drop_log();
-        self.set_lineage(0);
+        self.set_data_id(0);
     }
 
     fn start_at(&mut self, position: &OrderPosition) {
         self.life = Life::Ordered(Log::at(position));
         (self.kept_log, self.has_continued_log) = (None, false);
         self.resume = Resume::Off;
-        let lineage = self.incarnation.unique();
-        self.set_lineage(lineage);
+        let data_id = self.incarnation.unique();
+        self.set_data_id(data_id);
         self.election.note_new_log();
         self.driver.attach(position.last);
         self.pending.search_again();
@@ -208,7 +208,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.out.push(Output::Ended(position));
         self.life = log.map_or(Life::Off, |log| Life::Ended(log, self.now.since_start));
         self.admission = Admission::Awaited;
-        self.set_lineage(0);
+        self.set_data_id(0);
         self.store_mut().release();
     }
 }

@@ -214,7 +214,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     pub fn is_at_rest(&self) -> bool {
         let view = self.view();
         let is_done = self.life.log().is_none_or(|log| view.applied == log.last());
-        let is_marked = view.lineage().is_none() || self.driver.has_saved_position();
+        let is_marked = view.data_id().is_none() || self.driver.has_saved_position();
         let is_replaced = self.role.leader().is_none()
             && (self.election.successor() == NodeId::NONE || view.hears_leader());
         let has_answered = self.extension().is_none_or(E::is_at_rest);

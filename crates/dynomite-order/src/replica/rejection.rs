@@ -28,7 +28,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     pub(super) fn handle_rejection(&mut self) {
         // The applied position has passed the rejected effect.
-        self.change_lineage(0);
+        self.change_data_id(0);
         let Some(log) = self.life.log() else { return };
         match self.store().phase() {
             StorePhase::Following => {}
@@ -73,8 +73,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             (Stage::Repairing, _) if is_idle => {
                 self.driver.finish_repair();
                 // Files that were saved meanwhile have an applied position without its data.
-                let lineage = self.incarnation.unique();
-                self.change_lineage(lineage);
+                let data_id = self.incarnation.unique();
+                self.change_data_id(data_id);
                 self.must_review = true;
             }
             _ => {}
@@ -217,9 +217,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    fn change_lineage(&mut self, lineage: u64) {
+    fn change_data_id(&mut self, data_id: u64) {
         if let Some(volume) = &mut self.volume {
-            volume.change_lineage(lineage);
+            volume.change_data_id(data_id);
         }
     }
 }

@@ -115,10 +115,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.config.is_durable() && durability::awaits_position(&self.view(), &self.driver)
     }
 
-    /// Only applied positions of this lineage are valid from now on; none if it is 0.
-    pub(super) fn set_lineage(&mut self, lineage: u64) {
+    /// Only applied positions of this data id are valid from now on; none if it is 0.
+    pub(super) fn set_data_id(&mut self, data_id: u64) {
         if let Some(volume) = &mut self.volume {
-            volume.set_lineage(lineage);
+            volume.set_data_id(data_id);
         }
     }
 
@@ -134,7 +134,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.admission = Admission::Awaited;
             // The wish may come after the first heartbeat, but only a durable ring saves its peers.
             if !volume.hard_state().peers().is_empty() {
-                self.set_lineage(0);
+                self.set_data_id(0);
                 if self.life.log().is_some() {
                     self.lose_store("its volume is an old copy", false);
                 }
@@ -166,8 +166,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     pub(super) fn handle_applied_position(&mut self, text: Option<&[u8]>) {
-        let (Resume::Reading, Some(lineage)) =
-            (self.resume, self.volume.as_ref().map(Volume::lineage))
+        let (Resume::Reading, Some(data_id)) =
+            (self.resume, self.volume.as_ref().map(Volume::data_id))
         else {
             return;
         };
@@ -190,8 +190,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 if let Some(kept) = kept {
                     self.continue_with(&kept, position.into());
                 }
-                if found.lineage == lineage {
-                    self.set_lineage(lineage);
+                if found.data_id == data_id {
+                    self.set_data_id(data_id);
                 }
                 self.driver.note_position(&found);
                 if self.view().is_durable()

@@ -40,7 +40,7 @@ pub(crate) fn label(view: &View) -> Option<Label> {
     let leads = executing_term(view);
     if !view.is_durable() {
         return Some(Label {
-            lineage: view.lineage().filter(|_| leads.is_none())?,
+            data_id: view.data_id().filter(|_| leads.is_none())?,
             ..Label::default()
         });
     }
@@ -50,13 +50,13 @@ pub(crate) fn label(view: &View) -> Option<Label> {
         is_whole(view) || view.health.syncing != Syncing::Off && admission::has_paid_debt(view);
     let led = leads
         .filter(|it| it.is_elected() && is_whole && view.protections.has(Protection::LeaderRank));
-    let bound = match (led, leads, view.lineage()) {
+    let bound = match (led, leads, view.data_id()) {
         (Some(_), ..) => Bound::Term,
         (None, None, Some(_)) => Bound::Exact,
         _ => Bound::AtLeast,
     };
     Some(Label {
-        lineage: Some(view.volume?.lineage()).filter(|it| *it != 0)?,
+        data_id: Some(view.volume?.data_id()).filter(|it| *it != 0)?,
         claim: Some(Claim { bound, is_whole }),
         led,
         protections: view.protections,
@@ -75,8 +75,8 @@ pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool 
 /// What a replica may take from the position in its files. A durable ring never gives a position up, so that
 /// an election, and no guess, decides which files are the best.
 pub(crate) fn usable(view: &View, found: AppliedPosition) -> Result<AppliedPosition, Refusal> {
-    let found = found.seen_from(view.volume.map_or(0, Volume::lineage));
-    let found = found.ok_or(Refusal::OtherLineage)?;
+    let found = found.seen_from(view.volume.map_or(0, Volume::data_id));
+    let found = found.ok_or(Refusal::OtherDataId)?;
     let is_usable = view.is_durable() || found.bound() == Bound::Exact;
     is_usable.then_some(found).ok_or(Refusal::NoPosition)
 }

@@ -277,7 +277,7 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
 pub(crate) fn is_last_with_data(view: &View) -> bool {
     let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
     // A new history would void the files of a durable ring. Its node resumes from them instead.
-    let has_files = view.is_durable() && view.saved_lineage() != 0;
+    let has_files = view.is_durable() && view.saved_data_id() != 0;
     view.election.ticks_leaderless() >= ALONE
         && !has_files
         && epoch::mandate(view).is_some()

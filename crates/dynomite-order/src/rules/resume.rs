@@ -27,7 +27,7 @@ pub(crate) fn history_of_files(view: &View) -> Option<u64> {
         Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.is_durable(),
         other => matches!(other, Resume::Refused(_)),
     };
-    let may_resume = view.volume?.lineage() != 0
+    let may_resume = view.volume?.data_id() != 0
         && view.life.log().is_none()
         && !is_refused
         && wait.is_none_or(|wait| TICK * view.election.ticks_without_majority() < wait);

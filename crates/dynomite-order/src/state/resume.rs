@@ -14,7 +14,7 @@ pub(crate) enum Refusal {
     #[error(
         "its files do not belong to its saved votes, those are damaged, or its store has rejected a write"
     )]
-    OtherLineage,
+    OtherDataId,
     #[error("the ring was restored or recovered while the node was away")]
     OtherHistory,
     #[error(

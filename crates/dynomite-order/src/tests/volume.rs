@@ -18,11 +18,11 @@ use crate::{
     VolumeJob, record, sample_file,
 };
 
-const BALLOT: &[u8] = include_bytes!("recorded/ballot");
+const HARD_STATE: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
 const SEGMENT_NAME: &str = "0000000000-9-0.log";
 /// Formats 1 and 2, each with the writes in its tally.
-const BOOKMARKS: [(&str, u64); 2] = [
+const POSITIONS: [(&str, u64); 2] = [
     (include_str!("recorded/bookmark"), 0),
     (include_str!("recorded/bookmark-2"), 120),
 ];
@@ -81,7 +81,7 @@ fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 #[test]
-fn the_recorded_ballot_opens_and_a_damaged_one_remembers_nothing() {
+fn the_recorded_hard_state_opens_and_a_damaged_one_remembers_nothing() {
     let Cursor { history, entry } = cursor(4);
     let hard_state = HardState {
         promised: entry.term,
@@ -89,16 +89,19 @@ fn the_recorded_ballot_opens_and_a_damaged_one_remembers_nothing() {
             history,
             up_to: Some(entry),
         }),
-        lineage: 5,
+        data_id: 5,
     };
-    assert_eq!(Volume::open(BALLOT.into()).hard_state().saved(), hard_state);
+    assert_eq!(
+        Volume::open(HARD_STATE.into()).hard_state().saved(),
+        hard_state
+    );
     let mut out = Outbox::default();
     Volume::open(Bytes::new()).save(hard_state, &mut out);
     assert_eq!(
         out.pop(),
-        Some(Output::Volume(VolumeJob::SaveHardState(BALLOT.into())))
+        Some(Output::Volume(VolumeJob::SaveHardState(HARD_STATE.into())))
     );
-    for file in damaged(BALLOT) {
+    for file in damaged(HARD_STATE) {
         assert_eq!(
             Volume::open(file.into()).hard_state().saved(),
             HardState::default()
@@ -107,14 +110,14 @@ fn the_recorded_ballot_opens_and_a_damaged_one_remembers_nothing() {
 }
 
 #[test]
-fn the_recorded_ballot_with_peers_opens_also_in_earlier_releases() {
+fn the_recorded_hard_state_with_peers_opens_also_in_earlier_releases() {
     const RECORDED: &[u8] = include_bytes!("recorded/ballot-2");
     let peers = [PeerSerial {
         rack: 3,
         start: NodeId(8),
         serial: 21,
     }];
-    let (mut volume, mut out) = (Volume::open(BALLOT.into()), Outbox::default());
+    let (mut volume, mut out) = (Volume::open(HARD_STATE.into()), Outbox::default());
     let hard_state = volume.hard_state().saved();
     volume.renew_serials(peers.into(), None);
     volume.save(hard_state, &mut out);
@@ -130,7 +133,7 @@ fn the_recorded_ballot_with_peers_opens_also_in_earlier_releases() {
 }
 
 #[test]
-fn the_recorded_bookmark_of_a_durable_leader_outranks_its_followers_only_on_its_own_volume() {
+fn the_recorded_position_of_a_durable_leader_outranks_its_followers_only_on_its_own_volume() {
     let text = include_str!("recorded/bookmark-3").trim_end();
     let found = AppliedPosition::parse(text.as_bytes()).unwrap();
     assert_eq!(found.text(), text);
@@ -178,11 +181,11 @@ fn the_recorded_backlog_opens_and_a_damaged_one_ends_early() {
 }
 
 #[test]
-fn the_recorded_bookmarks_open() {
-    for (text, writes) in BOOKMARKS {
+fn the_recorded_positions_open() {
+    for (text, writes) in POSITIONS {
         let applied_position = AppliedPosition::parse(text.trim_end().as_bytes()).unwrap();
         assert_eq!(
-            (applied_position.lineage, applied_position.position.into()),
+            (applied_position.data_id, applied_position.position.into()),
             (5, cursor(4))
         );
         assert_eq!(applied_position.position.tally.writes, writes);

@@ -15,8 +15,8 @@ pub(crate) struct HardState {
     pub promised: Term,
     /// `None` if the replica may have forgotten votes before it wrote this hard state.
     pub debt: Option<Debt>,
-    /// See `AppliedPosition::lineage`; 0 if no applied position is valid.
-    pub lineage: u64,
+    /// See `AppliedPosition::data_id`; 0 if no applied position is valid.
+    pub data_id: u64,
 }
 
 /// The highest serial that a replica has heard from a peer.
@@ -204,7 +204,7 @@ impl From<OrderPosition> for Debt {
 
 fields! {
     Debt { history up_to }
-    HardState { promised debt lineage }
+    HardState { promised debt data_id }
     PeerSerial { rack start serial }
     Content { own } [later peers]
 }

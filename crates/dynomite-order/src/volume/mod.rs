@@ -2,8 +2,8 @@
 //!
 //! | type | stored as | holds | if it is lost or damaged |
 //! |---|---|---|---|
-//! | [`HardState`] | the file `ballot` | the promise, and the entries that the replica owes | the node copies, and awaits its admission |
-//! | `AppliedPosition` | the store's *bookmark*, at `BOOKMARK_KEY` | the position of the store's files | the node copies |
+//! | [`HardState`] | the file `hard_state` | the promise, and the entries that the replica owes | the node copies, and awaits its admission |
+//! | `AppliedPosition` | the store's *applied position*, at `POSITION_KEY` | the position of the store's files | the node copies |
 //! | [`Backlog`](crate::Backlog) | the files `backlog/*.log` | the last committed entries | a peer that needs them asks another replica, or copies |
 
 mod hard_state;
@@ -25,7 +25,7 @@ pub(crate) struct Volume {
     /// For how many ticks the present save of the hard state has lasted.
     saving_ticks: u32,
     condition: VolumeCondition,
-    lineage: u64,
+    data_id: u64,
     /// The size that the backlog was last told, and the last entry that it was given.
     limit: Option<u64>,
     archived: LogIndex,
@@ -40,7 +40,7 @@ impl Volume {
     pub(crate) fn open(hard_state: Bytes) -> Self {
         let hard_state = HardStateFile::open(hard_state);
         Self {
-            lineage: hard_state.saved().lineage,
+            data_id: hard_state.saved().data_id,
             hard_state,
             saving_ticks: 0,
             condition: VolumeCondition::default(),
@@ -99,18 +99,18 @@ impl Volume {
         self.hard_state.note_peers(peers, has_grown);
     }
 
-    pub(crate) fn lineage(&self) -> u64 {
-        self.lineage
+    pub(crate) fn data_id(&self) -> u64 {
+        self.data_id
     }
 
     /// The store has other data, and the replica another log or none.
-    pub(crate) fn set_lineage(&mut self, lineage: u64) {
-        (self.lineage, self.archived) = (lineage, LogIndex::ZERO);
+    pub(crate) fn set_data_id(&mut self, data_id: u64) {
+        (self.data_id, self.archived) = (data_id, LogIndex::ZERO);
     }
 
     /// Earlier applied positions are invalid, although the log goes on.
-    pub(crate) fn change_lineage(&mut self, lineage: u64) {
-        self.lineage = lineage;
+    pub(crate) fn change_data_id(&mut self, data_id: u64) {
+        self.data_id = data_id;
     }
 
     pub(crate) fn set_limit(&mut self, bytes: u64, out: &mut Outbox) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Awaiting, Bookmark, CompareReport, DesiredMark, Donor, EngineState, FINDING_FILES_SPOILT,
+    Awaiting, CompareReport, DesiredMark, Donor, EngineState, FINDING_FILES_SPOILT,
     FINDING_STORE_FULL, Finding, Grant, NodeDesired, NodePhase, NodeReport, Permission, ProofKind,
-    RestoreGoal, RestoreState, StoreFacts, Unproven,
+    RestoreGoal, RestoreState, StoreFacts, StoredPosition, Unproven,
 };
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::PodCondition;
@@ -244,7 +244,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
         since,
         permission: permission.map(|_| Permission::Open),
         account: life.account.clone(),
-        bookmark: Bookmark::from(life.bookmark),
+        applied_position: StoredPosition::from(life.applied_position),
         is_flawed: false,
     });
     let state = if life.proof.is_some() && !held {

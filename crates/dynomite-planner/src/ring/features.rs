@@ -33,7 +33,7 @@ impl Feature {
             Self::OneOrder => true,
             Self::Home => facts.knows_homes,
             Self::LocalWrites => facts.home.iter().any(|it| it.local_writes.is_some()),
-            Self::Durability => facts.lineage.is_some(),
+            Self::Durability => facts.data_id.is_some(),
             Self::Databases => facts.knows_databases,
             Self::Archive => facts.knows_archive,
         }

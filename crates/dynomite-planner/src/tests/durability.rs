@@ -29,7 +29,7 @@ impl FakeCluster {
 fn asked() -> FakeCluster {
     let mut world = FakeCluster::in_one_order(3, 1);
     for node in [A, B, C] {
-        world.order_of(node).lineage = Some(1);
+        world.order_of(node).data_id = Some(1);
     }
     world.ask_for_disk();
     world.tick();
@@ -203,7 +203,7 @@ fn an_earlier_node_delays_the_wish_and_does_not_withdraw_it() {
     };
     let engine: fn(&mut NodeReport) = |it| {
         let facts = it.engine.as_mut().and_then(|it| it.order.as_mut());
-        facts.expect("it runs").lineage = None;
+        facts.expect("it runs").data_id = None;
     };
     for (has_begun, forget, expected) in [
         (false, sidecar, [false; 3]),
@@ -228,7 +228,7 @@ fn a_following_ring_points_to_its_home() {
     world.follow_far();
     (0..10).for_each(|_| drop(world.pass()));
     for node in [A, B, C] {
-        world.order_of(node).lineage = Some(1);
+        world.order_of(node).data_id = Some(1);
         world.report(node);
     }
     assert_says(&mut world, "Unknown FollowsHome");

@@ -70,7 +70,7 @@ impl<'a> Info<'a> {
         self.numbered("db").map(|line| count_in(line, "keys")).sum()
     }
 
-    /// Whether it has no key, apart from one that may be a follower's bookmark.
+    /// Whether it has no key, apart from one that may be a follower's applied position.
     pub fn is_empty(&self) -> bool {
         let records = self.text(&format!("db{}", StoreDatabase::RECORDS));
         self.all_keys() <= count_in(records, "keys").min(1)

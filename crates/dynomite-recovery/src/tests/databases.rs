@@ -6,7 +6,7 @@ use dynomite_api::contract::RestoredDatabases::{All, Others, Zero};
 use dynomite_api::contract::{
     BucketAnswer, RestoreOrder, RestorePart, RestoreState, SnapshotOrder,
 };
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_rig::{Dir, Store, stores};
 use dynomite_snapshot::manifest::Snapshot;
 
@@ -21,13 +21,13 @@ type Key = (u32, &'static str, &'static str);
 const LIVE: [Key; 4] = [
     (3, "job", "live"),
     (16, "page", "live"),
-    (16, BOOKMARK_KEY, "client"),
+    (16, POSITION_KEY, "client"),
     (17, "page", "two"),
 ];
 
 impl Bench {
     /// Orders a snapshot in a ring that has databases 1 to 15.
-    fn order_with_databases(&self, attempt: u32, is_first_group: bool) {
+    pub(super) fn order_with_databases(&self, attempt: u32, is_first_group: bool) {
         self.desire(|desired| {
             let first = desired.node.token.0 ^ u32::from(!is_first_group);
             desired.log.first_group = Some(dynomite_protocol::token::Token(first));
@@ -78,7 +78,7 @@ async fn assert_restores(bench: &Bench, server: &Path, order: &mut RestoreOrder,
 async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_size() {
     for server in stores::each() {
         let bench = Bench::with_store(&server, false).await;
-        let beside = [(1, BOOKMARK_KEY, "engine"), (1, "stray", "old")];
+        let beside = [(1, POSITION_KEY, "engine"), (1, "stray", "old")];
         let entry = snapshot(&bench, &[&LIVE[..], &beside].concat(), true).await;
         assert!(entry.keys.keys().eq(&[1, 2, 3]), "{:?}", entry.keys);
         // A scratch store has the 16 databases of a plain server.

@@ -337,7 +337,9 @@ impl Round<'_> {
                     || self.ring.store(rack).info("master_link_status") == "up"
             });
         }
-        eventually("the ballot is saved", || self.ring.facts(rack).resumable);
+        eventually("the hard state is saved", || {
+            self.ring.facts(rack).resumable
+        });
         if leads {
             self.ring.end(rack, Signal::TERM);
             self.ring.wait_for_exit(rack);

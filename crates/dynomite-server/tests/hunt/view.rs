@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_protocol::database::{Database, StoreDatabase};
-use dynomite_protocol::order::{BOOKMARK_KEY, DELIVERY_KEYS};
+use dynomite_protocol::order::{DELIVERY_KEYS, POSITION_KEY};
 use dynomite_rig::{Connection, Reply};
 
 /// Fields of `XINFO` that may differ between replicas.
@@ -78,7 +78,7 @@ impl View {
                 view.add(store, database, is_kvrocks);
             } else {
                 let mut keys = store.ask(&["KEYS", "*"]).texts();
-                keys.retain(|it| it != BOOKMARK_KEY && !DELIVERY_KEYS.contains(&it.as_str()));
+                keys.retain(|it| it != POSITION_KEY && !DELIVERY_KEYS.contains(&it.as_str()));
                 assert!(
                     keys.is_empty(),
                     "the engine's database {number} has {keys:?}"

@@ -1,6 +1,6 @@
 //! Databases 1 to 15 in the order. `each_store`, `rejections`, `rescale` and `local_writes` have further cases.
 
-use dynomite_protocol::order::{BOOKMARK_KEY, LEDGER_KEY};
+use dynomite_protocol::order::{LEDGER_KEY, POSITION_KEY};
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
 
 use crate::order::restarts::{resume, wait_for_file};
@@ -18,21 +18,21 @@ pub fn write(mut connection: Connection, requests: &str) {
 #[test]
 fn old_keys_move_in_and_all_databases_survive_a_restart() {
     for program in &stores::each() {
-        // Only in a durable ring does the leader have a bookmark.
-        for (shape, bookmarks) in [
+        // Only in a durable ring does the leader have an applied position.
+        for (shape, applied_positions) in [
             (Shape::THREE_AT_QUORUM.on_volumes(), 2),
             (Shape::THREE_AT_QUORUM.durable(), 3),
         ] {
             let mut ring = start_ring_with(program, shape);
-            strays_move_to_the_clients_databases(&ring, bookmarks);
+            strays_move_to_the_clients_databases(&ring, applied_positions);
             faults_are_corrected_and_backlogs_are_read(&ring);
 
             let rack = ring.racks_without(ring.leader())[0];
             write(
                 ring.client(rack),
-                &format!("SELECT 1; FLUSHDB; SET {BOOKMARK_KEY} mine; INCR n"),
+                &format!("SELECT 1; FLUSHDB; SET {POSITION_KEY} mine; INCR n"),
             );
-            eventually("the ballot is saved", || ring.facts(rack).resumable);
+            eventually("the hard state is saved", || ring.facts(rack).resumable);
             wait_for_file(&ring, rack);
             ring.restart(rack, program, |_| ());
             write(
@@ -61,15 +61,15 @@ fn leave_strays(ring: &Ring, requests: &str) {
     ring.wait_until_equal();
 }
 
-fn strays_move_to_the_clients_databases(ring: &Ring, bookmarks: usize) {
+fn strays_move_to_the_clients_databases(ring: &Ring, applied_positions: usize) {
     leave_strays(ring, "SELECT 1; SET a first; SELECT 2; SET b second");
     ring.client(0).expect(
         "SELECT 1; KEYS *; SELECT 2; KEYS *",
         r#"+OK; *["a"]; +OK; *["b"]"#,
     );
-    eventually("each store has kept only its own bookmark", || {
+    eventually("each store has kept only its own applied position", || {
         let has_one = |rack: &usize| ring.store(*rack).info("db1").starts_with("keys=1,");
-        ring.racks().into_iter().filter(has_one).count() == bookmarks
+        ring.racks().into_iter().filter(has_one).count() == applied_positions
     });
     let after_rollback =
         format!("SELECT 1; MSET a late c late {LEDGER_KEY} x; SELECT 2; SET draft 1");

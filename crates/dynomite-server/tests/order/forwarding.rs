@@ -169,7 +169,7 @@ fn writes_during_a_roll_of_two_racks_cross_when_the_second_rack_is_back() {
         let stays = near.leader() ^ usize::from(leader_stops);
         let (stops, before) = (1 - stays, missed(&near, stays));
         wait_for_copies(&near, stays, &far);
-        eventually("the ballot is saved", || {
+        eventually("the hard state is saved", || {
             leader_stops || near.facts(stops).resumable
         });
         near.end(stops, Signal::TERM);

@@ -172,7 +172,7 @@ fn a_store_resumes_from_its_files_unless_it_has_crashed_as_a_leader() {
     let rack = ring.racks_without(leader)[0];
     run(&mut ring.client(rack), "FLUSHALL");
     write_each_type(&ring, rack, "", 2);
-    eventually("the ballot is saved", || ring.facts(rack).resumable);
+    eventually("the hard state is saved", || ring.facts(rack).resumable);
     ring.restart(rack, &program, |volume| {
         let files = std::fs::read_dir(volume.join("db"))
             .unwrap()
@@ -205,7 +205,7 @@ fn a_hash_that_was_renewed_meanwhile_keeps_its_fields_or_costs_a_copy() {
         let leader = ring.leader();
         let (rack, mut client) = (ring.racks_without(leader)[0], ring.client(leader));
         wait_for_compactions(&ring, rack, "no");
-        eventually("the ballot is saved", || ring.facts(rack).resumable);
+        eventually("the hard state is saved", || ring.facts(rack).resumable);
         run(
             &mut ring.client(rack),
             "HSET session a 1; PEXPIRE session 4000",

@@ -79,7 +79,7 @@ fn a_write_survives_the_store_that_never_executed_it() {
     let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
     let follower = ring.racks_without(ring.leader())[0];
     let (mut client, store) = (ring.client(follower), ring.store_pid(follower));
-    eventually("the ballot is saved", || ring.facts(follower).resumable);
+    eventually("the hard state is saved", || ring.facts(follower).resumable);
     // Another rack would answer only after a second.
     eventually("the follower answers beside its frozen store", || {
         kill_process(store, Signal::CONT).unwrap();

@@ -66,7 +66,7 @@ fn a_rejected_effect_costs_only_its_keys() {
         assert!(found.commands.iter().any(|it| it == "RPUSH"), "{found:?}");
 
         // A repaired store's files count again.
-        eventually("the ballot is saved", || ring.facts(rack).resumable);
+        eventually("the hard state is saved", || ring.facts(rack).resumable);
         ring.client(rack).ask(&["INCR", "n"]);
         wait_for_file(&ring, rack);
         ring.restart(rack, &program, |_| ());
@@ -213,7 +213,9 @@ fn a_store_that_waits_for_its_repair_serves_only_other_keys_and_does_not_resume(
     assert_eq!(client.ask(&["GET", "other"]), Reply::of("1"));
     assert!(!ring.facts(0).position.unwrap().level);
 
-    eventually("the ballot is saved", || ring.facts(0).lineage == Some(0));
+    eventually("the hard state is saved", || {
+        ring.facts(0).data_id == Some(0)
+    });
     both.following.restart(0, &program, |_| ());
     let refusal = resume(&both.following, 0).unwrap_err();
     assert!(refusal.contains("rejected a write"), "{refusal}");

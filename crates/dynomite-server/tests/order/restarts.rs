@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use dynomite_protocol::order::{BOOKMARK_KEY, Resumption};
+use dynomite_protocol::order::{POSITION_KEY, Resumption};
 use dynomite_rig::{Reply, Ring, Shape, alone, eventually, stores};
 use rustix::process::Signal;
 
@@ -91,7 +91,7 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
             let rack = ring.racks_without(leader)[0];
             assert_eq!(ring.client(leader).ask(&["FLUSHALL"]), Reply::of("OK"));
             write(&ring, rack, 50);
-            eventually("the ballot is saved", || ring.facts(rack).resumable);
+            eventually("the hard state is saved", || ring.facts(rack).resumable);
             wait_for_file(&ring, rack);
             ring.restart(rack, &program, |store| tear(store, lost));
             write(&ring, leader, 10);
@@ -172,7 +172,7 @@ fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
         let mut ring = start_ring_with(&program, Shape::THREE_AT_QUORUM.on_volumes());
         let leader = ring.leader();
         let (rack, mut client) = (ring.racks_without(leader)[0], ring.client(leader));
-        eventually("the ballot is saved", || ring.facts(rack).resumable);
+        eventually("the hard state is saved", || ring.facts(rack).resumable);
         for key in ["lease", "timer"] {
             ring.client(rack).ask(&["SET", key, "held", "PX", "3000"]);
         }
@@ -207,7 +207,7 @@ fn a_client_that_tracks_all_keys_never_hears_of_the_position() {
         client.ask(&["SET", key, "v"]);
         eventually("the key is invalidated", || {
             let message = format!("{:?}", listener.reply().unwrap());
-            assert!(!message.contains(BOOKMARK_KEY), "{message}");
+            assert!(!message.contains(POSITION_KEY), "{message}");
             message.contains(key)
         });
     }

@@ -116,7 +116,7 @@ impl Trial {
     }
 
     /// Waits until the records on these nodes' volumes have the leader's last entry. They are saved once a second,
-    /// so bookmarks and backlogs have that entry too.
+    /// so applied positions and backlogs have that entry too.
     pub(super) fn wait_until_at_rest(&mut self, leader: usize, nodes: &[usize]) {
         let mut rounds = 0;
         self.ring.wait_until("the nodes are at rest", |ring| {

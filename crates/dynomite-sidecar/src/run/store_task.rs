@@ -49,7 +49,7 @@ struct StoreTask {
 
 impl StoreTask {
     async fn look(&mut self, timer: &mut CheckTimer, timeout: Duration) -> StoreObservation {
-        let reads_bookmark = {
+        let reads_position = {
             let view = self.view.borrow();
             view.report.unproven.is_some()
                 && view.desired.as_ref().is_some_and(|it| it.keeps_position())
@@ -59,8 +59,8 @@ impl StoreTask {
             match client.observe().await {
                 // The client's own timeout cannot tell whether the store works.
                 StoreObservation::Slow => std::future::pending().await,
-                StoreObservation::Facts(mut seen) if reads_bookmark && !seen.facts.loading => {
-                    seen.bookmark = client.bookmark().await;
+                StoreObservation::Facts(mut seen) if reads_position && !seen.facts.loading => {
+                    seen.applied_position = client.applied_position().await;
                     StoreObservation::Facts(seen)
                 }
                 seen => seen,

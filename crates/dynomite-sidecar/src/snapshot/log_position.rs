@@ -1,6 +1,6 @@
 //! Finds the entry of the log whose data a snapshot has, so that a replay can continue the snapshot.
 //!
-//! The snapshot's own bookmark names that entry, but follows all keys of database 0. After a long upload,
+//! The snapshot's own applied position names that entry, but follows all keys of database 0. After a long upload,
 //! the backlog no longer shows whether the entry has committed. So a [`Trail`] notes the committed
 //! entries around the moment of the snapshot.
 
@@ -31,7 +31,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Entries within so many milliseconds share a mark, which bounds the memory of a trail.
 const MARK_MILLIS: u64 = 10;
 
-const NO_BOOKMARK: &str =
+const NO_POSITION: &str =
     "the store has no exact and recent position, as on a leader or during a large write";
 const REPAIRED: &str = "the store was repaired or replaced meanwhile";
 const UNCOMMITTED: &str = "the node's backlog does not show that the position has committed";
@@ -43,7 +43,7 @@ pub(super) struct PositionCheck {
 }
 
 impl PositionCheck {
-    /// Waits briefly until the store has a bookmark in the newest chain. `None` if the snapshot gets no position.
+    /// Waits briefly until the store has an applied position in the newest chain. `None` if the snapshot gets no position.
     pub(super) async fn prepare(job: &SnapshotJob) -> Result<Option<Self>, JobFailure> {
         let is_moving = job
             .desired
@@ -61,7 +61,7 @@ impl PositionCheck {
         let _ = timeout(PATIENCE, await_chain(job, order, &mut start)).await;
         match start {
             Some(start) => Ok(Some(Self { start, rejections })),
-            None => go_without(job, NO_BOOKMARK).map(|()| None),
+            None => go_without(job, NO_POSITION).map(|()| None),
         }
     }
 
@@ -97,7 +97,7 @@ impl PositionCheck {
         };
         let confirmed = timeout(
             PATIENCE,
-            self.confirm(job, remover.bookmark(), trail, &mut backlog),
+            self.confirm(job, remover.applied_position(), trail, &mut backlog),
         );
         match confirmed.await.unwrap_or(Err(UNCOMMITTED)) {
             Ok(position) => entry.log = Some(position),
@@ -109,22 +109,22 @@ impl PositionCheck {
     async fn confirm(
         &self,
         job: &SnapshotJob,
-        bookmark: Option<AppliedPosition>,
+        applied_position: Option<AppliedPosition>,
         mut trail: Trail,
         backlog: &mut Backlog,
     ) -> Result<LogPosition, &'static str> {
-        let bookmark = bookmark
+        let applied_position = applied_position
             .filter(|it| it.bound() == Bound::Exact)
-            .ok_or(NO_BOOKMARK)?;
-        let cursor = Cursor::from(bookmark.position);
+            .ok_or(NO_POSITION)?;
+        let cursor = Cursor::from(applied_position.position);
         loop {
             trail.follow(backlog).await;
-            // A bookmark passes a rejected effect. The engine knows of that once it counts the entry as executed.
+            // An applied position passes a rejected effect. The engine knows of that once it counts the entry as executed.
             let facts = order_facts(&job.view.borrow()).cloned();
             let facts =
                 facts.filter(|it| it.position.is_some_and(|at| at.last >= cursor.entry.number));
             if let Some((time, facts)) = trail.time_of(cursor)?.zip(facts) {
-                let is_whole = facts.lineage == Some(bookmark.lineage)
+                let is_whole = facts.data_id == Some(applied_position.data_id)
                     && !facts.needs_copy
                     && facts.rejections == self.rejections
                     && !facts.rejections.is_some_and(|it| it.repairing);
@@ -142,7 +142,7 @@ impl PositionCheck {
     }
 }
 
-/// Keeps the store's last bookmark in `start`, until that bookmark is not older than the newest chain.
+/// Keeps the store's last applied position in `start`, until that applied position is not older than the newest chain.
 async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option<Cursor>) {
     let Ok(mut chain) = ChainWriter::open(&job.snapshots, &job.desired, order) else {
         return;
@@ -152,8 +152,11 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
             .client(Arc::clone(&job.snapshots.site), Arc::default());
         // The check opens the connection.
         store.observe().await;
-        let bookmark = store.bookmark().await;
-        if let Some(found) = bookmark.found().filter(|it| it.bound() == Bound::Exact) {
+        let applied_position = store.applied_position().await;
+        if let Some(found) = applied_position
+            .found()
+            .filter(|it| it.bound() == Bound::Exact)
+        {
             let at = *start.insert(found.position.into());
             if chain.read_head().await.is_err() {
                 return;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
-use dynomite_api::contract::{Bookmark, NodeDesired};
+use dynomite_api::contract::{NodeDesired, StoredPosition};
 use dynomite_api::settings::SettingError;
 use dynomite_lifecycle::{
     CommandId, DonorObservation, Event, FileFlaw, FillProgress, StoreObservation, Unmended,
@@ -171,8 +171,8 @@ pub trait StoreClient: Send {
     /// The caller limits the time.
     async fn observe(&mut self) -> StoreObservation;
 
-    async fn bookmark(&mut self) -> Bookmark {
-        Bookmark::Absent
+    async fn applied_position(&mut self) -> StoredPosition {
+        StoredPosition::Absent
     }
 
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event;

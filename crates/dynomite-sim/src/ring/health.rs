@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_api::contract::Bookmark;
+use dynomite_api::contract::StoredPosition;
 use dynomite_lifecycle::{EngineObservation, Event, PingAnswer, StoreObservation};
 
 use super::network::Part;
@@ -68,10 +68,10 @@ impl Ring {
                     .proof
                     .as_ref()
                     .is_some_and(|it| it.run_id == store.run_id);
-                sight.bookmark = if is_proven || sight.facts.loading {
-                    Bookmark::Unread
+                sight.applied_position = if is_proven || sight.facts.loading {
+                    StoredPosition::Unread
                 } else {
-                    store.data.bookmark().into()
+                    store.data.applied_position().into()
                 };
                 sight.durable = self.now >= pod.durable_at || self.without == Without::Files;
                 StoreObservation::Facts(Box::new(sight))

@@ -117,7 +117,7 @@ impl Ring {
             engine.take_out(protection);
         }
         if desired.store.persistence != Persistence::None {
-            engine.open_volume(pod.disk.ballot.clone().into());
+            engine.open_volume(pod.disk.hard_state.clone().into());
         }
         pod.server = Some(Box::new(Server {
             engine,

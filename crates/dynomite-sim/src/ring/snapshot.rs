@@ -26,7 +26,7 @@ pub(super) struct SnapshotJob {
     deadline: Duration,
     /// The last entry that a replica had committed when the order came.
     awaited: Option<LogIndex>,
-    /// The keys and their bookmark, and when their upload ends.
+    /// The keys and their applied position, and when their upload ends.
     taken: Option<(Keys, Option<Cursor>, Duration)>,
 }
 
@@ -121,12 +121,12 @@ impl Ring {
         let is_moving = desired.rescale.as_ref().is_some_and(|it| it.task.is_some());
         let needs_position =
             desired.archive.is_some() && !is_moving && job.report.attempt < INSISTS;
-        let Some((keys, bookmark, uploaded_at)) = &job.taken else {
-            let bookmark = self.bookmark_in_chain(node, desired);
+        let Some((keys, applied_position, uploaded_at)) = &job.taken else {
+            let applied_position = self.position_in_chain(node, desired);
             if pod.facts().position.map(|it| it.last) < job.awaited {
                 return is_late.then(|| failure("WritesMissing"));
             }
-            if needs_position && bookmark.is_none() {
+            if needs_position && applied_position.is_none() {
                 return is_late.then(|| failure("NoLogPosition"));
             }
             let mut keys = pod.keys().clone();
@@ -138,21 +138,21 @@ impl Ring {
             });
             job.taken = Some((
                 keys,
-                bookmark.filter(|_| !is_moving),
+                applied_position.filter(|_| !is_moving),
                 self.now + self.random.millis(4000),
             ));
             job.deadline = self.now + PATIENCE;
             return None;
         };
         let group = Token(desired.node.token.0);
-        let position = bookmark.and_then(|cursor| {
+        let position = applied_position.and_then(|cursor| {
             Some(LogPosition {
                 group,
                 cursor,
                 time: time_after(pod, cursor)?,
             })
         });
-        if self.now < *uploaded_at || bookmark.is_some() && position.is_none() && !is_late {
+        if self.now < *uploaded_at || applied_position.is_some() && position.is_none() && !is_late {
             return None;
         }
         if needs_position && position.is_none() {
@@ -169,24 +169,24 @@ impl Ring {
         Some(SnapshotState::Done { entry })
     }
 
-    /// The store's exact bookmark, if the newest chain continues it.
-    fn bookmark_in_chain(&self, node: usize, desired: &NodeDesired) -> Option<Cursor> {
-        let bookmark = self.nodes[node]
+    /// The store's exact applied position, if the newest chain continues it.
+    fn position_in_chain(&self, node: usize, desired: &NodeDesired) -> Option<Cursor> {
+        let applied_position = self.nodes[node]
             .store
             .as_ref()?
             .data
-            .bookmark()
+            .applied_position()
             .filter(|it| it.bound() == Bound::Exact)?;
         let chain = self
             .bucket
             .newest_chain(&desired.cluster, Token(desired.node.token.0))?;
         let (first, at) = (
             self.bucket.head(&chain)?.first,
-            Cursor::from(bookmark.position),
+            Cursor::from(applied_position.position),
         );
         (first.history == at.history
             && first.entry.number <= at.entry.number
-            && chain.name.fits(bookmark.position.base))
+            && chain.name.fits(applied_position.position.base))
         .then_some(at)
     }
 }

@@ -25,7 +25,7 @@ pub struct Disk {
     /// The keys from before a restore.
     pub previous: Option<Keys>,
     /// The engine's files.
-    pub ballot: Vec<u8>,
+    pub hard_state: Vec<u8>,
     pub backlog: BTreeMap<String, Vec<u8>>,
 }
 
@@ -49,8 +49,8 @@ impl Ring {
             return;
         };
         let events = server.volume_jobs.drain(..).filter_map(|job| match job {
-            VolumeJob::SaveHardState(ballot) => {
-                pod.disk.ballot = ballot.into();
+            VolumeJob::SaveHardState(hard_state) => {
+                pod.disk.hard_state = hard_state.into();
                 Some(VolumeEvent::HardStateSaved)
             }
             VolumeJob::Backlog(job) => server
@@ -78,7 +78,7 @@ impl Ring {
     }
 
     /// The machine loses its power. The store's files are as they were `synced`, the backlog ends inside a
-    /// record, and a ballot that was on its way is old, new or torn.
+    /// record, and a hard state that was on its way is old, new or torn.
     pub fn cut_power(&mut self, node: usize, synced: StoreFiles) {
         self.say(format!("{} loses its power", self.nodes[node].name));
         let jobs = self.nodes[node]
@@ -91,8 +91,8 @@ impl Ring {
         for job in jobs.unwrap_or_default() {
             if let VolumeJob::SaveHardState(new) = job {
                 let written = random.choose(&[0, new.len() / 2, new.len()]);
-                disk.ballot
-                    .splice(..written.min(disk.ballot.len()), new.slice(..written));
+                disk.hard_state
+                    .splice(..written.min(disk.hard_state.len()), new.slice(..written));
             }
         }
         if let Some(last) = disk.backlog.values_mut().next_back() {

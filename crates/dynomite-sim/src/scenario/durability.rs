@@ -223,8 +223,10 @@ impl World {
     }
 
     fn has_whole_files(&self, node: usize) -> bool {
-        let bookmark = self.ring.nodes[node].files(self.ring.now).bookmark();
-        bookmark.is_some_and(|it| it.is_whole())
+        let applied_position = self.ring.nodes[node]
+            .files(self.ring.now)
+            .applied_position();
+        applied_position.is_some_and(|it| it.is_whole())
     }
 
     fn leader_of_majority(&self) -> Option<usize> {
@@ -269,16 +271,16 @@ impl World {
         self.ring.break_blocked_connections();
         for &node in nodes {
             let pod = &self.ring.nodes[node];
-            let ballot = pod.disk.ballot.clone();
+            let hard_state = pod.disk.hard_state.clone();
             let synced = if pod.syncs() {
                 pod.files(self.ring.now)
             } else {
                 pod.disk.files.clone()
             };
             self.ring.cut_power(node, synced);
-            // A torn ballot costs its volume, and the ring can spare only one.
+            // A torn hard state costs its volume, and the ring can spare only one.
             if away.is_some() {
-                self.ring.nodes[node].disk.ballot = ballot;
+                self.ring.nodes[node].disk.hard_state = hard_state;
             }
             self.remove_pod(&self.name_of(node));
             if self.application.races.is_none() {

@@ -193,7 +193,7 @@ pub(super) fn second_restart(world: &mut World) -> Result<(), String> {
     world.pause(2000, 5000)?;
     let name = format!("ring-dc1-{restarts}-0");
     world.remove_pod(&name);
-    world.node_mut(&name).disk.ballot.clear();
+    world.node_mut(&name).disk.hard_state.clear();
     world.steps(35_000)?;
     set_zone(world, away, true);
     world.settle()

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::database::{Database, ENGINE_DATABASES, StoreDatabase};
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::keyspace::{Execution, Expiry, Outcome};
@@ -23,7 +23,7 @@ pub(super) type Effect = (usize, Request);
 pub struct StoreFiles {
     /// All databases of the clients. The key `list` of database 3 has the name `list@3`.
     pub keys: Keys,
-    /// The engine's databases: for the bookmark and the ledger, and for drafts.
+    /// The engine's databases: for the applied position and the ledger, and for overlays.
     further: [Keys; OF_ENGINE],
     /// The databases above the engine's that a command has used. Periodic work skips the rest.
     used: BTreeSet<usize>,
@@ -91,8 +91,8 @@ impl StoreFiles {
             .sum()
     }
 
-    pub(crate) fn bookmark(&self) -> Option<AppliedPosition> {
-        match &self.further[0].get(BOOKMARK_KEY)?.value {
+    pub(crate) fn applied_position(&self) -> Option<AppliedPosition> {
+        match &self.further[0].get(POSITION_KEY)?.value {
             Value::Text(text) => AppliedPosition::parse(text.as_bytes()),
             _ => None,
         }

@@ -40,7 +40,7 @@ pub const MEMORY_FULL: &str = "OOM command not allowed";
 pub const FAULTY_KEY: &str = "faulty";
 const FAULTY_EFFECT: [&str; 2] = ["DECR", "lost"];
 
-/// Bytes of a write that a follower gets outside the transaction of its bookmark.
+/// Bytes of a write that a follower gets outside the transaction of its applied position.
 pub(crate) const LARGE_WRITE: usize = 5 << 20;
 
 /// An action that a store asks for; the numbers name connections.

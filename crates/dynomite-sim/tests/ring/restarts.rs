@@ -150,7 +150,7 @@ fn a_replica_that_may_have_forgotten_waits_for_the_absent_rack() {
         "killed leader",
         "killed heir",
         "old volume",
-        "damaged ballot",
+        "damaged hard state",
     ] {
         let (mut world, [leader, follower, away]) = ring(Plan {
             lasting: case != "killed heir",
@@ -167,7 +167,7 @@ fn a_replica_that_may_have_forgotten_waits_for_the_absent_rack() {
         world.kill(node);
         match case {
             "old volume" => world.nodes[node].disk = old,
-            "damaged ballot" => world.nodes[node].disk.ballot[30] ^= 1,
+            "damaged hard state" => world.nodes[node].disk.hard_state[30] ^= 1,
             _ => {}
         }
         world.restart(node);

@@ -61,7 +61,7 @@ fn a_durable_ring_needs_each_of_its_rules() {
         (rule(Rule::Serial), "old volume", LOSS),
         (rule(Rule::WholeFiles), "only a follower", OUTAGE),
         (rule(Rule::Floor), "large write", OUTAGE),
-        (Without::Bookmarks, "only the leader", OUTAGE),
+        (Without::AppliedPositions, "only the leader", OUTAGE),
         (Without::DonorPosition, "survivor behind", OUTAGE),
     ] {
         let seeds = seeds_of_durable_trouble(trouble).take(5);
@@ -324,7 +324,7 @@ fn local_writes_that_extend_a_lifetime_too_late() {
 }
 
 #[test]
-fn local_writes_on_a_stale_draft() {
+fn local_writes_on_a_stale_overlay() {
     expect_need(Rule::Overlays, "a partition", "a quorum read lacks");
 }
 

@@ -22,8 +22,8 @@ impl ReplicaIo<'_> {
         may_resume
     }
 
-    pub(crate) fn open_volume(self, ballot: Bytes) {
-        self.0.replica.open_volume(ballot);
+    pub(crate) fn open_volume(self, hard_state: Bytes) {
+        self.0.replica.open_volume(hard_state);
     }
 
     pub(crate) fn handle_volume_event(self, now: Now, event: VolumeEvent) {

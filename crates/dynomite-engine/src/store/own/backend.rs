@@ -58,7 +58,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn reset(&mut self, links: &mut StoreLinks);
 
     fn feed(&mut self, links: &mut StoreLinks, effects: Vec<Bytes>, number: u64, marking: Marking);
-    fn read_bookmark(&mut self, links: &mut StoreLinks);
+    fn read_position(&mut self, links: &mut StoreLinks);
     fn rewind_to(&mut self, number: u64);
     fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>);
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition);

@@ -23,13 +23,13 @@ pub(super) enum Databases {
 
 impl OwnStore {
     pub(super) fn begin_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
-        let needs_drafts = matches!(
+        let needs_overlays = matches!(
             transaction,
             Transaction::ResetOverlays { .. } | Transaction::Overlays(_)
         );
         match &mut self.databases {
             Databases::Asked(waiting) => waiting.push((ticket, transaction)),
-            Databases::Unknown if needs_drafts => {
+            Databases::Unknown if needs_overlays => {
                 self.databases = Databases::Asked(vec![(ticket, transaction)]);
                 let mut probe = Commands::probe();
                 self.links.send_transaction(
@@ -53,7 +53,7 @@ impl OwnStore {
             if is_refused {
                 it
             } else {
-                error_text::reply(error_text::NO_DRAFTS)
+                error_text::reply(error_text::NO_OVERLAYS)
             }
         });
         if error.is_none() {
@@ -71,7 +71,7 @@ impl OwnStore {
 
     fn send_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
         let is_batch = matches!(transaction, Transaction::Batch(_));
-        let ends_drafts = transaction == Transaction::ResetOverlays { allows: false };
+        let ends_overlays = transaction == Transaction::ResetOverlays { allows: false };
         if let Transaction::ResetOverlays { .. } = transaction {
             self.links
                 .tell(&["CONFIG", "SET", "replica-read-only", "no"]);
@@ -91,7 +91,7 @@ impl OwnStore {
             self.batches.add(&bytes, Some(true), true);
             self.end_batch();
         }
-        if ends_drafts {
+        if ends_overlays {
             self.links
                 .tell(&["CONFIG", "SET", "replica-read-only", "yes"]);
         }

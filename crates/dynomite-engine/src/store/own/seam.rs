@@ -135,7 +135,7 @@ impl Store for OwnStore {
     fn read_applied_position(&mut self) {
         self.reset();
         self.links.connect();
-        self.backend.read_bookmark(&mut self.links);
+        self.backend.read_position(&mut self.links);
     }
 
     fn rewind_to(&mut self, LogIndex(number): LogIndex) {

@@ -1,7 +1,7 @@
 //! The steps of local writes as commands, and the store's answer as their outcomes.
 //!
 //! Each `SELECT` stands inside the transaction. A store that refuses it executes nothing, so a write
-//! for a draft never reaches the replicated data.
+//! for an overlay never reaches the replicated data.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::contract::{Bookmark, EngineFacts, EngineState, StoreFacts, StoreRole};
+use dynomite_api::contract::{EngineFacts, EngineState, StoreFacts, StoreRole, StoredPosition};
 use dynomite_lifecycle::{
     Command, CommandId, DonorObservation, EngineInfo, EngineObservation, Event, PingAnswer,
     Provided, ReplicaLink, SettingFault, StoreInfo, StoreObservation, WhichData,
@@ -213,7 +213,7 @@ order: None,
                 offset: store.offset,
             }),
             left: None,
-            bookmark: Bookmark::Absent,
+            applied_position: StoredPosition::Absent,
         }))
     }
 

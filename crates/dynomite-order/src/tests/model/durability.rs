@@ -6,12 +6,12 @@
 
 use super::restart::Restart;
 use super::state::{
-    Admission, Bookmark, Bounds, Content, Entry, List, Replica, Role, Rule, State, Store, common,
-    writes,
+    Admission, Bounds, Content, Entry, List, Replica, Role, Rule, State, Store, StoredPosition,
+    common, writes,
 };
 use super::step::{Step, take_log};
 
-/// What the bookmark says after a power cut.
+/// What the applied position says after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Found {
     /// The files have so many entries.
@@ -22,17 +22,17 @@ pub(super) enum Found {
 }
 
 impl<const N: usize> State<N> {
-    /// Calls `offer` with each bookmark that a power cut can leave.
+    /// Calls `offer` with each applied position that a power cut can leave.
     pub(super) fn power_cuts(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Found)) {
         // That power cut leaves a half-copied volume.
         if own.before_copy.is_some() {
             return;
         }
         let its = &self.terms[usize::from(own.promised)];
-        match own.bookmark {
-            Bookmark::BeforeTerm => offer(Found::Exact(its.start)),
-            Bookmark::Term => offer(Found::Term),
-            Bookmark::Position => {}
+        match own.applied_position {
+            StoredPosition::BeforeTerm => offer(Found::Exact(its.start)),
+            StoredPosition::Term => offer(Found::Term),
+            StoredPosition::Position => {}
         }
         if own.role == Role::Leader {
             return;
@@ -80,7 +80,7 @@ impl<const N: usize> State<N> {
     pub(super) fn resumed(&self, bounds: &Bounds, own: &Replica, found: Found) -> Replica {
         let mut new = Replica {
             role: Role::Follower,
-            bookmark: Bookmark::Position,
+            applied_position: StoredPosition::Position,
             ..*own
         };
         match found {
@@ -109,11 +109,11 @@ impl<const N: usize> State<N> {
         new
     }
 
-    /// The files have a donor's data and bookmark, or the data from before the copy. Neither has the lineage
+    /// The files have a donor's data and applied position, or the data from before the copy. Neither has the data id
     /// of the hard state, so the replica copies again.
     pub(super) fn half_copied(&self, bounds: &Bounds, own: &Replica, donor: &Replica) -> Replica {
         let mut new = self.restarted(bounds, own, Restart::Crash(0));
-        if !bounds.has(Rule::Lineage) && donor.bookmark == Bookmark::Term {
+        if !bounds.has(Rule::DataId) && donor.applied_position == StoredPosition::Term {
             (new.log, new.store) = (donor.log, donor.store);
             new.claim_term(bounds);
         }
@@ -179,7 +179,7 @@ pub(super) fn can_join(own: &[Entry], other: &[Entry]) -> bool {
     differing.all(|it| it.content != Content::Unknown)
 }
 
-/// The last entry that has moved a follower's bookmark for sure.
+/// The last entry that has moved a follower's applied position for sure.
 fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
     let moves = |pair: &[Entry]| match pair[1].content {
         Content::Write(_) | Content::Unknown => true,

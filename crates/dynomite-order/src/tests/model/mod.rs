@@ -273,7 +273,7 @@ fn each_rule_for_durable_rings_is_needed() {
         (Rule::Floor, durable(TWO_WRITES, 1, 0), OnTooFewDisks),
         (Rule::WrittenCopy, durable(&[Write(0)], 1, 0), OnTooFewDisks),
         (Rule::PaidVote, durable(&[Write(0)], 2, 0), OnTooFewDisks),
-        (Rule::Lineage, durable(&[Write(0)], 2, 1), Lost),
+        (Rule::DataId, durable(&[Write(0)], 2, 1), Lost),
         (
             Rule::DonorPosition,
             durable(&[Write(0)], 1, 0),

@@ -1,6 +1,6 @@
 //! The ways in which a replica of the model restarts, and what it then owes.
 
-use super::state::{Admission, Bookmark, Bounds, Memory, Replica, Role, Rule, State, Store};
+use super::state::{Admission, Bounds, Memory, Replica, Role, Rule, State, Store, StoredPosition};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Restart {
@@ -87,7 +87,7 @@ impl<const N: usize> State<N> {
             Restart::CleanShutdown => new.clean_shutdown = Some((own.promised, false)),
             Restart::OldVolume => {
                 (new.promised, new.log) = (1, own.log.prefix(1));
-                if own.bookmark == Bookmark::Term && !bounds.has(Rule::ExposedRank) {
+                if own.applied_position == StoredPosition::Term && !bounds.has(Rule::ExposedRank) {
                     new.claim_term(bounds);
                 }
                 if !bounds.has(Rule::Serial) {

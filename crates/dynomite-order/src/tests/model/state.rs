@@ -52,18 +52,18 @@ pub(super) enum Rule {
     LeaderRank,
     /// An old copy of a leader's volume loses that rank.
     ExposedRank,
-    /// A leader syncs its term's bookmark before it executes.
+    /// A leader syncs its term's applied position before it executes.
     MarkBeforeWrites,
     /// It also does so before it takes a follower.
     MarkBeforeFollowers,
-    /// A term's first entry moves a follower's bookmark, although it has no effects.
+    /// A term's first entry moves a follower's applied position, although it has no effects.
     MarkedStart,
     /// Files keep a lower bound of their position inside a large write or a repair.
     Floor,
     /// A copy counts only once it is in the store's files.
     WrittenCopy,
-    /// A donor's bookmark is not valid in its copy.
-    Lineage,
+    /// A donor's applied position is not valid in its copy.
+    DataId,
     /// Whole files are never replaced by a copy of a donor that is behind them.
     DonorPosition,
     /// A vote does not raise a debt that is paid, so whole files stay whole.
@@ -234,7 +234,7 @@ pub(super) enum Admission {
 
 /// What the files of a durable ring say of themselves.
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
-pub(super) enum Bookmark {
+pub(super) enum StoredPosition {
     #[default]
     Position,
     /// The replica has won, and its files still have the position from before its term.
@@ -261,7 +261,7 @@ pub(super) struct Replica {
     pub(super) confirmed: [u8; TERMS],
     /// The term of its last clean shutdown, and whether that term's leader has heard a successor.
     pub(super) clean_shutdown: Option<(u8, bool)>,
-    pub(super) bookmark: Bookmark,
+    pub(super) applied_position: StoredPosition,
     /// The writes in its files, while its last copy is only in memory.
     pub(super) before_copy: Option<List<u8>>,
 }
@@ -370,7 +370,7 @@ impl<const N: usize> State<N> {
         };
         state.replicas[0].role = Role::Leader;
         if bounds.is_durable() {
-            state.replicas[0].bookmark = Bookmark::Term;
+            state.replicas[0].applied_position = StoredPosition::Term;
         }
         state.terms[1] = Term {
             leaders: 1,

@@ -5,8 +5,8 @@
 //! may stand at any time, which covers all timers.
 
 use super::state::{
-    Admission, Bookmark, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State,
-    Store, common, writes,
+    Admission, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State, Store,
+    StoredPosition, common, writes,
 };
 
 use super::durability::{Found, can_join};
@@ -43,7 +43,7 @@ pub(super) enum Step {
     Restart(Restart),
     /// Loses its power in a durable ring, and resumes from its files.
     PowerCut(Found),
-    /// As a new leader, syncs the bookmark of its term.
+    /// As a new leader, syncs the applied position of its term.
     Mark,
     /// Gets its copy into its files.
     WriteCopy,
@@ -84,7 +84,7 @@ impl<const N: usize> State<N> {
         let others = self.replicas.iter().enumerate().filter(|(at, it)| {
             *at != index
                 && !it.log.is_empty()
-                && it.bookmark != Bookmark::BeforeTerm
+                && it.applied_position != StoredPosition::BeforeTerm
                 && it.applied.is_none()
         });
         if own.log.is_empty() {
@@ -98,7 +98,7 @@ impl<const N: usize> State<N> {
         if bounds.is_durable() {
             self.power_cuts(bounds, own, |found| when(true, Step::PowerCut(found)));
         }
-        if own.bookmark == Bookmark::BeforeTerm {
+        if own.applied_position == StoredPosition::BeforeTerm {
             return when(true, Step::Mark);
         }
         for (at, other) in others {
@@ -174,8 +174,8 @@ impl<const N: usize> State<N> {
 
     fn may_execute(&self, bounds: &Bounds, own: &Replica, id: u8) -> bool {
         let (call, leads) = (&self.calls[usize::from(id)], own.role == Role::Leader);
-        let awaits_mark =
-            own.bookmark == Bookmark::BeforeTerm && bounds.has(Rule::MarkBeforeWrites);
+        let awaits_mark = own.applied_position == StoredPosition::BeforeTerm
+            && bounds.has(Rule::MarkBeforeWrites);
         if awaits_mark || own.damaged[bounds.key(id)] || call.answer.is_some() {
             return false;
         }
@@ -267,7 +267,7 @@ impl<const N: usize> State<N> {
                 (its.start, its.base) = (own.log.length(), own.store);
                 its.leaders += 1;
                 if bounds.is_durable() {
-                    own.bookmark = Bookmark::BeforeTerm;
+                    own.applied_position = StoredPosition::BeforeTerm;
                     its.is_closed = bounds.has(Rule::MarkBeforeFollowers);
                 }
                 next.append(bounds, index, Content::Empty);
@@ -278,7 +278,7 @@ impl<const N: usize> State<N> {
             }
             Step::PowerCut(found) => *own = self.resumed(bounds, own, found),
             Step::Mark => {
-                own.bookmark = Bookmark::Term;
+                own.applied_position = StoredPosition::Term;
                 next.terms[usize::from(own.promised)].is_closed = false;
             }
             Step::WriteCopy => own.write_copy(bounds),
@@ -392,5 +392,5 @@ pub(super) fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, val
             _ => own.store[key] = values[key],
         }
     }
-    (own.log, own.bookmark) = (log, Bookmark::Position);
+    (own.log, own.applied_position) = (log, StoredPosition::Position);
 }

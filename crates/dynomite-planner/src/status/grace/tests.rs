@@ -1,6 +1,6 @@
 //! The status stays ready while the operator briefly cannot reach the nodes.
 
-use dynomite_api::contract::{Bookmark, Finding, NodePhase, Unproven};
+use dynomite_api::contract::{Finding, NodePhase, StoredPosition, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
 
 use super::*;
@@ -218,7 +218,7 @@ fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
         since: report.at - SignedDuration::from_secs(seconds),
         permission: None,
         account: None,
-        bookmark: Bookmark::Absent,
+        applied_position: StoredPosition::Absent,
         is_flawed: false,
     });
     Operator::default().pass(&mut world)

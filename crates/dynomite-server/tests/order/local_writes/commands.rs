@@ -3,7 +3,7 @@
 use dynomite_rig::{Connection, Datacenters, Reply, Shape};
 
 use super::{
-    assert_everywhere, clients, settle, start, start_with, stores, wait_until_drafts_are_gone,
+    assert_everywhere, clients, settle, start, start_with, stores, wait_until_overlays_are_gone,
 };
 use crate::is_long;
 use crate::order::databases;
@@ -120,7 +120,7 @@ fn compare(both: &Datacenters, bare: &mut Connection, is_cut: bool) {
             answers(bare, case),
             "{value}; {case}"
         );
-        // The next rack must build its own draft.
+        // The next rack must build its own overlay.
         racks.rotate_left(1);
         assert_eq!(
             lifetime(&mut racks[0], key),
@@ -178,7 +178,7 @@ fn the_other_commands_stay_correct_and_name_the_home_in_a_partition() {
     );
     assert_everywhere(&both, "LRANGE jobs 0 -1", "a b");
     assert_everywhere(&both, "PFCOUNT seen", "1");
-    wait_until_drafts_are_gone(&both);
+    wait_until_overlays_are_gone(&both);
 }
 
 fn events_and_counts_show_only_the_data(both: &Datacenters) {

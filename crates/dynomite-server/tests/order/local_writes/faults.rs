@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use super::conflicts::ask_later;
 use super::{
     JOURNAL_BYTES, assert_everywhere, clients, facts, settle, start, start_in_long_runs,
-    start_with, stores, wait_for_all, wait_until_drafts_are_gone,
+    start_with, stores, wait_for_all, wait_until_overlays_are_gone,
 };
 use crate::is_long;
 use crate::order::following::ask;
@@ -76,7 +76,7 @@ fn each_increment_counts_once_while_the_field_and_the_home_change() {
     switch(&mut both.following, None);
     settle(&both);
     assert_everywhere(&both, "GET counter:0", &(count + 1).to_string());
-    wait_until_drafts_are_gone(&both);
+    wait_until_overlays_are_gone(&both);
     eventually("the stores are read-only again", || {
         let settings = both
             .following
@@ -129,7 +129,7 @@ fn restart_all_and_deliver(both: &mut Datacenters, signal: Signal, harm: impl Fn
     both.connect();
     settle(both);
     assert_everywhere(both, "GET n", "32");
-    wait_until_drafts_are_gone(both);
+    wait_until_overlays_are_gone(both);
 }
 
 #[test]
@@ -321,5 +321,5 @@ fn a_large_key_is_not_copied_for_each_write_in_long_runs() {
     settle(&both);
     assert_everywhere(&both, "HMGET hash n 200000", "600 200000");
     assert_everywhere(&both, "STRLEN text", &(20 << 20).to_string());
-    wait_until_drafts_are_gone(&both);
+    wait_until_overlays_are_gone(&both);
 }

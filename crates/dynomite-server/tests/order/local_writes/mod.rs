@@ -88,9 +88,9 @@ fn assert_everywhere(both: &Datacenters, request: &str, expected: &str) {
     }
 }
 
-fn wait_until_drafts_are_gone(both: &Datacenters) {
+fn wait_until_overlays_are_gone(both: &Datacenters) {
     for ring in [&both.home, &both.following] {
-        eventually("the drafts are gone", || {
+        eventually("the overlays are gone", || {
             ring.racks()
                 .into_iter()
                 .all(|it| ring.store(it).info("db2").is_empty())

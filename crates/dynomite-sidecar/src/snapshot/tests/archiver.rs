@@ -12,7 +12,7 @@ use dynomite_order::sample_file;
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::order::{
-    BOOKMARK_KEY, LogIndex, OrderFacts, OrderPosition, OrderRole, Term,
+    LogIndex, OrderFacts, OrderPosition, OrderRole, POSITION_KEY, Term,
 };
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::log::{Chain, Head, SegmentDecoder, SegmentName};
@@ -29,7 +29,7 @@ use crate::snapshot::{SnapshotService, archive};
 fn at(number: u64) -> OrderPosition {
     OrderPosition {
         history: 7,
-        // The store compresses a bookmark with such a number.
+        // The store compresses an applied position with such a number.
         base: 1_111_111_111_111_111_111,
         term: Term {
             counter: 1,
@@ -77,7 +77,7 @@ fn assign(view: &mut SidecarView, server: &S3, role: OrderRole, interval_seconds
         majority: true,
         knows_archive: true,
         position: Some(at(99)),
-        lineage: Some(5),
+        data_id: Some(5),
         ..OrderFacts::default()
     });
 }
@@ -305,14 +305,14 @@ async fn a_held_node_is_drained_only_when_the_bucket_has_all_its_entries() {
 }
 
 #[tokio::test]
-async fn a_snapshot_records_its_own_bookmark_and_at_last_succeeds_without() {
+async fn a_snapshot_records_its_own_position_and_at_last_succeeds_without() {
     let Some(mut bench) = Bench::start().await else {
         return;
     };
     let leader = Replica::start(&bench.server, OrderRole::Leader, 300);
     leader.reaches(1).await;
     commit(bench.site(), 1..=9, 10, 0);
-    for (attempt, source, lineage) in [
+    for (attempt, source, data_id) in [
         (0, SnapshotSource::Replication, 5),
         (1, SnapshotSource::Replication, 6),
         (2, SnapshotSource::Replication, 6),
@@ -320,13 +320,13 @@ async fn a_snapshot_records_its_own_bookmark_and_at_last_succeeds_without() {
     ] {
         let position = at(3);
         let text = AppliedPosition {
-            lineage,
+            data_id,
             position,
             claim: None,
         }
         .text();
         bench.ask(&format!(
-            "SELECT 1\r\nSET {BOOKMARK_KEY} '{}'",
+            "SELECT 1\r\nSET {POSITION_KEY} '{}'",
             text.escape_ascii()
         ));
         bench.order(|it| (it.attempt, it.source) = (attempt, source));
@@ -338,7 +338,7 @@ async fn a_snapshot_records_its_own_bookmark_and_at_last_succeeds_without() {
             assert_eq!(failure(&state), ("NoLogPosition", true));
         } else {
             let found = entry(state).log.map(|it| (it.cursor, it.time.as_second()));
-            assert_eq!(found, (lineage == 5).then(|| (at(3).into(), 4)));
+            assert_eq!(found, (data_id == 5).then(|| (at(3).into(), 4)));
         }
     }
 }

@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use dynomite_api::contract::Bookmark;
+use dynomite_api::contract::StoredPosition;
 use dynomite_lifecycle::{CommandId, Event, StoreInfo, StoreObservation};
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::store::Info;
 use redis::{Cmd, RedisResult};
 
@@ -28,12 +28,14 @@ impl StoreClient for Client {
         self.look().await.unwrap_or_else(|error| miss(&error))
     }
 
-    async fn bookmark(&mut self) -> Bookmark {
+    async fn applied_position(&mut self) -> StoredPosition {
         let list = command(
             "FUNCTION",
-            &["LIST", "LIBRARYNAME", BOOKMARK_KEY, "WITHCODE"],
+            &["LIST", "LIBRARYNAME", POSITION_KEY, "WITHCODE"],
         );
-        self.store.bookmark(redis::pipe().add_command(list)).await
+        self.store
+            .applied_position(redis::pipe().add_command(list))
+            .await
     }
 
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {

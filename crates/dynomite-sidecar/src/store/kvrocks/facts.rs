@@ -1,6 +1,6 @@
 //! The facts that the lifecycle needs from the `INFO` of Kvrocks. Offsets are sequence numbers.
 
-use dynomite_api::contract::{Bookmark, StoreFacts, StoreMake, StoreRole};
+use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole, StoredPosition};
 use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
 use dynomite_protocol::store::volume::is_nearly_full;
@@ -48,7 +48,7 @@ pub(super) fn store(
     let keys = estimated_keys(info).max(u64::from(!empty));
     let follows = link.is_some_and(|link| link.up);
     StoreInfo {
-        bookmark: Bookmark::Unread,
+        applied_position: StoredPosition::Unread,
         facts: StoreFacts {
             run_id,
             version: info.version().to_owned(),

@@ -1,10 +1,10 @@
 //! Checks a Redis store, and carries out the lifecycle's commands.
 
 use async_trait::async_trait;
-use dynomite_api::contract::Bookmark;
+use dynomite_api::contract::StoredPosition;
 use dynomite_lifecycle::{CommandId, Event, StoreObservation};
 use dynomite_protocol::database::StoreDatabase;
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::store::Info;
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
@@ -37,15 +37,15 @@ impl StoreClient for Client {
         }
     }
 
-    async fn bookmark(&mut self) -> Bookmark {
+    async fn applied_position(&mut self) -> StoredPosition {
         // No other command of this connection depends on its database.
         let mut commands = redis::pipe();
         commands
             .cmd("SELECT")
             .arg(StoreDatabase::RECORDS.0)
             .cmd("GET")
-            .arg(BOOKMARK_KEY);
-        self.0.bookmark(&commands).await
+            .arg(POSITION_KEY);
+        self.0.applied_position(&commands).await
     }
 
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {

@@ -1,6 +1,6 @@
 //! The facts that the lifecycle needs from a store's `INFO`.
 
-use dynomite_api::contract::{Bookmark, PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
+use dynomite_api::contract::{PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole, StoredPosition};
 use dynomite_lifecycle::{AppendFile, DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
 
@@ -58,7 +58,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         all_keys: info.all_keys(),
         durable: !info.awaits_rewrite(),
         needs_restart: false,
-        bookmark: Bookmark::Unread,
+        applied_position: StoredPosition::Unread,
         changes: info.number("rdb_changes_since_last_save"),
         saving: info.flag("rdb_bgsave_in_progress"),
         saved_at: info.text("rdb_last_save_time").parse().ok(),

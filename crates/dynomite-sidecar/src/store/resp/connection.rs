@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use dynomite_api::contract::{AppliedPosition, Bookmark};
+use dynomite_api::contract::{AppliedPosition, StoredPosition};
 use dynomite_lifecycle::{CommandId, Event, SettingFault, StoreObservation};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, RedisError, RedisResult};
@@ -58,21 +58,21 @@ impl OwnStore {
         Ok((redis::from_redis_value(info).unwrap_or_default(), complaint))
     }
 
-    /// Sends commands whose last reply ends with the bookmark. They use the connection of the last check, and so
+    /// Sends commands whose last reply ends with the applied position. They use the connection of the last check, and so
     /// reach the same run of the store.
-    pub(crate) async fn bookmark(&mut self, commands: &Pipeline) -> Bookmark {
+    pub(crate) async fn applied_position(&mut self, commands: &Pipeline) -> StoredPosition {
         let Some(connection) = &mut self.connection else {
-            return Bookmark::Unread;
+            return StoredPosition::Unread;
         };
         let Ok(mut reply) = commands.query_async(connection).await else {
-            return Bookmark::Unread;
+            return StoredPosition::Unread;
         };
         while let redis::Value::Array(mut elements) = reply {
             reply = elements.pop().unwrap_or(redis::Value::Nil);
         }
         match reply {
             redis::Value::BulkString(text) => AppliedPosition::parse(&text).into(),
-            _ => Bookmark::Absent,
+            _ => StoredPosition::Absent,
         }
     }
 

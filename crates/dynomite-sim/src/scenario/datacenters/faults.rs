@@ -270,16 +270,16 @@ impl World {
         self.remove_pod(&leader.map_or(any, |node| node.name.clone()));
     }
 
-    /// A pod crashes, and a bit flips in its ballot or in each file of its backlog.
+    /// A pod crashes, and a bit flips in its hard state or in each file of its backlog.
     fn damage_files(&mut self) {
-        let (name, hits_ballot) = (self.any_node(), self.random.one_in(2));
+        let (name, hits_hard_state) = (self.any_node(), self.random.one_in(2));
         self.remove_pod(&name);
         self.say(format!(
-            "files of {name} are damaged; its ballot: {hits_ballot}"
+            "files of {name} are damaged; its hard state: {hits_hard_state}"
         ));
         let disk = &mut self.node_mut(&name).disk;
-        let files = if hits_ballot {
-            vec![&mut disk.ballot]
+        let files = if hits_hard_state {
+            vec![&mut disk.hard_state]
         } else {
             disk.backlog.values_mut().collect()
         };

@@ -76,7 +76,7 @@ fn the_first_line_names_the_cause_of_five_troubles() -> Result<()> {
         &format!("Kubernetes node {machine} is NotReady"),
     )
     .and_then(|()| {
-        // Without its ballot, the second node cannot know what it has promised.
+        // Without its hard state, the second node cannot know what it has promised.
         std::fs::remove_file(
             small_disk::root(text(&other["metadata"]["uid"]))?.join("data/log/ballot"),
         )?;

@@ -1,10 +1,10 @@
-//! Brings entries into a following store, in one write batch with their bookmark.
+//! Brings entries into a following store, in one write batch with their applied position.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_order::Marking;
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::Request;
 
 use super::Kvrocks;
@@ -18,7 +18,7 @@ use crate::store::own::limits::MESSAGE_BYTES;
 use crate::store::own::{ChangedKeys, StoreLinks};
 
 /// A store holds a write batch several times in memory. It gets more effects than this in several
-/// batches, and has no exact bookmark between them.
+/// batches, and has no exact applied position between them.
 const BATCH_BYTES: usize = 4 * MESSAGE_BYTES;
 
 impl Kvrocks {
@@ -31,7 +31,7 @@ impl Kvrocks {
     ) {
         let effects: Vec<Request> = effects.iter().flat_map(|it| commands(it)).collect();
         self.ask_for_renewed_keys(links, &effects);
-        let bookmark = library_key(BOOKMARK_KEY);
+        let applied_position = library_key(POSITION_KEY);
         let (mut batch, mut messages) = (WriteBatch::default(), Vec::new());
         for effect in &effects {
             if batch.size() >= BATCH_BYTES {
@@ -39,8 +39,8 @@ impl Kvrocks {
                     Marking::Set {
                         meanwhile: Some(text),
                         ..
-                    } => Record::put(SCRIPTS, &bookmark, text),
-                    _ => Record::delete(SCRIPTS, &bookmark),
+                    } => Record::put(SCRIPTS, &applied_position, text),
+                    _ => Record::delete(SCRIPTS, &applied_position),
                 });
                 self.apply(links, &mut batch);
             }
@@ -54,8 +54,8 @@ impl Kvrocks {
         }
         match marking {
             Marking::Keep => {}
-            Marking::Set { text, .. } => batch.push(Record::put(SCRIPTS, &bookmark, text)),
-            Marking::Remove => batch.push(Record::delete(SCRIPTS, &bookmark)),
+            Marking::Set { text, .. } => batch.push(Record::put(SCRIPTS, &applied_position, text)),
+            Marking::Remove => batch.push(Record::delete(SCRIPTS, &applied_position)),
         }
         self.apply(links, &mut batch);
         *self.applying.back_mut().unwrap_or(&mut self.applied) = number;

@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase, Syncing};
-use dynomite_protocol::order::{BOOKMARK_KEY, OrderPosition};
+use dynomite_protocol::order::{OrderPosition, POSITION_KEY};
 
 use self::compaction::{HOLD, LAST_COMPACTION, Lag, LastCompaction, renewals};
 use self::dump::Dump;
@@ -174,7 +174,7 @@ impl Backend for Kvrocks {
     }
 
     fn reset(&mut self, links: &mut StoreLinks) {
-        // The bookmark may have passed a renewal that nobody will check now, or a batch that has failed.
+        // The applied position may have passed a renewal that nobody will check now, or a batch that has failed.
         if self.revival.is_some() || self.failure.is_some() {
             links.report(StoreEvent::Rejected);
         }
@@ -190,8 +190,8 @@ impl Backend for Kvrocks {
         }
     }
 
-    fn read_bookmark(&mut self, links: &mut StoreLinks) {
-        self.ask_for_library(links, BOOKMARK_KEY, Expected::Bookmark);
+    fn read_position(&mut self, links: &mut StoreLinks) {
+        self.ask_for_library(links, POSITION_KEY, Expected::StoredPosition);
     }
 
     fn rewind_to(&mut self, number: u64) {

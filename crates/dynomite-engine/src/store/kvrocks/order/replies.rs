@@ -20,7 +20,7 @@ const IO_ERROR: &[u8] = b"-ERR IO error";
 #[derive(Debug)]
 pub(super) enum Expected {
     Info(Occasion),
-    Bookmark,
+    StoredPosition,
     LastCompaction,
     /// The value of the setting that holds compactions.
     Hold,
@@ -67,12 +67,14 @@ impl Kvrocks {
                 self.answered_dumps.push_back((ticket, is_one));
                 self.report_dumps(links);
             }
-            Expected::Bookmark => links.report(StoreEvent::AppliedPosition(library_text(answer))),
+            Expected::StoredPosition => {
+                links.report(StoreEvent::AppliedPosition(library_text(answer)))
+            }
             Expected::Applied(_) if self.failure.is_some() || answer.starts_with(IO_ERROR) => {
                 return self.take_failed_batch(answer);
             }
             _ if reply::is_error(answer) => {
-                // A later batch may still move the bookmark.
+                // A later batch may still move the applied position.
                 if matches!(expected, Expected::Applied(_)) {
                     links.report(StoreEvent::Rejected);
                 }
@@ -123,8 +125,8 @@ impl Kvrocks {
         Ok(())
     }
 
-    /// A failing volume is no rejection: the bookmark stays right, unless a later batch succeeds. All replicas may
-    /// fail at once, and a durable ring then needs their bookmarks.
+    /// A failing volume is no rejection: the applied position stays right, unless a later batch succeeds. All replicas may
+    /// fail at once, and a durable ring then needs their applied positions.
     fn take_failed_batch(&mut self, answer: &Bytes) -> Result<(), String> {
         let why = self.failure.get_or_insert_with(|| refusal(answer));
         if !reply::is_error(answer) {

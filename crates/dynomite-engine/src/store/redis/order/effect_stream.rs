@@ -34,7 +34,7 @@ pub(super) struct EffectStream {
     claims: StreamClaims,
     corrector: Corrector,
     in_transaction: bool,
-    /// A flush has deleted the bookmark too.
+    /// A flush has deleted the applied position too.
     has_flushed: bool,
     /// The store's number for the database of the next effect.
     database: StoreDatabase,

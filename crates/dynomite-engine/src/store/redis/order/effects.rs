@@ -6,7 +6,7 @@ use dynomite_protocol::database::{QualifiedKey, StoreDatabase};
 use dynomite_protocol::order::DELIVERY_KEYS;
 use dynomite_protocol::resp::Request;
 
-use super::bookmark::{EXEC, MULTI};
+use super::applied_position::{EXEC, MULTI};
 use super::databases::{SELECT_ZERO, located, select, target_of, within};
 use super::{infallible, rejection, strays};
 use crate::command;

@@ -1,7 +1,7 @@
 //! Redis under one order. It is always a replica of this engine, or a primary that streams its
 //! effects to this engine. So the log has every change of the store.
 
-mod bookmark;
+mod applied_position;
 mod databases;
 mod destinations;
 mod effect_stream;
@@ -29,7 +29,7 @@ use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StoreEvent, Stor
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
-use self::bookmark::marked;
+use self::applied_position::marked;
 use self::effect_stream::EffectStream;
 use self::effects::Commands;
 use self::feed::Feed;
@@ -134,7 +134,7 @@ impl Backend for Redis {
     }
 
     fn is_idle(&self) -> bool {
-        self.feed.is_idle() && !matches!(self.expected.front(), Some(Expected::Bookmark))
+        self.feed.is_idle() && !matches!(self.expected.front(), Some(Expected::StoredPosition))
     }
 
     fn applied(&self) -> u64 {
@@ -266,8 +266,8 @@ impl Backend for Redis {
         }
     }
 
-    fn read_bookmark(&mut self, links: &mut StoreLinks) {
-        self.ask_for_bookmark(links);
+    fn read_position(&mut self, links: &mut StoreLinks) {
+        self.ask_for_position(links);
     }
 
     fn rewind_to(&mut self, number: u64) {

@@ -7,7 +7,7 @@ use dynomite_protocol::order::DELIVERY_KEYS;
 use dynomite_protocol::resp::{reply, write};
 
 use super::Redis;
-use super::bookmark::in_own_database;
+use super::applied_position::in_own_database;
 use super::databases::within;
 use super::effects::LIBRARIES;
 use super::replies::Expected;

@@ -23,9 +23,9 @@ pub(super) enum Expected {
     Promoted,
     Paused,
     Released,
-    /// `INFO` before the bookmark.
+    /// `INFO` before the applied position.
     EarlierRejections,
-    Bookmark,
+    StoredPosition,
     Check {
         leads: bool,
     },
@@ -79,11 +79,11 @@ impl Redis {
             Expected::EarlierRejections => {
                 self.rejected_effects = rejected_effects(&Info::parse(&text()));
             }
-            Expected::Bookmark => {
+            Expected::StoredPosition => {
                 // An earlier engine may have ended before it saw that the store had rejected an effect.
                 // The count also has the commands that failed while the store loaded its files.
-                let bookmark = reply::string(answer).filter(|_| self.rejected_effects == 0);
-                links.report(StoreEvent::AppliedPosition(bookmark));
+                let applied_position = reply::string(answer).filter(|_| self.rejected_effects == 0);
+                links.report(StoreEvent::AppliedPosition(applied_position));
             }
 
             // A store that runs a long script answers BUSY, and is asked again later.

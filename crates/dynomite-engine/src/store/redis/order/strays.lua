@@ -1,5 +1,5 @@
 -- Strays: ARGV has `count` or `move`, the last database to look at, and the names of the engine's keys.
--- The first name is that of the bookmark. Returns the number of strays that it has left.
+-- The first name is that of the applied position. Returns the number of strays that it has left.
 local call, own, last, left = redis.call, {unpack(ARGV, 3)}, tonumber(ARGV[2]), 0
 if redis.pcall('SELECT', 17).err then return 0 end
 
@@ -10,7 +10,7 @@ local function here_only(...)
   return answer
 end
 
--- Each replica keeps its own bookmark. The leader may have none, and a missing key's `MOVE` has no effect.
+-- Each replica keeps its own applied position. The leader may have none, and a missing key's `MOVE` has no effect.
 local function swap(from, to, kept)
   call('SWAPDB', from, to)
   for _, key in ipairs(kept) do
@@ -32,7 +32,7 @@ local function merge(from, to, kept)
   end
 end
 
--- A ledger shows that the ring has had local writes, so database 2 may have old drafts.
+-- A ledger shows that the ring has had local writes, so database 2 may have old overlays.
 call('SELECT', 1)
 if call('EXISTS', unpack(own, 2)) > 0 then last = 1 end
 

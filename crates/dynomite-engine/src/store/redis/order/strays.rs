@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use dynomite_protocol::database::StoreDatabase;
 use dynomite_protocol::hidden::Gist;
-use dynomite_protocol::order::{BOOKMARK_KEY, DELIVERY_KEYS};
+use dynomite_protocol::order::{DELIVERY_KEYS, POSITION_KEY};
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
 use memchr::memmem::Finder;
@@ -50,13 +50,13 @@ impl Redis {
             self.stream.corrector().note_unknown_keys();
         }
         let verb = if moves { "move" } else { "count" };
-        // In a ring with a home, nothing tells a stray from a draft.
+        // In a ring with a home, nothing tells a stray from an overlay.
         let last = if links.has_home() {
             StoreDatabase::RECORDS
         } else {
             StoreDatabase::OVERLAYS
         };
-        let head = ["EVAL", SCRIPT, "0", verb, &last.to_string(), BOOKMARK_KEY];
+        let head = ["EVAL", SCRIPT, "0", verb, &last.to_string(), POSITION_KEY];
         self.ask(
             links,
             &[&head[..], &DELIVERY_KEYS].concat(),

@@ -19,7 +19,9 @@ use std::collections::BTreeSet;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
-use dynomite_api::contract::{Bookmark, CompareOrder, Grant, NodePhase, NodeReport, Permission};
+use dynomite_api::contract::{
+    CompareOrder, Grant, NodePhase, NodeReport, Permission, StoredPosition,
+};
 use dynomite_api::crd::LossReason;
 use dynomite_api::freshness::{
     Basis, Freshest, Volume, clock_lag, ended_empty, freshest, missing_from, was_emptied,
@@ -226,7 +228,7 @@ fn is_unavailable(node: &Node<'_>) -> bool {
 
 fn has_unread_files(node: &Node<'_>) -> bool {
     let unproven = node.heard().and_then(|it| it.unproven.as_ref());
-    unproven.is_some_and(|it| it.bookmark == Bookmark::Unread)
+    unproven.is_some_and(|it| it.applied_position == StoredPosition::Unread)
 }
 
 /// Whether the store of a missing node may still run: a machine that seems off may be cut off.

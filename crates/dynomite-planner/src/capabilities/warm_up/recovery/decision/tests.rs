@@ -694,7 +694,7 @@ fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
     if is_durable {
         world.ask_for_disk();
     }
-    let bookmark = |number, bound| {
+    let applied_position = |number, bound| {
         let mut found = AppliedPosition {
             claim: is_durable.then_some(Claim {
                 bound,
@@ -714,9 +714,11 @@ fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
     for (node, files) in NODES.into_iter().zip(volumes) {
         let life = world.lives.get_mut(node).expect("it lived");
         match files {
-            Files::Follower(last) => life.bookmark = bookmark(last, Bound::Exact),
-            Files::Flushed(last) => (life.keys, life.bookmark) = (0, bookmark(last, Bound::Exact)),
-            Files::Leader => life.bookmark = bookmark(1, Bound::Term),
+            Files::Follower(last) => life.applied_position = applied_position(last, Bound::Exact),
+            Files::Flushed(last) => {
+                (life.keys, life.applied_position) = (0, applied_position(last, Bound::Exact))
+            }
+            Files::Leader => life.applied_position = applied_position(1, Bound::Term),
             Files::HalfCopied => life.before = false,
             Files::Empty => *life = crate::fake_cluster::Life::default(),
             Files::Missing => world.blocked.push(node.to_owned()),
@@ -732,7 +734,7 @@ fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
 }
 
 #[test]
-fn bookmarks_decide_and_no_timer_gives_up_a_durable_write() {
+fn positions_decide_and_no_timer_gives_up_a_durable_write() {
     use Files::{Empty, Flushed, Follower, HalfCopied, Leader, Missing};
     for (volumes, is_durable, serves) in [
         ([Follower(8), Follower(9), Follower(7)], false, true),

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use dynomite_order::Marking;
 use dynomite_protocol::database::StoreDatabase;
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::write;
 use memchr::memmem;
 
@@ -22,12 +22,12 @@ pub(super) const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 pub(super) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// How `MULTI` begins, in capitals or not.
 const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
-/// A store holds a whole transaction in memory. It gets more effects than this without an exact bookmark.
+/// A store holds a whole transaction in memory. It gets more effects than this without an exact applied position.
 const TRANSACTION_BYTES: usize = 4 * MESSAGE_BYTES;
 
-/// The effects, with the commands that change the bookmark.
+/// The effects, with the commands that change the applied position.
 pub(super) fn marked(effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
-    let key = BOOKMARK_KEY.as_bytes();
+    let key = POSITION_KEY.as_bytes();
     let remove = || transaction(&[], &[b"DEL", key]);
     match marking {
         Marking::Keep => effects,
@@ -46,12 +46,12 @@ fn length(effects: &[Bytes]) -> usize {
     effects.iter().map(Bytes::len).sum()
 }
 
-/// A command in the bookmark's database, between two `SELECT`s.
+/// A command in the applied position's database, between two `SELECT`s.
 pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
     within(StoreDatabase::RECORDS, write::strings_reply(words))
 }
 
-/// The effects, and then `change` in the bookmark's database.
+/// The effects, and then `change` in the applied position's database.
 fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
     let mut out = Outgoing::default();
     out.push(&Bytes::from_static(MULTI));
@@ -76,11 +76,11 @@ impl Redis {
     /// A store that has just loaded its files would ask for a whole copy. After a moment as a primary it
     /// offers to continue, and takes nothing more from an earlier feed. It reads all these commands at
     /// once, so no key expires in that moment.
-    pub(super) fn ask_for_bookmark(&mut self, links: &mut StoreLinks) {
+    pub(super) fn ask_for_position(&mut self, links: &mut StoreLinks) {
         links.demand(&["REPLICAOF", "NO", "ONE"]);
         ask_to_follow(links);
         self.ask(links, &["INFO", "stats"], Expected::EarlierRejections);
         links.demand(&["SELECT", &StoreDatabase::RECORDS.to_string()]);
-        self.ask(links, &["GET", BOOKMARK_KEY], Expected::Bookmark);
+        self.ask(links, &["GET", POSITION_KEY], Expected::StoredPosition);
     }
 }

@@ -1,4 +1,4 @@
-//! The file `ballot`, which has the replica's hard state.
+//! The file `hard_state`, which has the replica's hard state.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -11,20 +11,21 @@ use dynomite_protocol::store::volume::STORE_FOLDER;
 
 use crate::volume_watch::WriteFailure;
 
+/// Volumes of earlier releases have the file under this name.
 const NAME: &str = "ballot";
-/// The ballot is overwritten in place: one sector needs no new room, and no commit of the file system.
+/// The hard state is overwritten in place: one sector needs no new room, and no commit of the file system.
 const SECTOR: usize = 512;
 const RETRY: Duration = Duration::from_secs(1);
 
-pub(crate) struct BallotFile {
+pub(crate) struct HardStateFile {
     dir: PathBuf,
     failure: WriteFailure,
     /// The last change of the store's folder that is known to be on disk.
     store_synced: Option<SystemTime>,
 }
 
-impl BallotFile {
-    /// Returns the saved ballot too, which is empty if there is none.
+impl HardStateFile {
+    /// Returns the saved hard state too, which is empty if there is none.
     pub(crate) fn open(dir: &Path, failure: WriteFailure) -> (Self, Bytes) {
         let mut saved = Vec::new();
         let read = File::open(dir.join(NAME))
@@ -40,11 +41,14 @@ impl BallotFile {
         (file, saved.into())
     }
 
-    /// Returns once no earlier ballot is left. A missing ballot only costs the next start an admission, so a
+    /// Returns once no earlier hard state is left. A missing hard state only costs the next start an admission, so a
     /// full volume stops no election. Until then the replica does not count, and sends its clients elsewhere.
-    pub(crate) fn replace(&mut self, ballot: &[u8]) {
+    pub(crate) fn replace(&mut self, hard_state: &[u8]) {
         let mut is_first = true;
-        while let Err(error) = self.sync_store_folder().and_then(|()| self.write(ballot)) {
+        while let Err(error) = self
+            .sync_store_folder()
+            .and_then(|()| self.write(hard_state))
+        {
             if std::mem::take(&mut is_first) {
                 tracing::warn!(dir = %self.dir.display(), %error, "cannot save the votes: check the data volume");
             }
@@ -57,7 +61,7 @@ impl BallotFile {
     }
 
     /// A store does not sync the name of a new `appendonlydir`, and Redis 6 not that of a rewritten file. A
-    /// durable replica saves a ballot before it counts, so those names go first.
+    /// durable replica saves a hard state before it counts, so those names go first.
     fn sync_store_folder(&mut self) -> io::Result<()> {
         let folder = self.dir.with_file_name(STORE_FOLDER);
         let changed = fs::metadata(&folder).and_then(|it| it.modified()).ok();
@@ -68,7 +72,7 @@ impl BallotFile {
         Ok(())
     }
 
-    fn write(&self, ballot: &[u8]) -> io::Result<()> {
+    fn write(&self, hard_state: &[u8]) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
         let file = File::options()
             .write(true)
@@ -81,13 +85,13 @@ impl BallotFile {
                 File::open(folder)?.sync_all()?;
             }
         }
-        let mut sector = ballot.to_vec();
+        let mut sector = hard_state.to_vec();
         sector.resize(SECTOR, 0);
         file.write_all_at(&sector, 0)?;
         file.sync_data()
     }
 
-    /// Returns whether no ballot is on the disk. An earlier try may have removed the file only from the cache.
+    /// Returns whether no hard state is on the disk. An earlier try may have removed the file only from the cache.
     fn remove(&self) -> bool {
         let is_absent = |it: io::Error| {
             matches!(

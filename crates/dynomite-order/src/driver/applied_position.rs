@@ -11,7 +11,7 @@ use crate::store::Marking;
 /// All of an applied position that does not move with each entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Label {
-    pub lineage: u64,
+    pub data_id: u64,
     pub claim: Option<Claim>,
     /// The term of [`Bound::Term`].
     pub led: Option<Term>,
@@ -26,7 +26,7 @@ impl Label {
             return self.floor().text(log, entry);
         }
         let applied = AppliedPosition {
-            lineage: self.lineage,
+            data_id: self.data_id,
             position,
             claim: self.claim,
         };
@@ -60,13 +60,13 @@ struct Sent {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Bookmark {
+pub(super) struct PositionWriter {
     sent: Option<Sent>,
     /// Whether the position is to pass entries without effects.
     is_due: bool,
 }
 
-impl Bookmark {
+impl PositionWriter {
     /// The store has no valid position.
     pub(super) fn forget(&mut self) {
         self.sent = None;
@@ -76,7 +76,7 @@ impl Bookmark {
     pub(super) fn note_found(&mut self, found: &AppliedPosition) {
         self.sent = Some(Sent {
             label: Label {
-                lineage: found.lineage,
+                data_id: found.data_id,
                 claim: found.claim.map(|_| Claim::default()),
                 ..Label::default()
             },
