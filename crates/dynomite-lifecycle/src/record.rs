@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use dynomite_api::contract::{
     Account, EngineSettings, Grant, ProofKind, RestoreGoal, StoreSettings,
 };
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ pub struct Record {
     pub resumable: bool,
     /// The latest ring map of a ring that changes its size, or has changed it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rescale: Option<RescaleWish>,
+    pub rescale: Option<DesiredRescale>,
 }
 
 /// The proof of one store's data.

@@ -8,7 +8,7 @@
 use dynomite_api::contract::{
     Account, EngineSettings, Grant, Persistence, RestoreGoal, StoreSettings,
 };
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 use jiff::Timestamp;
 
 use crate::desired::Desired;
@@ -346,7 +346,7 @@ impl Recorder {
     }
 
     /// Adopts the desired ring map and its task, unless they lead backwards.
-    pub(crate) fn adopt_ring_map(&mut self, given: &RescaleWish) {
+    pub(crate) fn adopt_ring_map(&mut self, given: &DesiredRescale) {
         let held = self.rescale.as_ref();
         if held.is_none_or(|held| held != given && may_follow(held, given)) {
             self.record.rescale = Some(given.clone());
@@ -355,7 +355,7 @@ impl Recorder {
 }
 
 /// Whether `given` may replace `held`. Only a later map ends a move.
-fn may_follow(held: &RescaleWish, given: &RescaleWish) -> bool {
+fn may_follow(held: &DesiredRescale, given: &DesiredRescale) -> bool {
     if given.map != held.map {
         return given.map.rank() > held.map.rank();
     }

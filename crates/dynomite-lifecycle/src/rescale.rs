@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::Persistence;
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
 
 use crate::context::Context;
@@ -26,8 +26,8 @@ const SYNC_TIME: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rescale {
     /// The ring map on disk. The record in memory may have a later ring map.
-    saved: Option<RescaleWish>,
-    writing: Option<(CommandId, RescaleWish)>,
+    saved: Option<DesiredRescale>,
+    writing: Option<(CommandId, DesiredRescale)>,
     /// No other write begins before this time.
     write_at: Timestamp,
     copy: Option<MovedKeys>,
@@ -55,7 +55,7 @@ enum SaveStep {
 }
 
 impl Rescale {
-    pub(crate) fn new(saved: Option<RescaleWish>) -> Self {
+    pub(crate) fn new(saved: Option<DesiredRescale>) -> Self {
         Self {
             saved,
             ..Self::default()
@@ -96,7 +96,7 @@ impl Rescale {
     }
 
     /// The ring map that is on disk, for the engine and the report.
-    pub(crate) fn saved(&self) -> Option<&RescaleWish> {
+    pub(crate) fn saved(&self) -> Option<&DesiredRescale> {
         self.saved.as_ref()
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::home::HomeWish;
+use dynomite_protocol::home::DesiredHome;
 use dynomite_protocol::order::{BacklogSize, LogIndex, OrderPosition};
 
 use crate::election::Election;
@@ -56,7 +56,7 @@ impl View<'_> {
         self.health.is_copied || self.is_leader_pinned
     }
 
-    pub(crate) fn home(&self) -> Option<&HomeWish> {
+    pub(crate) fn home(&self) -> Option<&DesiredHome> {
         self.config.desired.as_ref()?.home.as_ref()
     }
 

@@ -2,7 +2,7 @@
 //!
 //! It changes in the same atomic step as the data, so every state of the store's files has the right
 //! position or none. A leading store cannot keep such a position, and neither can a store inside a large
-//! write. In a [durable](crate::order::OrderWish::is_durable) ring, they keep a [`Bound`] instead.
+//! write. In a [durable](crate::order::DesiredOrder::is_durable) ring, they keep a [`Bound`] instead.
 
 use std::fmt::Write as _;
 

@@ -111,13 +111,13 @@ impl Term {
 
 /// The home that a ring's spec names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HomeWish {
+pub struct DesiredHome {
     name: ArrayString<63>,
     epoch: Epoch,
     is_forced: bool,
 }
 
-impl HomeWish {
+impl DesiredHome {
     /// `None` if the name is too long, or the epoch is not from 1 to [`MAX_EPOCH`].
     pub fn new(datacenter: &str, epoch: u16, is_forced: bool) -> Option<Self> {
         (1..=MAX_EPOCH).contains(&epoch).then_some(Self {
@@ -153,7 +153,7 @@ impl HomeWish {
     }
 }
 
-impl fmt::Display for HomeWish {
+impl fmt::Display for DesiredHome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.name, self.epoch.number)?;
         f.write_str(if self.is_forced { ":forced" } else { "" })
@@ -161,14 +161,14 @@ impl fmt::Display for HomeWish {
 }
 
 #[cfg(feature = "serde")]
-impl serde::Serialize for HomeWish {
+impl serde::Serialize for DesiredHome {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
 #[cfg(feature = "serde")]
-impl<'de> serde::Deserialize<'de> for HomeWish {
+impl<'de> serde::Deserialize<'de> for DesiredHome {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::parse(&String::deserialize(deserializer)?)
             .ok_or_else(|| serde::de::Error::custom("a home is <datacenter>:<epoch>[:forced]"))
@@ -284,7 +284,7 @@ pub struct RemoteFacts {
     /// Whether every replica there was known to handle databases 1 to 15, when it was last heard.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// The [first group](crate::order::OrderWish::first_group) that was last heard there.
+    /// The [first group](crate::order::DesiredOrder::first_group) that was last heard there.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub first_group: Option<Token>,
 }
@@ -305,7 +305,7 @@ pub struct RemoteLag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::OrderWish;
+    use crate::order::DesiredOrder;
 
     #[test]
     fn a_term_keeps_its_parts_and_grows_with_each_election() {
@@ -337,14 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_carries_its_home() {
+    fn a_desired_order_carries_its_home() {
         for is_forced in [false, true] {
-            let wish = OrderWish {
-                home: HomeWish::new("us-east-1", 7, is_forced),
-                ..OrderWish::default()
+            let desired = DesiredOrder {
+                home: DesiredHome::new("us-east-1", 7, is_forced),
+                ..DesiredOrder::default()
             };
-            assert!(wish.home.is_some());
-            assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
+            assert!(desired.home.is_some());
+            assert_eq!(DesiredOrder::parse(&desired.to_string()), Some(desired));
         }
     }
 }

@@ -7,11 +7,11 @@ use std::fmt;
 use std::ops::Add;
 use std::time::Duration;
 
-use crate::home::{HomeFacts, HomeWish, Tally};
+use crate::home::{DesiredHome, HomeFacts, Tally};
 use crate::rescale::RescaleFacts;
 use crate::token::Token;
 
-/// The header of a seeds provider's answer that asks for one order; its value is an [`OrderWish`].
+/// The header of a seeds provider's answer that asks for one order; its value is an [`DesiredOrder`].
 pub const ORDER_HEADER: &str = "dynomite-order";
 
 /// The header of a seeds provider's answer with the loopback address at which the engine feeds its
@@ -200,7 +200,7 @@ pub struct OrderFacts {
     /// reports them, and earlier engines do not.
     pub voters: Option<Vec<String>>,
     /// For how many seconds all unheard voters have been silent; absent if every voter is heard.
-    /// The wait for admission ends when this time reaches [`OrderWish::wait`].
+    /// The wait for admission ends when this time reaches [`DesiredOrder::wait`].
     pub unheard_seconds: Option<u64>,
     /// Whether most other replicas serve and answer this node, but send it nothing: they do not
     /// list the node any more, or cannot connect to it. Also reported while the order is off.
@@ -235,7 +235,7 @@ pub struct OrderFacts {
     /// Whether the store keeps its position with its data, so that the node may resume after a restart.
     pub resumable: bool,
     /// The [data id](crate::applied_position::AppliedPosition::data_id) in its saved votes; 0 if they have
-    /// none. Absent at earlier engines, which also ignore [`OrderWish::is_durable`].
+    /// none. Absent at earlier engines, which also ignore [`DesiredOrder::is_durable`].
     #[cfg_attr(
         feature = "serde",
         serde(rename = "lineage", skip_serializing_if = "Option::is_none")
@@ -252,16 +252,16 @@ pub struct OrderFacts {
     pub volume_failure: Option<String>,
     /// Present from the order to resume until the node serves or has a copy.
     pub resumption: Option<Resumption>,
-    /// Earlier engines ignore the home in a wish, and would elect a leader in each datacenter.
+    /// Earlier engines ignore the home in a desired state, and would elect a leader in each datacenter.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_homes: bool,
     /// Earlier engines would repair and move only the keys of database 0.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// Whether the engine knows [`OrderWish::archives`].
+    /// Whether the engine knows [`DesiredOrder::archives`].
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_archive: bool,
-    /// Present if the wish names a home.
+    /// Present if the desired state names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
     /// Absent at earlier engines, which know no ring map. Also reported while the order is off.
@@ -393,7 +393,7 @@ pub enum BacklogSize {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OrderWish {
+pub struct DesiredOrder {
     /// If restarts leave no majority that remembers its votes, the replicas wait until all of them
     /// are heard. A replica that has been silent for this long is not waited for; `None` waits for
     /// ever.
@@ -401,7 +401,7 @@ pub struct OrderWish {
     pub backlog: BacklogSize,
     /// The replica leads only while no other can.
     pub yields: bool,
-    pub home: Option<HomeWish>,
+    pub home: Option<DesiredHome>,
     /// Outside the home, plain writes are answered locally, until so many bytes of them are pending.
     pub local_writes: Option<u64>,
     /// A write is answered when a majority has it on disk. The store must be set to sync.
@@ -412,7 +412,7 @@ pub struct OrderWish {
     pub archives: bool,
 }
 
-impl OrderWish {
+impl DesiredOrder {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
     /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk`, `archives` and `yields`,
     /// each behind a semicolon. Unknown parameters are ignored.
@@ -428,12 +428,12 @@ impl OrderWish {
             archives: parts().any(|part| part == "archives"),
             local_writes: number("local="),
             first_group: parts().find_map(|part| part.strip_prefix("first=")?.parse().ok()),
-            home: parts().find_map(|part| HomeWish::parse(part.strip_prefix("home=")?)),
+            home: parts().find_map(|part| DesiredHome::parse(part.strip_prefix("home=")?)),
         })
     }
 }
 
-impl fmt::Display for OrderWish {
+impl fmt::Display for DesiredOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("one")?;
         if let Some(wait) = self.wait {
@@ -464,10 +464,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_is_read_as_it_was_written() {
+    fn a_desired_order_is_read_as_it_was_written() {
         for wait in [None, Some(Duration::ZERO), Some(Duration::from_mins(5))] {
             let backlog = wait.map_or(BacklogSize::InMemory(7), |_| BacklogSize::OnVolume(0));
-            let wish = OrderWish {
+            let desired = DesiredOrder {
                 wait,
                 backlog,
                 yields: wait.is_some(),
@@ -477,11 +477,11 @@ mod tests {
                 first_group: wait.map(|_| Token(u32::MAX)),
                 archives: wait.is_some(),
             };
-            assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
+            assert_eq!(DesiredOrder::parse(&desired.to_string()), Some(desired));
         }
-        let newer = OrderWish::parse("one; colour=red; wait=7");
+        let newer = DesiredOrder::parse("one; colour=red; wait=7");
         assert_eq!(newer.and_then(|it| it.wait), Some(Duration::from_secs(7)));
-        assert_eq!(OrderWish::parse("classical"), None);
+        assert_eq!(DesiredOrder::parse("classical"), None);
     }
 
     #[test]

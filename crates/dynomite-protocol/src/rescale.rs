@@ -5,7 +5,7 @@
 use crate::order::Term;
 use crate::ring_map::{Owners, RingMap};
 
-/// The header of a seeds provider's answer that has a [`RescaleWish`], as JSON.
+/// The header of a seeds provider's answer that has a [`DesiredRescale`], as JSON.
 pub const RESCALE_HEADER: &str = "dynomite-rescale";
 /// The keys that a move keeps for itself begin like this. No group owns them.
 pub const MOVE_KEY_PREFIX: &[u8] = b"\0dynomite:move:";
@@ -16,7 +16,7 @@ pub const OBSTACLES_COMMAND: &str = "dyno_rescale:obstacles";
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
-pub struct RescaleWish {
+pub struct DesiredRescale {
     pub map: RingMap,
     /// An engine that knows a later map ignores the task.
     pub task: Option<RescaleTask>,

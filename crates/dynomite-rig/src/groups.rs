@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use dynomite_protocol::hash::Hash;
-use dynomite_protocol::rescale::{Move, MoveFailure, RescaleFacts, RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, Move, MoveFailure, RescaleFacts, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use dynomite_protocol::token::Token;
 
@@ -21,7 +21,7 @@ const SETTINGS: &str = "  hash_tag: '{}'\n  allow_flush: true\n  read_consistenc
 
 pub struct Groups {
     ring: Ring,
-    wish: RescaleWish,
+    desired: DesiredRescale,
 }
 
 impl Groups {
@@ -35,7 +35,7 @@ impl Groups {
         let shape = shape.polling_every(Duration::from_millis(50));
         let mut groups = Self {
             ring: Ring::without_seeds(engine, &stores, shape),
-            wish: RescaleWish {
+            desired: DesiredRescale {
                 map: RingMap::first(owners(&[OLD])),
                 task: None,
                 bytes_per_second: None,
@@ -104,13 +104,13 @@ impl Groups {
     }
 
     pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
-        self.wish.bytes_per_second = bytes_per_second;
-        self.set_task(self.wish.task.clone());
+        self.desired.bytes_per_second = bytes_per_second;
+        self.set_task(self.desired.task.clone());
     }
 
     fn set_task(&mut self, task: Option<RescaleTask>) {
-        self.wish.task = task;
-        self.ring.set_rescale(&self.wish);
+        self.desired.task = task;
+        self.ring.set_rescale(&self.desired);
     }
 
     pub fn sweep(&mut self) {
@@ -118,7 +118,7 @@ impl Groups {
         for group in [OLD, NEW] {
             eventually("the group has swept", || {
                 let facts = self.leader(group).rescale();
-                facts.is_swept && facts.map.as_ref() == Some(&self.wish.map)
+                facts.is_swept && facts.map.as_ref() == Some(&self.desired.map)
             });
         }
     }
@@ -127,7 +127,7 @@ impl Groups {
     pub fn begin(&mut self, after: &[Token]) {
         self.sweep();
         let owners = owners(after);
-        let (source, target) = self.wish.map.owners.move_to(&owners).unwrap();
+        let (source, target) = self.desired.map.owners.move_to(&owners).unwrap();
         let [source_term, target_term] =
             [source, target].map(|it| self.leader(it).rescale().term.unwrap());
         self.set_task(Some(RescaleTask::Copy(Move {
@@ -138,10 +138,10 @@ impl Groups {
     }
 
     fn present_move(&self) -> (&Move, &Member) {
-        let Some(RescaleTask::Copy(it) | RescaleTask::HandOver(it)) = &self.wish.task else {
+        let Some(RescaleTask::Copy(it) | RescaleTask::HandOver(it)) = &self.desired.task else {
             panic!("no move has begun");
         };
-        let (source, _) = self.wish.map.owners.move_to(&it.owners).unwrap();
+        let (source, _) = self.desired.map.owners.move_to(&it.owners).unwrap();
         (it, self.leader(source))
     }
 
@@ -150,7 +150,9 @@ impl Groups {
         let ((_, source), mut facts) = (self.present_move(), RescaleFacts::default());
         eventually(what, || {
             facts = source.rescale();
-            facts.failure.take_if(|it| it.epoch < self.wish.map.epoch);
+            facts
+                .failure
+                .take_if(|it| it.epoch < self.desired.map.epoch);
             assert!(holds(&facts) || facts.failure.is_none(), "{facts:?}");
             holds(&facts)
         });
@@ -165,21 +167,21 @@ impl Groups {
     pub fn hand_over(&mut self) {
         self.wait_until_copied();
         let order = self.present_move().0.clone();
-        let next = self.wish.map.completed(order.owners.clone());
+        let next = self.desired.map.completed(order.owners.clone());
         self.set_task(Some(RescaleTask::HandOver(order)));
         let is_over = |it: &RescaleFacts| it.map.as_ref() == Some(&next) && it.holding_ms.is_none();
         self.wait_for("the move is completed", is_over);
         eventually("all nodes have the new map", || {
             self.members().iter().all(|it| is_over(&it.rescale()))
         });
-        self.wish.map = next;
+        self.desired.map = next;
         self.set_task(None);
     }
 
     /// Waits until the move fails, and sweeps.
     pub fn abandon(&mut self) -> MoveFailure {
         let facts = self.wait_for("the move fails", |it| it.failure.is_some());
-        self.wish.map = self.wish.map.abandoned();
+        self.desired.map = self.desired.map.abandoned();
         self.sweep();
         facts.failure.unwrap()
     }

@@ -10,11 +10,11 @@ use std::time::Duration;
 use dynomite_local::kind_of;
 use dynomite_protocol::access::AccessFile;
 use dynomite_protocol::hash::Hash;
-use dynomite_protocol::home::HomeWish;
+use dynomite_protocol::home::DesiredHome;
 use dynomite_protocol::order::{
-    BacklogSize, FEED_HEADER, LOG_DIR_VARIABLE, ORDER_HEADER, OrderFacts, OrderRole, OrderWish,
+    BacklogSize, DesiredOrder, FEED_HEADER, LOG_DIR_VARIABLE, ORDER_HEADER, OrderFacts, OrderRole,
 };
-use dynomite_protocol::rescale::{RESCALE_HEADER, RescaleFacts, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RESCALE_HEADER, RescaleFacts};
 use dynomite_protocol::ring_map::Owners;
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use dynomite_protocol::token::Token;
@@ -312,7 +312,7 @@ impl Ring {
 
     /// Asks for a planned switchover to this ring.
     pub fn name_as_home(&mut self, epoch: u16) {
-        self.shape.home = HomeWish::new(self.shape.datacenter, epoch, false);
+        self.shape.home = DesiredHome::new(self.shape.datacenter, epoch, false);
         self.provide(true);
     }
 
@@ -321,8 +321,8 @@ impl Ring {
         self.provide(true);
     }
 
-    pub(crate) fn set_rescale(&mut self, wish: &RescaleWish) {
-        self.rescale = Some(serde_json::to_string(wish).unwrap());
+    pub(crate) fn set_rescale(&mut self, desired: &DesiredRescale) {
+        self.rescale = Some(serde_json::to_string(desired).unwrap());
         self.announce(true);
     }
 
@@ -339,13 +339,13 @@ impl Ring {
             .map(|it| it.rack.as_str())
             .collect::<Vec<_>>()
             .join("|");
-        let wish = OrderWish {
+        let desired = DesiredOrder {
             backlog: BacklogSize::OnVolume(256 << 20),
             home: self.shape.home,
             local_writes: self.shape.local_writes,
             is_durable: self.shape.is_durable(),
             first_group: Some(Token(self.shape.tokens[0])),
-            ..OrderWish::default()
+            ..DesiredOrder::default()
         };
         for (node, member) in self.members.iter().enumerate() {
             let mut headers = Vec::new();
@@ -353,7 +353,7 @@ impl Ring {
                 headers.push(format!("{QUORUM_RACKS_HEADER}: {racks}"));
                 headers.push(format!("{FEED_HEADER}: 127.0.0.1:{}", member.feed_port));
             }
-            headers.extend(ordered.then(|| format!("{ORDER_HEADER}: {wish}")));
+            headers.extend(ordered.then(|| format!("{ORDER_HEADER}: {desired}")));
             headers.extend(
                 self.rescale
                     .iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::home::HomeWish;
+use dynomite_protocol::home::DesiredHome;
 
 use crate::{PATIENCE, TOKEN};
 
@@ -16,7 +16,7 @@ pub(crate) enum Storage {
 #[derive(Clone, Copy)]
 pub struct Shape {
     pub(crate) datacenter: &'static str,
-    pub(crate) home: Option<HomeWish>,
+    pub(crate) home: Option<DesiredHome>,
     pub(crate) local_writes: Option<u64>,
     pub(crate) racks: usize,
     /// Each rack has a node for each token.
@@ -122,7 +122,7 @@ impl Shape {
     /// A ring in another datacenter than the home starts on standby.
     #[must_use]
     pub fn with_home(mut self, datacenter: &str) -> Self {
-        self.home = HomeWish::new(datacenter, 1, false);
+        self.home = DesiredHome::new(datacenter, 1, false);
         self
     }
 

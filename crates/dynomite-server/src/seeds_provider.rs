@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::limits::MAX_SEEDS_LIST;
-use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderWish};
-use dynomite_protocol::rescale::{RESCALE_HEADER, RescaleWish};
+use dynomite_protocol::order::{DesiredOrder, FEED_HEADER, ORDER_HEADER};
+use dynomite_protocol::rescale::{DesiredRescale, RESCALE_HEADER};
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed, parse_list};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -29,8 +29,8 @@ pub(crate) struct ProvidedRing {
     pub(crate) seeds: Arc<[Seed]>,
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,
-    pub(crate) order: Option<OrderWish>,
-    pub(crate) rescale: Option<Box<RescaleWish>>,
+    pub(crate) order: Option<DesiredOrder>,
+    pub(crate) rescale: Option<Box<DesiredRescale>>,
     /// The loopback address at which the store is fed.
     pub(crate) feed: Option<(String, u16)>,
 }
@@ -80,7 +80,7 @@ impl Florida {
                 return Ok(ProvidedRing {
                     seeds: Arc::clone(&parsed.1),
                     quorum_racks: quorum_racks(&answer),
-                    order: header(&answer, ORDER_HEADER).and_then(|it| OrderWish::parse(&it)),
+                    order: header(&answer, ORDER_HEADER).and_then(|it| DesiredOrder::parse(&it)),
                     // Seeds without their map would give keys to the wrong nodes.
                     rescale: header(&answer, RESCALE_HEADER)
                         .map(|it| serde_json::from_str(&it))

@@ -171,17 +171,17 @@ pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> 
 }
 
 /// Plans the restore of a backup onto a ring, or returns all obstacles.
-pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
-    check_kind(manifest.store_kind(), wish.store_kind).map_err(|misfit| vec![misfit])?;
+pub fn fits(manifest: &Manifest, target_ring: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
+    check_kind(manifest.store_kind(), target_ring.store_kind).map_err(|misfit| vec![misfit])?;
     let mut misfits = Vec::new();
     for snapshot in &manifest.snapshots {
-        let stores = wish.stores.iter();
+        let stores = target_ring.stores.iter();
         misfits.extend(stores.filter_map(|store| check_release(snapshot, *store).err()));
     }
-    let adds_hash_tag = check_hash_and_tag(manifest, wish, &mut misfits);
+    let adds_hash_tag = check_hash_and_tag(manifest, target_ring, &mut misfits);
     let keys = manifest.snapshots.iter().filter_map(|snapshot| {
         let encryption = snapshot.encryption.as_ref()?;
-        (!wish.key_ids.contains(&encryption.key_id)).then_some(&encryption.key_id)
+        (!target_ring.key_ids.contains(&encryption.key_id)).then_some(&encryption.key_id)
     });
     let keys: BTreeSet<&String> = keys.collect();
     misfits.extend(keys.into_iter().cloned().map(Misfit::Key));
@@ -189,14 +189,14 @@ pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misf
         let owned = Ownership::new(&manifest.ring.tokens, snapshot.token);
         Material::of(snapshot, owned)
     });
-    plan(materials.collect(), wish, adds_hash_tag, misfits)
+    plan(materials.collect(), target_ring, adds_hash_tag, misfits)
 }
 
 /// Plans the restore of files without a manifest, or returns all obstacles. Files with tokens must
 /// cover all tokens of one ring. Two things are assumed here and checked during the load: the keys
 /// are placed as in the target ring, and files without tokens share no key.
-pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
-    check_kind(StoreKind::Redis, wish.store_kind).map_err(|misfit| vec![misfit])?;
+pub fn fits_files(files: &[File], target_ring: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
+    check_kind(StoreKind::Redis, target_ring.store_kind).map_err(|misfit| vec![misfit])?;
     let tokens: Vec<Token> = files.iter().filter_map(|file| file.token).collect();
     let mut misfits = Vec::new();
     if tokens.iter().collect::<BTreeSet<_>>().len() != tokens.len() {
@@ -220,8 +220,8 @@ pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Mis
     });
     // Files do not say whether their ring had a hash tag.
     let adds_hash_tag =
-        tokens.len() > 1 && wish.takes_untagged && wish.placement.hash_tag.is_some();
-    plan(materials.collect(), wish, adds_hash_tag, misfits)
+        tokens.len() > 1 && target_ring.takes_untagged && target_ring.placement.hash_tag.is_some();
+    plan(materials.collect(), target_ring, adds_hash_tag, misfits)
 }
 
 impl<'a> Material<'a> {
@@ -247,7 +247,7 @@ impl<'a> Material<'a> {
 
 fn plan(
     mut materials: Vec<Material<'_>>,
-    wish: &TargetRing,
+    target_ring: &TargetRing,
     adds_hash_tag: bool,
     mut misfits: Vec<Misfit>,
 ) -> Result<LoadPlan, Vec<Misfit>> {
@@ -258,28 +258,34 @@ fn plan(
             (material.owned, material.token) = (None, None);
         }
     }
-    let tokens: BTreeSet<Token> = wish.tokens.iter().copied().collect();
+    let tokens: BTreeSet<Token> = target_ring.tokens.iter().copied().collect();
     if materials.is_empty() {
         misfits.push(Misfit::Empty("data"));
     }
     if tokens.is_empty() {
         misfits.push(Misfit::Empty("node in the ring"));
     }
-    misfits.extend(wish.only.difference(&tokens).copied().map(Misfit::Token));
+    misfits.extend(
+        target_ring
+            .only
+            .difference(&tokens)
+            .copied()
+            .map(Misfit::Token),
+    );
     let of_ring: BTreeSet<Option<Token>> = materials.iter().map(|part| part.token).collect();
     let same = of_ring == tokens.iter().copied().map(Some).collect();
-    if !same && let Err(missing) = wish.store_kind.require(Ability::Resharding) {
+    if !same && let Err(missing) = target_ring.store_kind.require(Ability::Resharding) {
         misfits.push(Misfit::Resharding(data_tokens, missing));
     }
-    let nodes: Vec<PlannedLoad> = wish
+    let nodes: Vec<PlannedLoad> = target_ring
         .wanted(&tokens)
         .into_iter()
-        .map(|group| load(&materials, wish, group, same, &mut misfits))
+        .map(|group| load(&materials, target_ring, group, same, &mut misfits))
         .collect();
     let has_others = materials.iter().any(|part| part.keys_from(1) > Some(0));
     for node in &nodes {
-        let memory = lack_of("memory", &wish.memory, FULL, node.token, node.memory);
-        let disk = lack_of("disk", &wish.disk, 0, node.token, node.raw);
+        let memory = lack_of("memory", &target_ring.memory, FULL, node.token, node.memory);
+        let disk = lack_of("disk", &target_ring.disk, 0, node.token, node.raw);
         let lacks_room = [&memory, &disk]
             .iter()
             .any(|it| matches!(it, Some(Misfit::Room { .. })));
@@ -297,7 +303,7 @@ fn plan(
         }
         return Err(unique);
     }
-    let share = wish
+    let share = target_ring
         .first_group
         .map_or(DatabaseShare::ByToken, |_| DatabaseShare::All);
     let unreachable = materials
@@ -334,19 +340,23 @@ fn lack_of(
 }
 
 /// Returns whether the keys must be placed again, by a hash tag that the backup's ring lacked.
-fn check_hash_and_tag(manifest: &Manifest, wish: &TargetRing, misfits: &mut Vec<Misfit>) -> bool {
+fn check_hash_and_tag(
+    manifest: &Manifest,
+    target_ring: &TargetRing,
+    misfits: &mut Vec<Misfit>,
+) -> bool {
     let untagged = Placement {
         hash_tag: None,
-        ..wish.placement
+        ..target_ring.placement
     };
     match manifest.ring.placement() {
-        Ok(placement) if placement == wish.placement => {}
+        Ok(placement) if placement == target_ring.placement => {}
         // The only token of a ring owns every key, however keys are hashed.
-        Ok(_) if manifest.ring.tokens.len() == 1 && wish.tokens.len() == 1 => {}
-        Ok(placement) if placement == untagged && wish.takes_untagged => return true,
+        Ok(_) if manifest.ring.tokens.len() == 1 && target_ring.tokens.len() == 1 => {}
+        Ok(placement) if placement == untagged && target_ring.takes_untagged => return true,
         Ok(placement) => misfits.push(Misfit::Placement {
             data: describe(placement),
-            ring: describe(wish.placement),
+            ring: describe(target_ring.placement),
         }),
         Err(flaw) => misfits.push(Misfit::Ambiguous(flaw.to_string())),
     }
@@ -363,12 +373,12 @@ fn describe(placement: Placement) -> String {
 
 fn load(
     materials: &[Material<'_>],
-    wish: &TargetRing,
+    target_ring: &TargetRing,
     (token, databases): (Token, DatabaseShare),
     same: bool,
     misfits: &mut Vec<Misfit>,
 ) -> PlannedLoad {
-    let target = Ownership::new(&wish.tokens, token);
+    let target = Ownership::new(&target_ring.tokens, token);
     let is_in_range = |part: &Material<'_>| match &part.owned {
         _ if databases == DatabaseShare::Others => false,
         _ if same => part.token == Some(token),
@@ -388,7 +398,7 @@ fn load(
     // The copy has the header and the functions of its first part.
     parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), !is_in_range(part), part.token));
     for part in &parts {
-        if let Some((reads, rdb)) = wish.reads.zip(part.rdb)
+        if let Some((reads, rdb)) = target_ring.reads.zip(part.rdb)
             && !reads.covers(rdb)
         {
             misfits.push(Misfit::Format {
@@ -396,7 +406,7 @@ fn load(
                 rdb,
                 reads,
                 writer: part.writer.map(str::to_owned),
-                stores: wish.stores.clone(),
+                stores: target_ring.stores.clone(),
             });
         }
     }

@@ -8,7 +8,7 @@ use dynomite_engine::limits::TICK;
 use dynomite_engine::{Attempt, Conn, Engine, LinkId, Now, Output, SessionKind, Settings};
 use dynomite_protocol::acl::User;
 use dynomite_protocol::config::{Config, Endpoint};
-use dynomite_protocol::order::{OrderRole, OrderWish};
+use dynomite_protocol::order::{DesiredOrder, OrderRole};
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::store::StoreKind;
 
@@ -93,8 +93,8 @@ impl RingForm {
             ring: Some("ring".to_owned()),
             ..Settings::from_config(&config, host)
         });
-        let wish = self.is_ordered.then_some(OrderWish::default());
-        engine.set_order(at(Duration::ZERO), wish, Some((config.rack, FEED_PORT)));
+        let desired = self.is_ordered.then_some(DesiredOrder::default());
+        engine.set_order(at(Duration::ZERO), desired, Some((config.rack, FEED_PORT)));
         engine
     }
 }

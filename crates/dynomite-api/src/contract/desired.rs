@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 pub use dynomite_protocol::store::StoreKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -93,7 +93,7 @@ pub struct NodeDesired {
     /// The map and the task of a ring that changes its size, or has changed it. Only a sidecar with
     /// [`Self::FEATURE_RESCALE`] gets it. From then on, the node refuses a document without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rescale: Option<RescaleWish>,
+    pub rescale: Option<DesiredRescale>,
     /// The epoch of a move whose keys have all reached this node's group. The node brings them to
     /// its disk, once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
     #[serde(default, skip_serializing_if = "Option::is_none")]

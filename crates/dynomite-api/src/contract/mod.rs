@@ -39,7 +39,7 @@ pub use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
 pub use dynomite_protocol::hidden::Hidden;
 pub use dynomite_protocol::home::{
-    DatacenterId, Epoch, HomeFacts, HomeRole, HomeWish, LocalWriteFacts, RemoteFacts, RemoteLag,
+    DatacenterId, DesiredHome, Epoch, HomeFacts, HomeRole, LocalWriteFacts, RemoteFacts, RemoteLag,
 };
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, Term};
 pub use dynomite_protocol::received::{Received, Source};
@@ -66,7 +66,7 @@ pub use report::{
     REASON_OUT_OF_MEMORY, REASON_RESUMED, REASON_SLOW_REQUEST, Remedy, StoreFacts, StoreMake,
     StoreRole, Unproven, WarmUpProgress, WarmUpStage,
 };
-pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
+pub use rest_call::{Call, CallAnswer, CallOutcome, CallRequest, MAX_CALLS};
 pub use restore::{
     RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, RestoredDatabases,
     TokenRange,

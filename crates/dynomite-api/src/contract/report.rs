@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::refusals::RefusedRequests;
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 use dynomite_protocol::store::{Release, StoreKind, Vendor};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -104,9 +104,9 @@ pub struct NodeReport {
     /// By datacenter: why the node can open no channel to it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub link_errors: BTreeMap<String, String>,
-    /// The wish that the node has on its disk, and gives to its engine.
+    /// The desired rescale that the node has on its disk, and gives to its engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rescale: Option<RescaleWish>,
+    pub rescale: Option<DesiredRescale>,
     /// The last [`save_copy`](super::NodeDesired::save_copy) that is done for the proven data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_copy: Option<u64>,

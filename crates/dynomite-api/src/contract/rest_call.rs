@@ -16,7 +16,8 @@ pub struct Call {
     /// Unique among the calls of all nodes.
     pub id: String,
     /// The request.
-    pub wish: Wish,
+    #[serde(rename = "wish")]
+    pub request: CallRequest,
     /// The common name of the caller's certificate.
     pub by: String,
     /// When the call arrived, by the node's clock.
@@ -30,7 +31,7 @@ pub struct Call {
     rename_all = "camelCase",
     rename_all_fields = "camelCase"
 )]
-pub enum Wish {
+pub enum CallRequest {
     /// A backup of the ring.
     Backup {
         /// The name of its `DynomiteBackup`; the operator's choice when absent.

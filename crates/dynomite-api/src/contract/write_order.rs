@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use dynomite_protocol::applied_position::AppliedPosition;
-use dynomite_protocol::home::HomeWish;
-use dynomite_protocol::order::{BacklogSize, OrderWish};
+use dynomite_protocol::home::DesiredHome;
+use dynomite_protocol::order::{BacklogSize, DesiredOrder};
 use dynomite_protocol::token::Token;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub enum DesiredWriteOrder {
     Classical,
     /// One replica, the leader, orders the writes.
     One {
-        /// The [`OrderWish::wait`] in seconds; absent means for ever.
+        /// The [`DesiredOrder::wait`] in seconds; absent means for ever.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         wait_seconds: Option<u32>,
     },
@@ -81,14 +81,14 @@ pub struct DesiredLog {
     pub yields: bool,
     /// The datacenter whose replicas write the log.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub home: Option<HomeWish>,
-    /// The [`OrderWish::local_writes`].
+    pub home: Option<DesiredHome>,
+    /// The [`DesiredOrder::local_writes`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_writes: Option<u64>,
-    /// The [`OrderWish::is_durable`].
+    /// The [`DesiredOrder::is_durable`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_durable: bool,
-    /// The [`OrderWish::first_group`].
+    /// The [`DesiredOrder::first_group`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_group: Option<Token>,
 }
@@ -110,12 +110,12 @@ impl DesiredLog {
 }
 
 impl NodeDesired {
-    /// The wish that the sidecar passes on to its engine.
-    pub fn wish(&self) -> Option<OrderWish> {
+    /// The desired state that the sidecar passes on to its engine.
+    pub fn desired_order(&self) -> Option<DesiredOrder> {
         let DesiredWriteOrder::One { wait_seconds } = self.order else {
             return None;
         };
-        Some(OrderWish {
+        Some(DesiredOrder {
             // No timer gives up a write of a durable ring.
             wait: wait_seconds
                 .filter(|_| !self.log.is_durable)
@@ -137,7 +137,7 @@ impl NodeDesired {
     /// Whether the store keeps its position with its data. It must then start as a replica of its engine:
     /// a primary would expire keys whose lifetime was extended during its absence.
     pub fn keeps_position(&self) -> bool {
-        self.wish()
+        self.desired_order()
             .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))
     }
 }

@@ -1,6 +1,6 @@
 //! The home: the datacenter that orders the writes of all linked datacenters.
 
-use dynomite_protocol::home::{HomeRole, HomeWish};
+use dynomite_protocol::home::{DesiredHome, HomeRole};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -51,10 +51,10 @@ fn first_epoch() -> u16 {
 }
 
 impl HomeSpec {
-    /// The wish for the engines; `None` for values that the schema refuses.
-    pub fn wish(&self) -> Option<HomeWish> {
+    /// The desired state for the engines; `None` for values that the schema refuses.
+    pub fn desired(&self) -> Option<DesiredHome> {
         let is_forced = self.force_epoch == Some(self.epoch);
-        HomeWish::new(&self.datacenter, self.epoch, is_forced)
+        DesiredHome::new(&self.datacenter, self.epoch, is_forced)
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) enum Merge {
     /// One part, for the blocked client with this ticket.
     Attempt(u64),
     /// One part, which a move or a sweep has sent.
-    Errand,
+    OwnRequest,
     /// Each part counts only with the keys in its range.
     Owned(Box<(Merge, Vec<Range>)>),
 }
@@ -102,7 +102,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         | Merge::Libraries
         | Merge::Transaction(_)
         | Merge::Attempt(_)
-        | Merge::Errand => answers.first()?.clone(),
+        | Merge::OwnRequest => answers.first()?.clone(),
         Merge::Owned(owned) => {
             let (merge, ranges) = &**owned;
             let answers = answers

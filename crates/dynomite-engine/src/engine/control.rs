@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_order::VolumeEvent;
 use dynomite_protocol::acl::User;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::store::Ability;
@@ -45,17 +45,22 @@ impl Engine {
 
     /// Sets whether the ring is to have one order, and the address at which the driver accepts the
     /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
-    pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
-        let wish = wish.filter(|_| self.settings.store_kind.has(Ability::OneOrder));
+    pub fn set_order(
+        &mut self,
+        now: Now,
+        desired: Option<DesiredOrder>,
+        feed: Option<(String, u16)>,
+    ) {
+        let desired = desired.filter(|_| self.settings.store_kind.has(Ability::OneOrder));
         let has_databases = self.settings.store_kind.has(Ability::Databases);
-        let wish = wish.map(|it| OrderWish {
+        let desired = desired.map(|it| DesiredOrder {
             first_group: it.first_group.filter(|_| has_databases),
             ..it
         });
         self.ring
-            .set_first_group(wish.and_then(|it| it.first_group));
+            .set_first_group(desired.and_then(|it| it.first_group));
         let (replication, mut cx) = self.replication(now);
-        replication.set_order(&mut cx, wish, feed);
+        replication.set_order(&mut cx, desired, feed);
     }
 
     /// Sets the default consistency of reads. A client's own choice overrides it.

@@ -60,7 +60,7 @@ pub struct Engine {
     jobs: Jobs,
     replication: Replication,
     rescale: Rescale,
-    last_errand: u64,
+    last_own_request: u64,
     protections: Protections,
     features: Features,
     idleness: Idleness,
@@ -84,7 +84,7 @@ impl Engine {
             jobs: Jobs::default(),
             replication: Replication::new(&settings),
             rescale: Rescale::new(settings.store.clone()),
-            last_errand: 0,
+            last_own_request: 0,
             protections: Protections::default(),
             features: Features::new(&settings.store, &catalog),
             idleness: Idleness::default(),
@@ -307,7 +307,7 @@ impl Engine {
     /// Passes the results of finished jobs on to their sessions.
     fn deliver_answers(&mut self, now: Now) {
         while let Some(job) = self.jobs.poll_finished() {
-            if matches!(job.merge, Merge::Errand) {
+            if matches!(job.merge, Merge::OwnRequest) {
                 self.rescale.take_answer(job.sequence, &job.answer);
                 continue;
             }

@@ -1,6 +1,6 @@
 //! Passes events to the rescaling, and makes the other parts follow its map and its hold.
 
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 
 use super::Engine;
 use crate::interface::Now;
@@ -11,8 +11,8 @@ use crate::{replicate, rescale};
 impl Engine {
     /// Takes the ring map and the operator's task. Call it for each answer of the seeds provider, before
     /// [`handle_seeds`](Self::handle_seeds). A map that the engine knows stays until a later map arrives.
-    pub fn set_rescale(&mut self, now: Now, wish: Option<RescaleWish>) {
-        self.with_rescale(now, |rescale, cx| rescale.set_wish(cx, wish));
+    pub fn set_rescale(&mut self, now: Now, desired: Option<DesiredRescale>) {
+        self.with_rescale(now, |rescale, cx| rescale.set_desired(cx, desired));
         self.settle(now);
     }
 
@@ -24,7 +24,7 @@ impl Engine {
     ) -> bool {
         let mut cx = rescale::Context {
             replication: &mut self.replication,
-            last_errand: &mut self.last_errand,
+            last_own_request: &mut self.last_own_request,
             protections: self.protections,
             lower: replicate::Context {
                 now,

@@ -35,7 +35,7 @@ mod warm_up;
 
 use dynomite_order::{Holding, Reply};
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::{OrderFacts, OrderWish};
+use dynomite_protocol::order::{DesiredOrder, OrderFacts};
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 
@@ -288,10 +288,10 @@ impl Replication {
     pub(crate) fn set_order(
         &mut self,
         cx: &mut Context<'_>,
-        wish: Option<OrderWish>,
+        desired: Option<DesiredOrder>,
         feed: Option<(String, u16)>,
     ) {
-        self.ordered.set_wish(wish, feed);
+        self.ordered.set_desired(desired, feed);
         self.review_order(cx);
     }
 

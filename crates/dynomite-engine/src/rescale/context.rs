@@ -12,7 +12,7 @@ pub(crate) struct Context<'a> {
     pub replication: &'a mut Replication,
     pub lower: replicate::Context<'a>,
     /// Numbers the requests of all internal clients.
-    pub last_errand: &'a mut u64,
+    pub last_own_request: &'a mut u64,
     pub protections: Protections,
 }
 

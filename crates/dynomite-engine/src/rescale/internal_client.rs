@@ -63,11 +63,15 @@ impl<P> InternalClient<P> {
         // Without targets it cannot be distributed if the order ends.
         let mut part = JobPart::new(payload, question, smallvec::SmallVec::new());
         (part.home, part.needs_decider) = (Some(to.group), true);
-        *cx.last_errand += 1;
-        self.open.insert(*cx.last_errand, purpose);
-        let plan = JobPlan::new(&WRITES, vec![part], Merge::Errand);
-        cx.replication
-            .start(&mut cx.lower, SessionId::default(), *cx.last_errand, plan);
+        *cx.last_own_request += 1;
+        self.open.insert(*cx.last_own_request, purpose);
+        let plan = JobPlan::new(&WRITES, vec![part], Merge::OwnRequest);
+        cx.replication.start(
+            &mut cx.lower,
+            SessionId::default(),
+            *cx.last_own_request,
+            plan,
+        );
     }
 
     /// Ignores the answers for other senders.

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::hidden::Hidden;
 use dynomite_protocol::order::Term;
-use dynomite_protocol::rescale::{RescaleFacts, RescaleTask, RescaleWish, SeparableRequests};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleFacts, RescaleTask, SeparableRequests};
 use dynomite_protocol::ring_map::RingMap;
 
 use self::assignment::Assignment;
@@ -63,7 +63,7 @@ pub(crate) struct Rescale {
     /// Whether the sidecar has answered since this engine's start.
     has_heard_sidecar: bool,
     /// The epoch of the sidecar's map, unless the sidecar names a task.
-    wished_rest: Option<u64>,
+    wanted_pause: Option<u64>,
     duty: Duty,
     /// The range whose requests wait, and since when.
     held: Option<(Range, Duration)>,
@@ -83,7 +83,7 @@ impl Rescale {
             task: Task::None,
             rate: None,
             has_heard_sidecar: false,
-            wished_rest: Some(0),
+            wanted_pause: Some(0),
             duty: Duty::new(store),
             held: None,
             arrival: InternalClient::default(),
@@ -93,17 +93,17 @@ impl Rescale {
         }
     }
 
-    pub(crate) fn set_wish(&mut self, cx: &mut Context<'_>, wish: Option<RescaleWish>) {
+    pub(crate) fn set_desired(&mut self, cx: &mut Context<'_>, desired: Option<DesiredRescale>) {
         let is_first = !std::mem::replace(&mut self.has_heard_sidecar, true);
-        let Some(wish) = wish else { return };
-        self.wished_rest = wish.task.is_none().then_some(wish.map.epoch);
-        self.rate = wish.bytes_per_second;
-        self.learn(cx, &wish.map);
-        if self.map.as_ref() != Some(&wish.map) {
+        let Some(desired) = desired else { return };
+        self.wanted_pause = desired.task.is_none().then_some(desired.map.epoch);
+        self.rate = desired.bytes_per_second;
+        self.learn(cx, &desired.map);
+        if self.map.as_ref() != Some(&desired.map) {
             return;
         }
-        let assign = |order| Assignment::new(cx.lower.settings.placement, &wish.map, order);
-        let task = match (wish.task, &self.task) {
+        let assign = |order| Assignment::new(cx.lower.settings.placement, &desired.map, order);
+        let task = match (desired.task, &self.task) {
             (_, Task::HandOver(..)) => None,
             (Some(RescaleTask::HandOver(order)), _) => assign(order).map(|of| {
                 let handover = if is_first && cx.protections.has(Protection::HoldAtStart) {
@@ -270,7 +270,7 @@ impl Rescale {
         }
     }
 
-    /// Takes the answer of a job with [`Merge::Errand`](crate::answer::Merge::Errand).
+    /// Takes the answer of a job with [`Merge::OwnRequest`](crate::answer::Merge::OwnRequest).
     pub(crate) fn take_answer(&mut self, number: u64, answer: &Bytes) {
         self.duty.take_answer(number, answer);
         self.arrival.take_answer(number, answer);
@@ -290,7 +290,7 @@ impl Rescale {
 
     /// The map's epoch, unless keys may be moving. A map that the sidecar does not know yet is followed by a sweep.
     pub(crate) fn resting_epoch(&self) -> Option<u64> {
-        self.wished_rest
+        self.wanted_pause
             .filter(|it| *it == self.standing().epoch && matches!(self.task, Task::None))
     }
 

@@ -95,7 +95,7 @@ const ACTIONS: [(Action, &[usize]); 14] = [
     (World::plan_request, &[SOURCE, TARGET, STRAY]),
     (World::execute_request, &[SOURCE, TARGET, STRAY]),
     (World::hear, &[SOURCE, TARGET]),
-    (World::get_wish, &[SOURCE, TARGET]),
+    (World::get_desired, &[SOURCE, TARGET]),
     (World::step, &[SOURCE, TARGET]),
     (World::give_up, &[SOURCE, TARGET]),
     (World::restart, &[SOURCE, TARGET]),
@@ -168,7 +168,7 @@ impl World {
         }
     }
 
-    fn get_wish(&mut self, at: usize, without: Without) {
+    fn get_desired(&mut self, at: usize, without: Without) {
         self.nodes[at].saved = self.record;
         self.learn(at, self.record.0, without);
         if (self.nodes[at].own, Task::HandOver) == self.record {

@@ -7,7 +7,7 @@ use dynomite_protocol::rescale::Progress;
 use dynomite_protocol::resp::{reply, write};
 
 use super::transfer::{KeyScan, Throttle, unexpected};
-use super::work::{Errand, Failure, Range, Work};
+use super::work::{Failure, OwnRequest, Range, Work};
 use crate::interface::{Now, millis};
 
 /// Leaves most of a store's time to its clients.
@@ -39,17 +39,17 @@ impl Sweep {
 }
 
 impl Work for Sweep {
-    fn poll(&mut self, now: Now) -> Option<Errand> {
+    fn poll(&mut self, now: Now) -> Option<OwnRequest> {
         if self.is_deleting || !self.throttle.is_open(now) {
             return None;
         }
         if self.found.is_empty() {
-            return self.scan.next_command().map(Errand::Read);
+            return self.scan.next_command().map(OwnRequest::Read);
         }
         self.is_deleting = true;
         let name = [Bytes::from_static(b"UNLINK")];
         let words = name.into_iter().chain(self.found.drain(..));
-        Some(Errand::WriteOwn(write::strings_reply(words)))
+        Some(OwnRequest::WriteOwn(write::strings_reply(words)))
     }
 
     fn take_reply(&mut self, _: Now, reply: Bytes) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ pub(super) use crate::interface::Range;
 
 /// A write is one command, or one [`Block`](crate::store::Block).
 #[derive(Debug)]
-pub(super) enum Errand {
+pub(super) enum OwnRequest {
     /// A command for the own store, outside the log.
     Read(Bytes),
     WriteOwn(Bytes),
@@ -40,14 +40,14 @@ impl Failure {
     }
 }
 
-/// Errands of one kind are executed once, and answered in their order. A failure ends the work.
+/// Requests of one kind are executed once, and answered in their order. A failure ends the work.
 pub(super) trait Work {
     /// Called after every event and tick, until it returns `None`.
-    fn poll(&mut self, now: Now) -> Option<Errand>;
+    fn poll(&mut self, now: Now) -> Option<OwnRequest>;
     fn take_reply(&mut self, now: Now, reply: Bytes) -> Result<(), Failure>;
     fn take_own_answer(&mut self, now: Now, answer: Bytes) -> Result<(), Failure>;
     fn take_target_answer(&mut self, now: Now, answer: Bytes) -> Result<(), Failure>;
-    /// Whether nothing known is left to do, and all errands are answered.
+    /// Whether nothing known is left to do, and all requests are answered.
     fn is_done(&self) -> bool;
     fn progress(&self, now: Now) -> Progress;
 }

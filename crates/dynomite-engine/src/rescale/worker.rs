@@ -5,7 +5,7 @@ use dynomite_protocol::order::Term;
 
 use super::Context;
 use super::internal_client::{Address, InternalClient};
-use super::work::{Errand, Failure, Work, interrupted};
+use super::work::{Failure, OwnRequest, Work, interrupted};
 use crate::store::{SideConnection, Stamp};
 
 #[derive(Debug)]
@@ -87,11 +87,11 @@ impl<W: Work> Worker<W> {
                 Written::Target => self.work.take_target_answer(now, answer)?,
             }
         }
-        while let Some(errand) = self.work.poll(now) {
-            match errand {
-                Errand::Read(request) => store.send(&request),
-                Errand::WriteOwn(write) => self.client.send(cx, self.own, &write, Written::Own),
-                Errand::WriteTarget(write) => {
+        while let Some(own_request) = self.work.poll(now) {
+            match own_request {
+                OwnRequest::Read(request) => store.send(&request),
+                OwnRequest::WriteOwn(write) => self.client.send(cx, self.own, &write, Written::Own),
+                OwnRequest::WriteTarget(write) => {
                     self.client.send(cx, self.target, &write, Written::Target);
                 }
             }

@@ -9,7 +9,7 @@ use super::stamp::Stamp;
 use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
 
-/// The request without a stamp or a wish for its effects.
+/// The request without a stamp, and without the wrapper that asks for its effects.
 pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     match write_in(payload) {
         Some(write) => payload.slice_ref(write),

@@ -1,7 +1,7 @@
 //! Requests under a ring map, and during a handover whose outcome is unknown.
 
 use dynomite_protocol::order::Term;
-use dynomite_protocol::rescale::{Move, RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, Move, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
 
 use super::world::{World, ring, token};
@@ -12,16 +12,16 @@ fn owners(groups: usize) -> Owners {
     Owners::of_ids((0..groups).map(|it| token(it, 2))).unwrap()
 }
 
-fn wish(world: &mut World, node: usize, map: RingMap, task: Option<RescaleTask>) {
-    let (now, wish) = (
+fn desired(world: &mut World, node: usize, map: RingMap, task: Option<RescaleTask>) {
+    let (now, desired) = (
         world.now(),
-        RescaleWish {
+        DesiredRescale {
             map,
             task,
             bytes_per_second: None,
         },
     );
-    world.nodes[node].engine.set_rescale(now, Some(wish));
+    world.nodes[node].engine.set_rescale(now, Some(desired));
 }
 
 /// Nodes 0 and 1 have started during a handover from the first to the second. Nothing can decide it,
@@ -33,7 +33,7 @@ fn begin_hold(world: &mut World) -> [String; 2] {
         target_term: Term::default(),
     };
     for node in 0..2 {
-        wish(
+        desired(
             world,
             node,
             RingMap::first(owners(1)),
@@ -51,7 +51,7 @@ fn begin_hold(world: &mut World) -> [String; 2] {
 
 /// Only node 0 is told, and node 1 hears it from there.
 fn complete(world: &mut World) {
-    wish(
+    desired(
         world,
         0,
         RingMap::first(owners(1)).completed(owners(2)),

@@ -4,7 +4,7 @@ use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
     StoreFacts, Unproven, WarmUpProgress,
 };
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
 
 use super::View;
@@ -40,7 +40,7 @@ pub struct Outline {
     pub findings: Vec<Finding>,
     pub remedies: Vec<Remedy>,
     pub last_warm_up: Option<Remedy>,
-    pub rescale: Option<RescaleWish>,
+    pub rescale: Option<DesiredRescale>,
     pub saved_copy: Option<u64>,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{Donor, NodeDesired, StoreSettings};
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
 
 use crate::context::Context;
@@ -280,7 +280,7 @@ impl Lifecycle {
     }
 
     /// The ring map that is on disk, for the engine and the report.
-    pub fn rescale(&self) -> Option<&RescaleWish> {
+    pub fn rescale(&self) -> Option<&DesiredRescale> {
         self.rescale.saved()
     }
 

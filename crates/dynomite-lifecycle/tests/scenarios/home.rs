@@ -2,7 +2,7 @@
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    DatacenterId, DesiredWriteOrder, Donor, Epoch, HomeFacts, HomeRole, HomeWish, OrderFacts,
+    DatacenterId, DesiredHome, DesiredWriteOrder, Donor, Epoch, HomeFacts, HomeRole, OrderFacts,
     OrderPosition, ProofKind,
 };
 use dynomite_lifecycle::CopyRefusal;
@@ -30,7 +30,7 @@ fn follow(world: &mut World) {
     });
     world.desire(|it| {
         it.order = DesiredWriteOrder::One { wait_seconds: None };
-        it.log.home = HomeWish::new("far", 1, false);
+        it.log.home = DesiredHome::new("far", 1, false);
         it.donors = vec![Donor::in_datacenter("far", 0)];
     });
 }

@@ -3,7 +3,7 @@
 use dynomite_api::contract::{OrderFacts, OrderPosition, Persistence};
 use dynomite_lifecycle::{DesiredRefusal, accept};
 use dynomite_protocol::order::Term;
-use dynomite_protocol::rescale::{Move, RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, Move, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use dynomite_protocol::token::Token;
 
@@ -14,8 +14,8 @@ fn owners(count: u32) -> Owners {
     Owners::of_ids((0..count).map(Token)).expect("the ids differ")
 }
 
-fn wish(map: &RingMap, task: Option<RescaleTask>) -> RescaleWish {
-    RescaleWish {
+fn desired_rescale(map: &RingMap, task: Option<RescaleTask>) -> DesiredRescale {
+    DesiredRescale {
         map: map.clone(),
         task,
         bytes_per_second: None,
@@ -43,9 +43,9 @@ fn serving(persistence: Persistence) -> World {
 }
 
 #[test]
-fn the_engine_gets_neither_wish_nor_seeds_until_the_first_wish_is_saved() {
+fn the_engine_gets_neither_map_nor_seeds_until_the_first_map_is_saved() {
     let mut world = serving(Persistence::Aof);
-    let first = wish(&RingMap::first(owners(1)), None);
+    let first = desired_rescale(&RingMap::first(owners(1)), None);
     assert!(world.life.may_serve_seeds());
     world.disk_full = true;
     world.desire(|desired| desired.rescale = Some(first.clone()));
@@ -59,7 +59,7 @@ fn the_engine_gets_neither_wish_nor_seeds_until_the_first_wish_is_saved() {
 }
 
 #[test]
-fn a_wish_never_steps_back() {
+fn a_desired_rescale_never_steps_back() {
     use RescaleTask::{Copy, HandOver, Sweep};
     let to = |count| Move {
         owners: owners(count),
@@ -82,7 +82,7 @@ fn a_wish_never_steps_back() {
         (&abandoned, None, false),
         (&completed, None, true),
     ] {
-        let (held, given) = (world.outline().rescale, Some(wish(map, task)));
+        let (held, given) = (world.outline().rescale, Some(desired_rescale(map, task)));
         world.desire(|desired| desired.rescale.clone_from(&given));
         world.steps(5);
         let expected = if is_taken { &given } else { &held };
@@ -96,7 +96,9 @@ fn a_wish_never_steps_back() {
 fn an_engine_without_ring_maps_does_not_serve_a_rescaled_ring() {
     let mut world = serving(Persistence::Aof);
     world.order_facts = None;
-    world.desire(|desired| desired.rescale = Some(wish(&RingMap::first(owners(1)), None)));
+    world.desire(|desired| {
+        desired.rescale = Some(desired_rescale(&RingMap::first(owners(1)), None))
+    });
     world.until("out of service", |world| !world.life.is_ready());
     assert!(world.outline().message.contains("spec.dynomite.image"));
 }

@@ -473,7 +473,7 @@ mod tests {
             Box::new(Undecodable {
                 metadata: object("a", "x", uid, version).metadata,
                 cluster: Some(ring.clone()),
-                wish: false,
+                has_not_begun: false,
                 why: "a test".into(),
             })
         };

@@ -31,21 +31,21 @@ pub struct Undecodable {
     pub cluster: Option<ClusterKey>,
     /// Whether it is a backup or restore that has not begun. The cluster can then be
     /// reconciled without it.
-    pub wish: bool,
+    pub has_not_begun: bool,
     pub why: String,
 }
 
 impl Undecodable {
     /// Whether the cluster's plan depends on this object, so that no reconcile runs.
     pub(crate) fn freezes(&self, cluster: &ClusterKey) -> bool {
-        !self.wish && self.cluster.as_ref() == Some(cluster)
+        !self.has_not_begun && self.cluster.as_ref() == Some(cluster)
     }
 
     fn new(kind: &str, object: &Value, why: String) -> Self {
         let metadata = &object["metadata"];
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
-        let (cluster, wish) = match kind {
+        let (cluster, has_not_begun) = match kind {
             "DynomiteCluster" => (name.clone(), false),
             "DynomiteBackup" | "DynomiteRestore" => {
                 (text(&object["spec"]["cluster"]), is_untouched(object))
@@ -62,7 +62,7 @@ impl Undecodable {
                 resource_version: text(&metadata["resourceVersion"]),
                 ..ObjectMeta::default()
             },
-            wish,
+            has_not_begun,
             why,
         }
     }
@@ -173,10 +173,10 @@ mod tests {
         let unreadable = decoded.0.expect_err("there is no such time");
         let cluster = unreadable.cluster.expect("it names one");
         assert_eq!(cluster.to_string(), "db/ring");
-        assert!(unreadable.wish);
+        assert!(unreadable.has_not_begun);
 
         restore["status"] = json!({"phase": "Loading"});
         let unreadable = decode(&restore).0.expect_err("there is no such time");
-        assert!(!unreadable.wish, "it has begun");
+        assert!(!unreadable.has_not_begun, "it has begun");
     }
 }

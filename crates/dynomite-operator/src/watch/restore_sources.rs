@@ -42,7 +42,7 @@ pub(crate) fn unreadable_restore(watches: &Watches) -> Option<String> {
         .restores
         .unread()
         .into_iter()
-        .find(|restore| !restore.wish)?;
+        .find(|restore| !restore.has_not_begun)?;
     Some(format!(
         "DynomiteRestore {}/{} cannot be read, and may need any backup: correct or delete that restore",
         restore.metadata.namespace.unwrap_or_default(),

@@ -167,7 +167,7 @@ impl Peer {
         is_gone || self.heard().is_some_and(|status| status.state.is_away())
     }
 
-    /// Whether it has been silent for `OrderWish::wait`. Without that setting, no replica is ever given up.
+    /// Whether it has been silent for `DesiredOrder::wait`. Without that setting, no replica is ever given up.
     pub(crate) fn is_given_up(&self, config: &Config) -> bool {
         let wait = config.desired.and_then(|desired| desired.wait);
         self.heard().is_none() && wait.is_some_and(|wait| TICK * self.silent >= wait)

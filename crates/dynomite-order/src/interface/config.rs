@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dynomite_protocol::home::DatacenterId;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 
 use super::id::PeerId;
 
@@ -12,7 +12,7 @@ use super::id::PeerId;
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// `None` asks for no order: a leader then writes the last entry.
-    pub desired: Option<OrderWish>,
+    pub desired: Option<DesiredOrder>,
     /// Whether another node says that it does not want the order.
     pub is_opposed: bool,
     /// How long a coordinator may submit an operation again.
@@ -26,7 +26,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// See [`OrderWish::is_durable`].
+    /// See [`DesiredOrder::is_durable`].
     pub fn is_durable(&self) -> bool {
         self.desired.is_some_and(|it| it.is_durable)
     }

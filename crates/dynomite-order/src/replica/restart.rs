@@ -96,10 +96,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Whole files count at once, so their peers must be able to tell them from an old copy, also after all
     /// replicas were down. So serials grow while the log does, and each replica saves those of its peers.
     pub(super) fn renew_serials(&mut self) {
-        let (Some(volume), Some(wish)) = (&mut self.volume, self.config.desired) else {
+        let (Some(volume), Some(desired)) = (&mut self.volume, self.config.desired) else {
             return;
         };
-        if wish.is_durable && self.protections.has(Protection::SavedSerials) {
+        if desired.is_durable && self.protections.has(Protection::SavedSerials) {
             let last = self
                 .ticks
                 .is_multiple_of(NEW_SERIAL)
@@ -132,7 +132,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 "the saved votes are older than a peer remembers: this replica awaits its admission"
             );
             self.admission = Admission::Awaited;
-            // The wish may come after the first heartbeat, but only a durable ring saves its peers.
+            // The desired state may come after the first heartbeat, but only a durable ring saves its peers.
             if !volume.hard_state().peers().is_empty() {
                 self.set_data_id(0);
                 if self.life.log().is_some() {

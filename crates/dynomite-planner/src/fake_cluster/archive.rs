@@ -66,7 +66,8 @@ impl FakeCluster {
     fn upload(&mut self, life: &Life) -> Option<ArchiveReport> {
         let desired = life.desired.as_ref()?;
         let group = Token(desired.node.token.0);
-        let is_stamped = life.order.knows_archive && life.wish().is_none_or(|it| it.task.is_none());
+        let is_stamped =
+            life.order.knows_archive && life.desired_rescale().is_none_or(|it| it.task.is_none());
         let rests = self.archive.rests
             && desired.archive.as_ref()?.may_rest
             && self.archive.chains.contains_key(&group);
@@ -76,7 +77,11 @@ impl FakeCluster {
             && desired.serve
             && desired.hold.is_none()
         {
-            let data = format!("{} {:?}", life.data, life.wish().map(|it| it.map.epoch));
+            let data = format!(
+                "{} {:?}",
+                life.data,
+                life.desired_rescale().map(|it| it.map.epoch)
+            );
             if self
                 .archive
                 .chains

@@ -87,9 +87,9 @@ impl FakeCluster {
         }
         life.order = far.facts(life).unwrap_or_default();
         life.order.knows_homes = true;
-        life.order.rescale = life.wish().map(|wish| {
+        life.order.rescale = life.desired_rescale().map(|wanted| {
             Box::new(RescaleFacts {
-                map: Some(wish.map.clone()),
+                map: Some(wanted.map.clone()),
                 ..RescaleFacts::default()
             })
         });
@@ -103,14 +103,14 @@ impl Far {
 
     fn facts(&self, life: &Life) -> Option<OrderFacts> {
         let desired = life.desired.as_ref()?;
-        let (wish, own) = (
+        let (wanted, own) = (
             desired.log.home?,
             DatacenterId::of(&desired.node.datacenter),
         );
         let (is_proven, is_heard) = (life.proof.is_some(), self.is_heard_by(life));
         let before = life.order.home.clone().unwrap_or_default();
-        let claim =
-            Some(wish.epoch()).filter(|it| it.home == own && (it.number == 1 || wish.is_forced()));
+        let claim = Some(wanted.epoch())
+            .filter(|it| it.home == own && (it.number == 1 || wanted.is_forced()));
         let news = Some(self.epoch).filter(|it| is_heard && (it.number > 1 || claim.is_none()));
         let epoch = before
             .epoch

@@ -67,11 +67,14 @@ impl Engines {
             .map(u64::from)
             .sum();
         facts.term = Some(Term { counter, leader });
-        let Some(wish) = life.wish().filter(|it| Some(&it.map) == self.map.as_ref()) else {
+        let Some(rescale) = life
+            .desired_rescale()
+            .filter(|it| Some(&it.map) == self.map.as_ref())
+        else {
             return;
         };
-        let owners = &wish.map.owners;
-        match &wish.task {
+        let owners = &rescale.map.owners;
+        match &rescale.task {
             Some(RescaleTask::Sweep) => {
                 self.keys
                     .entry(id)
@@ -86,7 +89,7 @@ impl Engines {
                 self.fill(&it.owners);
                 facts.is_copied = self.failure.is_none();
                 facts.failure = self.failure.map(|cause| MoveFailure {
-                    epoch: wish.map.epoch,
+                    epoch: rescale.map.epoch,
                     cause,
                     message: "key big".to_owned(),
                 });
@@ -97,7 +100,7 @@ impl Engines {
 }
 
 impl Life {
-    pub(crate) fn wish(&self) -> Option<&dynomite_protocol::rescale::RescaleWish> {
+    pub(crate) fn desired_rescale(&self) -> Option<&dynomite_protocol::rescale::DesiredRescale> {
         self.desired.as_ref()?.rescale.as_ref()
     }
 }
@@ -108,19 +111,22 @@ impl FakeCluster {
             return;
         };
         let pods = &self.observed.pods;
-        let wishes: Vec<_> = pods.keys().map(|name| self.lives[name].wish()).collect();
-        for wish in wishes.iter().flatten() {
-            engines.learn(&wish.map);
+        let rescales: Vec<_> = pods
+            .keys()
+            .map(|name| self.lives[name].desired_rescale())
+            .collect();
+        for rescale in rescales.iter().flatten() {
+            engines.learn(&rescale.map);
         }
-        if let Some(Some(wish)) = wishes.first()
-            && let Some(RescaleTask::HandOver(it)) = &wish.task
-            && wishes.iter().all(|other| *other == Some(wish))
-            && engines.map.as_ref() == Some(&wish.map)
+        if let Some(Some(rescale)) = rescales.first()
+            && let Some(RescaleTask::HandOver(it)) = &rescale.task
+            && rescales.iter().all(|other| *other == Some(rescale))
+            && engines.map.as_ref() == Some(&rescale.map)
         {
             engines.map = Some(if engines.handovers_fail {
-                wish.map.abandoned()
+                rescale.map.abandoned()
             } else {
-                wish.map.completed(it.owners.clone())
+                rescale.map.completed(it.owners.clone())
             });
         }
         // The replica with the oldest proof leads.

@@ -1,6 +1,6 @@
 //! The things that a person does: edits, annotations and REST calls.
 
-use dynomite_api::contract::{Call, CallOutcome, Wish};
+use dynomite_api::contract::{Call, CallOutcome, CallRequest};
 
 use super::FakeCluster;
 use crate::plan::Plan;
@@ -27,10 +27,10 @@ impl FakeCluster {
     }
 
     /// A person calls a node by REST.
-    pub(crate) fn call(&mut self, node: &str, wish: Wish) {
+    pub(crate) fn call(&mut self, node: &str, request: CallRequest) {
         let call = Call {
             id: self.fresh("call"),
-            wish,
+            request,
             by: "dynomite-admin".to_owned(),
             at: self.now,
         };

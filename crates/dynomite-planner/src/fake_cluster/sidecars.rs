@@ -187,7 +187,7 @@ impl FakeCluster {
                     said.restart_required = vec!["dynomite.hash_tag".to_owned()];
                 }
             }
-            said.rescale = life.wish().cloned();
+            said.rescale = life.desired_rescale().cloned();
             let saves = !self.unwritten.iter().any(|it| it == name);
             said.saved_copy = life
                 .desired

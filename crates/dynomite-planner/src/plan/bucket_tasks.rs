@@ -140,6 +140,6 @@ pub(crate) fn order<'a>(
         place: Box::new(place.clone()),
         task: Box::new(task),
     };
-    step.act_once(run, "an errand in the bucket is due");
+    step.act_once(run, "a task in the bucket is due");
     progress
 }

@@ -120,7 +120,7 @@ fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     let mut remotes = spec.remote_datacenters.iter();
     // A classical ring has one order for the time of a change of size.
     let is_classical =
-        spec.consistency.order == Some(WriteOrder::Classical) && ring.home.wish().is_none();
+        spec.consistency.order == Some(WriteOrder::Classical) && ring.home.desired().is_none();
     let need =
         if spec.home.is_none() && remotes.any(|it| it.describe.is_some() || !it.seeds.is_empty()) {
             "a home if the ring has remote datacenters: see docs/guides/datacenters.md"

@@ -8,7 +8,7 @@ use super::{Feature, Node, Ring};
 use crate::reason;
 use crate::spec::Cluster;
 
-/// The wish waits for earlier nodes to be upgraded. It then stays, whatever the nodes report.
+/// Durability waits for earlier nodes to be upgraded. It then stays, whatever the nodes report.
 pub(super) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     cluster.is_durable()

@@ -1,6 +1,6 @@
 //! Decides whether the writes of each token are to go through one leader, and reports on that order.
 //!
-//! The operator only states the wish in the desired documents. The engines begin and end the order
+//! The operator only names the desired order in the documents. The engines begin and end the order
 //! among themselves.
 
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole};
@@ -30,7 +30,7 @@ enum Unwanted<'a> {
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
-    if ring.home.wish().is_some() || !cluster.store.kind.has(Ability::ClassicalRing) {
+    if ring.home.desired().is_some() || !cluster.store.kind.has(Ability::ClassicalRing) {
         return None;
     }
     // Moves and sweeps go through the log.
@@ -95,7 +95,7 @@ pub(crate) fn desired_log(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -
         yields: cluster.no_leaders_in.contains(&node.rack.name),
         home: ring
             .home
-            .wish_for(cluster, ring.rescale.is_vacant(node.token)),
+            .desired_for(cluster, ring.rescale.is_vacant(node.token)),
         local_writes: ring.home.journal_bytes(),
         is_durable: durability::is_wanted(cluster, ring),
         first_group: ring.databases.first_group().map(|it| Token(it.0)),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wish_follows_the_spec_and_replaces_no_pod() {
+    fn the_desired_order_follows_the_spec_and_replaces_no_pod() {
         let mut world = FakeCluster::settled(3, 1);
         let pods = world.uids();
         assert_eq!(held(&world), [ONE; 3]);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ring_has_the_wish_in_its_first_documents() {
+    fn a_new_ring_has_the_order_in_its_first_documents() {
         let mut world = FakeCluster::new(resource(3, 1));
         for _ in 0..20 {
             world.pass();
@@ -312,8 +312,8 @@ mod tests {
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
         world.tick();
         let cluster = world.cluster();
-        let wish = desired(&cluster, &Ring::new(&cluster, &world.observed));
-        assert_eq!(wish, DesiredWriteOrder::Classical);
+        let desired = desired(&cluster, &Ring::new(&cluster, &world.observed));
+        assert_eq!(desired, DesiredWriteOrder::Classical);
         world.settle();
         assert_eq!(held(&world), [ONE; 3]);
     }
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unaware_node_withdraws_the_wish_from_the_other_nodes() {
+    fn an_unaware_node_withdraws_the_order_from_the_other_nodes() {
         let forgets: [fn(&mut NodeReport); 2] = [
             |report| report.desired.as_mut().expect("a document").order = None,
             |report| report.engine.as_mut().expect("it runs").order = None,

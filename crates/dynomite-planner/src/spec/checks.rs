@@ -153,7 +153,7 @@ pub(crate) fn check_refresh(
 pub(crate) fn check_home(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {
     let Some(home) = &spec.home else { return };
     let remotes = || spec.remote_datacenters.iter();
-    let message = if home.wish().is_none() {
+    let message = if home.desired().is_none() {
         "needs an epoch from 1 to 16383"
     } else if home.datacenter != spec.datacenter && remotes().all(|it| it.name != home.datacenter) {
         "names an unknown datacenter: name this ring's datacenter, or one of spec.remoteDatacenters"

@@ -61,7 +61,7 @@ pub(super) fn condition(
     sums: &[MissedWritesStatus],
 ) -> Option<ConditionValue> {
     // The following side copies the home, which ends all differences.
-    if ring.home.wish().is_some() {
+    if ring.home.desired().is_some() {
         return None;
     }
     let total = sums.iter().map(|it| it.writes).fold(0, u64::saturating_add);

@@ -18,14 +18,15 @@ const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
 
 impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
-        let Some(wish) = self.ring.rescale.wish() else {
+        let Some(desired) = self.ring.rescale.desired() else {
             // While the record is unreadable, an empty list would say that each range ends at its token.
             return self
                 .previous
                 .map(|it| it.ranges.clone())
                 .unwrap_or_default();
         };
-        wish.map
+        desired
+            .map
             .owners
             .list()
             .iter()
@@ -98,7 +99,7 @@ impl StatusInput<'_> {
 
     fn copy_progress(&self) -> Option<Progress> {
         let state = &self.ring.rescale;
-        let ((source, _), map) = (state.moving()?, &state.wish()?.map);
+        let ((source, _), map) = (state.moving()?, &state.desired()?.map);
         let reports = self
             .ring
             .holders(source)
@@ -118,7 +119,7 @@ impl StatusInput<'_> {
         let before = self
             .previous
             .and_then(|it| condition(&it.conditions, ConditionType::Rescaled));
-        (before.is_some() || self.ring.rescale.wish().is_some()).then(|| {
+        (before.is_some() || self.ring.rescale.desired().is_some()).then(|| {
             let message = format!(
                 "the ring has its size: nodesPerRack is {}",
                 self.cluster.spec.nodes_per_rack

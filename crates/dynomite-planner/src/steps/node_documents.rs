@@ -137,7 +137,7 @@ fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
     let access = &pass.ring.access;
     // An earlier sidecar would drop the ring map, and its engine would route by the ids.
     let takes_map =
-        pass.ring.rescale.wish().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
+        pass.ring.rescale.desired().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
     restore_terms(pass, node, report).is_some()
         && takes_map
         && store_kind::old_sidecar(pass.cluster, report).is_none()
@@ -259,7 +259,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: write_order::desired(cluster, pass.ring),
         log: write_order::desired_log(cluster, pass.ring, node),
-        rescale: pass.ring.rescale.wish().cloned(),
+        rescale: pass.ring.rescale.desired().cloned(),
         save_copy: rescale::save_copy(pass.ring, node),
         archive: archive::order(&BackupView::of(pass), node),
         access: pass.ring.access.for_node(report),
@@ -331,7 +331,7 @@ fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
         .chain(removed_racks::leaving_peers(pass))
         .chain(rescale::draining_peers(pass));
     let mut peers: Vec<Peer> = local.filter(|peer| peer.host != node.host).collect();
-    if pass.ring.home.wish().is_none() {
+    if pass.ring.home.desired().is_none() {
         peers.extend(remotes::peers(cluster, pass.observed).unwrap_or_default());
     }
     peers.sort_by_key(|it| {

@@ -11,7 +11,7 @@
 //! restart of the operator. A node drops a call when the caller has gone or has its answer.
 
 use dynomite_api::annotations::ANNOTATION_CALL;
-use dynomite_api::contract::{Call, CallAnswer, CallOutcome, Wish};
+use dynomite_api::contract::{Call, CallAnswer, CallOutcome, CallRequest};
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
 use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
@@ -46,13 +46,13 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
             say(node, call, CallOutcome::Refused { why }, step);
             continue;
         }
-        let reply = match &call.wish {
+        let reply = match &call.request {
             _ if cluster.deleting => Reply::Refused("the cluster is being deleted".to_owned()),
             _ if cluster.spec.backup.is_none() => Reply::Refused(
                 "the cluster has no spec.backup, which says where backups lie".to_owned(),
             ),
-            Wish::Backup { name } => on_backup_call(pass, call, name.as_deref()),
-            Wish::Restore { from } => on_restore_call(cluster, observed, call, from),
+            CallRequest::Backup { name } => on_backup_call(pass, call, name.as_deref()),
+            CallRequest::Restore { from } => on_restore_call(cluster, observed, call, from),
         };
         match reply {
             // One object per pass: the same object may answer the next call too.
@@ -65,9 +65,9 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
                 let (by, at) = (&call.by, &node.name);
                 let message = format!("{object} {name} is there, as {by} asks by REST at {at}");
                 let namespace = cluster.id.namespace.clone();
-                let reason = match call.wish {
-                    Wish::Backup { .. } => reason::BACKUP_REQUESTED,
-                    Wish::Restore { .. } => reason::RESTORE_REQUESTED,
+                let reason = match call.request {
+                    CallRequest::Backup { .. } => reason::BACKUP_REQUESTED,
+                    CallRequest::Restore { .. } => reason::RESTORE_REQUESTED,
                 };
                 let outcome = CallOutcome::Made {
                     object: object.to_owned(),
@@ -85,7 +85,7 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
 /// Whether a restore call is unanswered. A restore that ended before the answer would be started
 /// again.
 pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
-    waiting(ring).any(|(_, call)| matches!(call.wish, Wish::Restore { .. }))
+    waiting(ring).any(|(_, call)| matches!(call.request, CallRequest::Restore { .. }))
 }
 
 fn is_of(object: &impl ResourceExt, call: &Call) -> bool {

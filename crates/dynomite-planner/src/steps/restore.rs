@@ -81,7 +81,8 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         for_person: restore::waits_for_person(&status, pass.now),
     });
     let begins = status.phase == Some(RestorePhase::Staging) && before.phase != status.phase;
-    let is_linked = pass.ring.home.wish().is_some() && pass.cluster.remote_names().next().is_some();
+    let is_linked =
+        pass.ring.home.desired().is_some() && pass.cluster.remote_names().next().is_some();
     if begins && is_linked {
         let message = format!(
             "restore {} also replaces all data of {}. To prevent that, set its spec.abort now",

@@ -57,7 +57,7 @@ fn assert_says(world: &mut FakeCluster, words: &str) {
     );
 }
 
-fn wishes(world: &FakeCluster) -> Vec<bool> {
+fn desired_values(world: &FakeCluster) -> Vec<bool> {
     let documents = world.lives.values().flat_map(|life| &life.desired);
     documents.map(|it| it.log.is_durable).collect()
 }
@@ -181,7 +181,7 @@ fn the_promise_begins_with_the_last_voter_and_outlasts_its_restart() {
         world.tick();
         world.pass();
         assert_says(&mut world, words);
-        assert_eq!(wishes(&world), [true; 3]);
+        assert_eq!(desired_values(&world), [true; 3]);
     }
 }
 
@@ -196,7 +196,7 @@ fn a_removed_eviction_policy_counts_until_the_store_has_another() {
 }
 
 #[test]
-fn an_earlier_node_delays_the_wish_and_does_not_withdraw_it() {
+fn an_earlier_node_delays_durability_and_does_not_withdraw_it() {
     let sidecar: fn(&mut NodeReport) = |it| {
         it.features
             .retain(|it| it != DesiredLog::FEATURE_DURABILITY);
@@ -218,7 +218,7 @@ fn an_earlier_node_delays_the_wish_and_does_not_withdraw_it() {
             "False EngineUnaware: the engine or the sidecar of node ring-b-0",
         );
         world.pass();
-        assert_eq!(wishes(&world), expected);
+        assert_eq!(desired_values(&world), expected);
     }
 }
 

@@ -10,11 +10,11 @@ pub(crate) const AWAITS_MOVE: &str =
     "waits until the move of a range has ended: see status.rescale of the ring";
 
 pub(super) fn changes_owners(ring: &Ring<'_>) -> bool {
-    ring.rescale.wish().is_some_and(|wish| {
-        let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &wish.map);
+    ring.rescale.desired().is_some_and(|desired| {
+        let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &desired.map);
         // A following ring takes the home's map before its earlier groups get the keys that have moved.
         let awaits_keys = ring.home.is_followed() && !ring.rescale.is_swept();
-        matches!(wish.task, Some(RescaleTask::HandOver(_)))
+        matches!(desired.task, Some(RescaleTask::HandOver(_)))
             || awaits_keys
             || ring.all().any(lacks_map)
     })

@@ -75,8 +75,8 @@ impl RingFacts<'_> {
     /// The token at which a node's range ends; `None` while its group has no range.
     fn range_end(&self, datacenter: &str, group: Token) -> Option<Token> {
         match &self.report.rescale {
-            Some(wish) if datacenter == self.desired.node.datacenter => {
-                wish.map.owners.token_of(group)
+            Some(rescale) if datacenter == self.desired.node.datacenter => {
+                rescale.map.owners.token_of(group)
             }
             _ => Some(group),
         }
@@ -155,12 +155,12 @@ fn seeds(ring: &RingFacts<'_>) -> Answer {
     {
         answer.headers_mut().insert(QUORUM_RACKS_HEADER, racks);
     }
-    // The feed is named without the wish too: the engine needs it until the order has ended.
-    let wish = ring.desired.wish().map(|wish| wish.to_string());
+    // The feed is named without a desired order too: the engine needs it until the order has ended.
+    let order = ring.desired.desired_order().map(|it| it.to_string());
     let rescale = ring.report.rescale.as_ref().map(|it| json!(it).to_string());
     for (name, text) in [
         (FEED_HEADER, Some(ring.feed.to_string())),
-        (ORDER_HEADER, wish),
+        (ORDER_HEADER, order),
         (RESCALE_HEADER, rescale),
     ] {
         if let Some(value) = text.and_then(|text| HeaderValue::from_str(&text).ok()) {

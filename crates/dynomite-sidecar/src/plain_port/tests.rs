@@ -313,10 +313,10 @@ async fn an_old_engine_gets_its_seeds_over_http_1_0() {
 }
 
 #[tokio::test]
-async fn the_seeds_name_the_feed_and_the_wish_for_one_order() {
+async fn the_seeds_name_the_feed_and_the_desired_order() {
     let node = node();
     let one = |wait_seconds| DesiredWriteOrder::One { wait_seconds };
-    for (order, wish) in [
+    for (order, expected) in [
         (DesiredWriteOrder::Classical, None),
         (one(None), Some("one")),
         (one(Some(300)), Some("one; wait=300")),
@@ -330,7 +330,7 @@ async fn the_seeds_name_the_feed_and_the_wish_for_one_order() {
                 .get(name)
                 .map(|value| value.to_str().unwrap())
         };
-        assert_eq!(header("dynomite-order"), wish);
+        assert_eq!(header("dynomite-order"), expected);
         assert_eq!(header("dynomite-store-feed"), Some("127.0.0.1:22123"));
     }
 }

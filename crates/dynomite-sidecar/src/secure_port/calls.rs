@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynomite_api::contract::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
+use dynomite_api::contract::{Call, CallAnswer, CallOutcome, CallRequest, MAX_CALLS};
 use dynomite_lifecycle::ProcessCall;
 use hyper::StatusCode;
 use jiff::Timestamp;
@@ -57,7 +57,7 @@ impl Calls {
     pub(super) fn ask(
         &self,
         node: &str,
-        wish: Wish,
+        request: CallRequest,
         by: String,
         at: Timestamp,
     ) -> Option<PendingCall> {
@@ -71,7 +71,7 @@ impl Calls {
         let (sender, answer) = oneshot::channel();
         let call = Call {
             id: id.clone(),
-            wish,
+            request,
             by,
             at,
         };
@@ -128,7 +128,7 @@ pub(super) enum ParameterError {
 }
 
 /// Parses a call from its lower-case name and its query; `None` for an unknown name.
-pub(super) fn wish(name: &str, query: &str) -> Option<Result<Wish, ParameterError>> {
+pub(super) fn request(name: &str, query: &str) -> Option<Result<CallRequest, ParameterError>> {
     match name {
         "backup" | "takesnapshot" => Some(backup(query)),
         "restore" => Some(restore(query)),
@@ -136,12 +136,12 @@ pub(super) fn wish(name: &str, query: &str) -> Option<Result<Wish, ParameterErro
     }
 }
 
-fn backup(query: &str) -> Result<Wish, ParameterError> {
+fn backup(query: &str) -> Result<CallRequest, ParameterError> {
     let [name] = parameters(query, ["name"])?;
-    Ok(Wish::Backup { name })
+    Ok(CallRequest::Backup { name })
 }
 
-fn restore(query: &str) -> Result<Wish, ParameterError> {
+fn restore(query: &str) -> Result<CallRequest, ParameterError> {
     let [from, date] = parameters(query, ["from", "date"])?;
     let from = match (from, date) {
         (Some(_), Some(_)) => return Err(ParameterError::FromAndDate),
@@ -149,7 +149,7 @@ fn restore(query: &str) -> Result<Wish, ParameterError> {
         (None, Some(date)) => end_of(&date)?,
         (None, None) => "latest".to_owned(),
     };
-    Ok(Wish::Restore { from })
+    Ok(CallRequest::Restore { from })
 }
 
 /// The end of a day in UTC. A restore by date takes the last backup of that day.
@@ -202,18 +202,18 @@ impl SecureServer {
     /// Asks the operator for a backup or a restore of the ring, and waits for its answer.
     pub(super) async fn backup_call(
         self,
-        wish: Result<Wish, ParameterError>,
+        request: Result<CallRequest, ParameterError>,
         identity: &CallerRole,
     ) -> Answer {
-        let wish = match wish {
-            Ok(wish) => wish,
+        let request = match request {
+            Ok(request) => request,
             Err(why) => {
                 let remedy = "backup and takesnapshot take name; restore takes from or date";
                 return failure(StatusCode::BAD_REQUEST, why.to_string(), remedy);
             }
         };
         let (node, by) = (self.view.borrow().report.node.clone(), identity.to_string());
-        let Some(pending) = self.calls.ask(&node, wish, by, Timestamp::now()) else {
+        let Some(pending) = self.calls.ask(&node, request, by, Timestamp::now()) else {
             let error = "too many calls wait for the operator";
             return failure(StatusCode::SERVICE_UNAVAILABLE, error, "try again later");
         };
@@ -251,14 +251,14 @@ impl SecureServer {
 mod tests {
     use super::*;
 
-    fn from(text: &str) -> Wish {
-        Wish::Restore {
+    fn from(text: &str) -> CallRequest {
+        CallRequest::Restore {
             from: text.to_owned(),
         }
     }
 
-    fn named(name: Option<&str>) -> Wish {
-        Wish::Backup {
+    fn named(name: Option<&str>) -> CallRequest {
+        CallRequest::Backup {
             name: name.map(str::to_owned),
         }
     }
@@ -292,10 +292,10 @@ mod tests {
             ("restore", "form=monday", None),
             ("backup", "name=a&name=b", None),
         ] {
-            let read = wish(name, query).expect("it is one of these calls");
+            let read = request(name, query).expect("it is one of these calls");
             assert_eq!(read.ok(), wanted, "{name}?{query}");
         }
-        assert!(wish("stop", "").is_none());
+        assert!(request("stop", "").is_none());
         assert!(backup(&format!("name={}", "x".repeat(301))).is_err());
     }
 
@@ -303,8 +303,8 @@ mod tests {
     fn a_call_stands_while_its_caller_waits() {
         let calls = Calls::default();
         let ask = || {
-            let wish = Wish::Backup { name: None };
-            calls.ask("n", wish, "who".to_owned(), Timestamp::UNIX_EPOCH)
+            let request = CallRequest::Backup { name: None };
+            calls.ask("n", request, "who".to_owned(), Timestamp::UNIX_EPOCH)
         };
         let all: Vec<PendingCall> = std::iter::from_fn(ask).take(MAX_CALLS + 1).collect();
         assert_eq!(all.len(), MAX_CALLS, "one more is refused");
@@ -320,10 +320,10 @@ mod tests {
     async fn an_answer_goes_to_its_caller_alone() {
         let calls = Calls::default();
         let ask = || {
-            let wish = Wish::Backup { name: None };
+            let request = CallRequest::Backup { name: None };
             let at = Timestamp::UNIX_EPOCH;
             calls
-                .ask("n", wish, "who".to_owned(), at)
+                .ask("n", request, "who".to_owned(), at)
                 .expect("there is room")
         };
         let (first, second) = (ask(), ask());

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use dynomite_api::contract::{
-    PATH_BUCKET, PATH_CALLS, PATH_CHANNEL, PATH_COMPARE, PATH_CREDENTIALS, PATH_CUT, PATH_DESIRED,
-    PATH_RECEIVED, PATH_REPLICATION, PATH_REPORT, PATH_RING, PREFIX_ADMIN, Wish,
+    CallRequest, PATH_BUCKET, PATH_CALLS, PATH_CHANNEL, PATH_COMPARE, PATH_CREDENTIALS, PATH_CUT,
+    PATH_DESIRED, PATH_RECEIVED, PATH_REPLICATION, PATH_REPORT, PATH_RING, PREFIX_ADMIN,
 };
 use dynomite_lifecycle::ProcessCall;
 use hyper::Method;
@@ -24,7 +24,7 @@ pub(super) enum SecureRoute {
     Received,
     ProcessCall(ProcessCall),
     /// A call that the operator answers.
-    BackupCall(Result<Wish, ParameterError>),
+    BackupCall(Result<CallRequest, ParameterError>),
     Answer,
     Credentials,
     Bucket,
@@ -63,7 +63,7 @@ impl SecureRoute {
         let found = WORDS.iter().find(|(word, _)| *word == name);
         found
             .map(|&(_, word)| Self::ProcessCall(word))
-            .or_else(|| calls::wish(name, query).map(Self::BackupCall))
+            .or_else(|| calls::request(name, query).map(Self::BackupCall))
     }
 
     pub(super) fn methods(&self) -> &'static [Method] {

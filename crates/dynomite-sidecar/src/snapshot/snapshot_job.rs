@@ -210,11 +210,11 @@ impl SnapshotJob {
 /// A backup knows no groups. It names each snapshot by the token at which its range ends.
 fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
     let group = Token(desired.node.token.0);
-    let Some(wish) = &desired.rescale else {
+    let Some(rescale) = &desired.rescale else {
         return Ok(group);
     };
-    let is_settled = !matches!(wish.task, Some(RescaleTask::HandOver(_)));
-    let token = wish.map.owners.token_of(group).filter(|_| is_settled);
+    let is_settled = !matches!(rescale.task, Some(RescaleTask::HandOver(_)));
+    let token = rescale.map.owners.token_of(group).filter(|_| is_settled);
     token.ok_or_else(|| JobFailure::retryable("RingMoving", "the node's range is changing"))
 }
 

@@ -332,8 +332,8 @@ impl World {
 
     /// Checks a document that a node has accepted.
     pub(crate) fn check_document(&mut self, name: &str, given: &NodeDesired) {
-        if let Some(wish) = &given.rescale {
-            self.check_wish(wish);
+        if let Some(desired) = &given.rescale {
+            self.check_desired(desired);
         }
         let token = *self
             .oracle

@@ -1,8 +1,8 @@
-//! The rules for pods and wishes while a ring changes its size.
+//! The rules for pods and desired states while a ring changes its size.
 
 use std::collections::BTreeSet;
 
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 
 use crate::ring::Node;
 use crate::world::World;
@@ -38,12 +38,18 @@ impl World {
         self.oracle.taken.remove(name);
         // A joining ring routes by its own map until it has the home's.
         let is_given_up = |id: dynomite_api::Token| {
-            let lacks =
-                |wish: &RescaleWish| wish.map.owners.list().iter().all(|it| it.group.0 != id.0);
+            let lacks = |desired: &DesiredRescale| {
+                desired
+                    .map
+                    .owners
+                    .list()
+                    .iter()
+                    .all(|it| it.group.0 != id.0)
+            };
             self.config.follows
                 && self
                     .nodes()
-                    .all(|node| node.rescale_wish().is_some_and(lacks))
+                    .all(|node| node.desired_rescale().is_some_and(lacks))
         };
         if group.is_some_and(|it| self.ring.owns_keys(it) && !is_given_up(it)) {
             self.oracle
@@ -52,16 +58,16 @@ impl World {
     }
 
     /// A sweep deletes the keys that a node with an older map would still look for.
-    pub(super) fn check_wish(&mut self, wish: &RescaleWish) {
-        if wish.task != Some(RescaleTask::Sweep) {
+    pub(super) fn check_desired(&mut self, desired: &DesiredRescale) {
+        if desired.task != Some(RescaleTask::Sweep) {
             return;
         }
         let lags = |node: &&Node| {
             node.terminating.is_none()
                 && node.is_ready()
                 && node
-                    .rescale_wish()
-                    .is_some_and(|it| it.map.changed_at < wish.map.changed_at)
+                    .desired_rescale()
+                    .is_some_and(|it| it.map.changed_at < desired.map.changed_at)
         };
         let lagging = self.nodes().find(lags).map(|it| it.name.clone());
         if let Some(name) = lagging {

@@ -7,7 +7,7 @@ use dynomite_api::contract::{Proof, ProofKind};
 use dynomite_engine::{Engine, RunState};
 use dynomite_lifecycle::{Lifecycle, Outline, ProcessName};
 use dynomite_protocol::order::OrderFacts;
-use dynomite_protocol::rescale::{RescaleFacts, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleFacts};
 
 use super::launcher::Launcher;
 use super::server::Server;
@@ -96,8 +96,8 @@ impl Node {
         self.facts().rescale.map(|it| *it).unwrap_or_default()
     }
 
-    /// The wish that the node has saved.
-    pub fn rescale_wish(&self) -> Option<&RescaleWish> {
+    /// The desired state that the node has saved.
+    pub fn desired_rescale(&self) -> Option<&DesiredRescale> {
         self.disk.record.rescale.as_ref()
     }
 

@@ -29,7 +29,7 @@ impl Ring {
             .filter(|it| it.datacenter == self.home)
             .filter_map(|node| {
                 Some([
-                    Some(node.rescale_wish()?.map.clone()),
+                    Some(node.desired_rescale()?.map.clone()),
                     node.rescale_facts().map,
                 ])
             });
@@ -51,7 +51,7 @@ impl Ring {
         }
         // A new ring may shrink before it joins the home, and the volumes of its former nodes stay.
         let ids = self.nodes.iter().filter_map(|node| {
-            let map = node.rescale_wish().map(|it| &it.map);
+            let map = node.desired_rescale().map(|it| &it.map);
             node.token()
                 .filter(|group| map.is_none_or(|it| lists(it, *group)))
         });

@@ -10,8 +10,8 @@ use dynomite_engine::{Backlog, Committed, Engine, LinkId, Now, RunState, Setting
 use dynomite_lifecycle::{Command, EngineInfo, PingAnswer, ProcessName};
 use dynomite_protocol::config::Config;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::OrderWish;
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::order::DesiredOrder;
+use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::token::Token;
 use serde_json::json;
@@ -54,8 +54,8 @@ pub(super) struct Server {
 struct Provided {
     seeds: Vec<Seed>,
     quorum_racks: Vec<String>,
-    wish: Option<OrderWish>,
-    rescale: Option<RescaleWish>,
+    order: Option<DesiredOrder>,
+    rescale: Option<DesiredRescale>,
 }
 
 /// The moment at which an engine took over from a donor.
@@ -221,7 +221,7 @@ impl Ring {
             engine.set_quorum_racks(provided.quorum_racks);
             engine.set_order(
                 now,
-                provided.wish,
+                provided.order,
                 Some(("127.0.0.1".to_owned(), FEED_PORT)),
             );
             engine.set_rescale(now, provided.rescale);
@@ -255,13 +255,13 @@ impl Ring {
             }
         });
         let mut rescale = sidecar.life.rescale().cloned();
-        if let (Without::Sweep, Some(wish)) = (self.without, &mut rescale) {
-            wish.task.take_if(|it| *it == RescaleTask::Sweep);
+        if let (Without::Sweep, Some(it)) = (self.without, &mut rescale) {
+            it.task.take_if(|task| *task == RescaleTask::Sweep);
         }
         Some(Provided {
             seeds: seeds.collect(),
             quorum_racks: desired.quorum_racks.clone(),
-            wish: desired.wish(),
+            order: desired.desired_order(),
             rescale,
         })
     }

@@ -52,9 +52,9 @@ fn own_order(pod: &Node) -> Option<(&NodeDesired, &SnapshotOrder)> {
 /// The token at which the node's range ends; `None` while the range changes.
 fn range_end(desired: &NodeDesired) -> Option<Token> {
     let group = Token(desired.node.token.0);
-    desired.rescale.as_ref().map_or(Some(group), |wish| {
-        let is_settled = !matches!(wish.task, Some(RescaleTask::HandOver(_)));
-        wish.map.owners.token_of(group).filter(|_| is_settled)
+    desired.rescale.as_ref().map_or(Some(group), |rescale| {
+        let is_settled = !matches!(rescale.task, Some(RescaleTask::HandOver(_)));
+        rescale.map.owners.token_of(group).filter(|_| is_settled)
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use dynomite_lifecycle::ProcessName;
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 
 use super::Scenario;
 use super::total_outage::holds;
@@ -82,31 +82,34 @@ impl World {
         self.say(format!("the change is paused: {paused}"));
     }
 
-    /// The latest wish that any node has.
-    fn wish(&self) -> Option<(&RescaleWish, Step)> {
-        let steps = self.nodes().filter_map(Node::rescale_wish).map(|wish| {
-            let step = match wish.task {
-                None => Step::Map,
-                Some(RescaleTask::Sweep) => Step::Sweep,
-                Some(RescaleTask::Copy(_)) => Step::Copy,
-                Some(RescaleTask::HandOver(_)) => Step::HandOver,
-            };
-            (wish, step)
-        });
-        steps.max_by_key(|(wish, step)| (wish.map.rank(), *step))
+    /// The latest desired state that any node has.
+    fn desired(&self) -> Option<(&DesiredRescale, Step)> {
+        let steps = self
+            .nodes()
+            .filter_map(Node::desired_rescale)
+            .map(|desired| {
+                let step = match desired.task {
+                    None => Step::Map,
+                    Some(RescaleTask::Sweep) => Step::Sweep,
+                    Some(RescaleTask::Copy(_)) => Step::Copy,
+                    Some(RescaleTask::HandOver(_)) => Step::HandOver,
+                };
+                (desired, step)
+            });
+        steps.max_by_key(|(desired, step)| (desired.map.rank(), *step))
     }
 
     /// The step of the present move, and a number that all attempts of that move share.
     fn step_of_move(&self) -> Option<(u64, Step)> {
-        let (wish, step) = self.wish()?;
+        let (desired, step) = self.desired()?;
         let mut facts = self.nodes().map(Node::rescale_facts);
         let step = match step {
             Step::Copy if facts.any(|it| it.is_copied) => Step::Copied,
-            Step::HandOver if self.ring.map()?.changed_at > wish.map.changed_at => Step::Decided,
+            Step::HandOver if self.ring.map()?.changed_at > desired.map.changed_at => Step::Decided,
             Step::HandOver if facts.any(|it| it.holding_ms.is_some()) => Step::Hold,
             step => step,
         };
-        Some((wish.map.changed_at, step))
+        Some((desired.map.changed_at, step))
     }
 
     fn step_of_pods(&self) -> (u64, Step) {
@@ -127,7 +130,9 @@ impl World {
             .map()
             .is_none_or(|it| it.owners.list().len() == size)
             && self.server.objects.pods.len() == size * self.config.racks
-            && self.wish().is_none_or(|(wish, _)| wish.task.is_none())
+            && self
+                .desired()
+                .is_none_or(|(desired, _)| desired.task.is_none())
             && self.all_ready()
     }
 

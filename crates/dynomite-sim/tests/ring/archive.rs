@@ -5,7 +5,7 @@ use dynomite_engine::archive::writes;
 use dynomite_order::Continuation;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_sim::ring::Reply;
 use dynomite_sim::time::ms;
 use test_tier::seeds;
@@ -34,9 +34,9 @@ pub(super) fn order() -> ArchiveOrder {
 pub(super) fn plan(seed: u64) -> Plan {
     Plan {
         seed,
-        wish: Some(OrderWish {
+        desired: Some(DesiredOrder {
             archives: true,
-            ..OrderWish::default()
+            ..DesiredOrder::default()
         }),
         ..Plan::lasting(3)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dynomite_engine::{Engine, Protection, RunState};
 use dynomite_order::Protection as Rule;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::{OrderRole, OrderWish};
+use dynomite_protocol::order::{DesiredOrder, OrderRole};
 use dynomite_sim::history::{Checker, Mix, check, judge, judge_dc_one};
 use dynomite_sim::mutation::Without;
 use dynomite_sim::random::Random;
@@ -363,10 +363,10 @@ fn the_order_begins_and_ends_under_random_faults() {
             chaos.strike();
             chaos.pass(0, 300);
             let is_on = chaos.world.random.one_in(2);
-            chaos.world.plan.wish = is_on.then_some(OrderWish::default());
+            chaos.world.plan.desired = is_on.then_some(DesiredOrder::default());
             chaos.world.say(format!("the order is wanted: {is_on}"));
             for node in chaos.world.all() {
-                chaos.world.tell_wish(node);
+                chaos.world.tell_desired(node);
                 chaos.pass(0, 100);
             }
             chaos.pass(0, 1500);
@@ -381,7 +381,7 @@ fn the_order_begins_and_ends_under_random_faults() {
                 && world.state(node) == Some(RunState::Normal)
                 && world.nodes[node].is_primary()
         };
-        let is_done = world.reaches(ms(10_000), |world| match world.plan.wish {
+        let is_done = world.reaches(ms(10_000), |world| match world.plan.desired {
             Some(_) => world.is_level(),
             None => world.all().all(|node| is_classical(world, node)),
         });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dynomite_engine::RunState;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_sim::ring::{Operation, Reply};
 use dynomite_sim::time::ms;
 
@@ -416,9 +416,9 @@ fn a_node_that_missed_the_first_election_joins_and_nobody_is_apart() {
 /// killed, and the node that is still away.
 fn ring_without_a_majority_that_remembers(wait: Option<Duration>) -> (Testbed, usize, usize) {
     let mut world = Testbed::new(Plan {
-        wish: Some(OrderWish {
+        desired: Some(DesiredOrder {
             wait,
-            ..OrderWish::default()
+            ..DesiredOrder::default()
         }),
         ..Plan::racks(3)
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::{OrderRole, OrderWish};
+use dynomite_protocol::order::{DesiredOrder, OrderRole};
 use dynomite_sim::ring::{Node, Operation, Reply};
 use dynomite_sim::store::Value;
 use dynomite_sim::time::ms;
@@ -238,7 +238,7 @@ fn switching_the_order_on_and_off_under_load_loses_nothing() {
         let mut world = Testbed::new(Plan {
             seed,
             level,
-            wish: None,
+            desired: None,
             tokens: if seed > 4 { 2 } else { 1 },
             ..Plan::racks(3)
         });
@@ -251,9 +251,9 @@ fn switching_the_order_on_and_off_under_load_loses_nothing() {
         };
         world.work(&clients, ms(100), &mut write);
         for is_on in [true, false, true, false] {
-            world.plan.wish = is_on.then_some(OrderWish::default());
+            world.plan.desired = is_on.then_some(DesiredOrder::default());
             for node in world.all() {
-                world.tell_wish(node);
+                world.tell_desired(node);
                 world.work(&clients, ms(30), &mut write);
             }
             world.work(&clients, ms(700), &mut write);

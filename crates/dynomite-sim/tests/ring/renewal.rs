@@ -64,7 +64,7 @@ fn without_an_order_every_rack_and_datacenter_gets_every_write() {
             seed,
             abroad,
             tokens: 2,
-            wish: None,
+            desired: None,
             level: DcQuorum,
             ..Plan::racks(3)
         });

@@ -1,7 +1,7 @@
 //! The facts by which the status and a node's readiness follow the engines.
 
 use dynomite_protocol::order::BacklogSize;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
@@ -12,9 +12,9 @@ fn dropped(world: &Testbed) -> Vec<usize> {
 
 #[test]
 fn a_node_notices_that_the_ring_has_dropped_it() {
-    for wish in [Some(OrderWish::default()), None] {
+    for desired in [Some(DesiredOrder::default()), None] {
         let mut world = Testbed::starting(Plan {
-            wish,
+            desired,
             ..Plan::racks(3)
         });
         for (gone, expected) in [("", &[][..]), ("r2", &[2]), ("", &[])] {
@@ -40,7 +40,7 @@ fn no_node_counts_as_dropped_when_all_are_cut_off() {
 
 #[test]
 fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
-    let wish = Some(OrderWish {
+    let desired = Some(DesiredOrder {
         backlog: BacklogSize::Usual,
         yields: false,
         wait: Some(ms(30_000)),
@@ -51,7 +51,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
         archives: false,
     });
     let mut world = Testbed::new(Plan {
-        wish,
+        desired,
         ..Plan::racks(3)
     });
     let leader = world.leader(0).unwrap();

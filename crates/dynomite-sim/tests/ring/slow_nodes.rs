@@ -60,7 +60,7 @@ fn a_slow_leader_hands_over_and_leads_again_only_when_it_is_quick() {
             assert!(await_election(&mut world, client) < 10, "{slowdown:?}");
             assert!(write(&mut world, client, 400) > rate / 2, "{slowdown:?}");
 
-            // Neither the preference of racks nor a person's wish brings it back after its first minute.
+            // Neither the preference of racks nor a person's request brings it back after its first minute.
             for node in [2, 1] {
                 world.edit(node, |document| document.log.yields = true);
                 world.run(ms(100));

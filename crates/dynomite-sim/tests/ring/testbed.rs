@@ -9,8 +9,8 @@ use dynomite_api::contract::{
 use dynomite_engine::{Engine, RunState};
 use dynomite_lifecycle::Event;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
-use dynomite_protocol::rescale::RescaleWish;
+use dynomite_protocol::order::{DesiredOrder, OrderFacts, OrderRole};
+use dynomite_protocol::rescale::DesiredRescale;
 use dynomite_sim::mutation::Without;
 use dynomite_sim::ring::{Disk, Freeze, Node, Pace, Ring};
 use dynomite_sim::store::StoreFiles;
@@ -31,8 +31,8 @@ pub(super) struct Plan {
     pub(super) racks: usize,
     pub(super) tokens: usize,
     pub(super) level: Consistency,
-    pub(super) wish: Option<OrderWish>,
-    pub(super) rescale: Option<RescaleWish>,
+    pub(super) desired: Option<DesiredOrder>,
+    pub(super) rescale: Option<DesiredRescale>,
     /// The longest time that a message takes between two nodes.
     pub(super) delay: Duration,
     /// By how much the clock of each rack is ahead of the rack before it.
@@ -55,7 +55,7 @@ impl Plan {
             racks,
             tokens: 1,
             level: Consistency::DcQuorum,
-            wish: Some(OrderWish::default()),
+            desired: Some(DesiredOrder::default()),
             rescale: None,
             delay: ms(2),
             skew: Duration::ZERO,
@@ -100,7 +100,7 @@ impl Plan {
             "donors": others().filter(is_replica).map(member).collect::<Vec<_>>(),
             "consistency": {"read": level, "write": level},
             "order": self.order(), "rescale": self.rescale,
-            "archive": self.wish.is_some_and(|it| it.archives).then(crate::archive::order),
+            "archive": self.desired.is_some_and(|it| it.archives).then(crate::archive::order),
             "engine": {"timeoutMs": self.timeout.as_millis(), "settings": {"share_clients": "false"}},
             "store": {"kind": "redis", "persistence": if self.lasting { "aof" } else { "none" }, "maxMemoryBytes": 0},
             "log": {"backlogBytes": self.lasting.then_some(1 << 20), "firstGroup": first_group},
@@ -110,11 +110,12 @@ impl Plan {
     }
 
     fn order(&self) -> DesiredWriteOrder {
-        self.wish.map_or(DesiredWriteOrder::Classical, |wish| {
-            DesiredWriteOrder::One {
-                wait_seconds: wish.wait.map(|it| it.as_secs().try_into().unwrap()),
-            }
-        })
+        self.desired
+            .map_or(DesiredWriteOrder::Classical, |desired| {
+                DesiredWriteOrder::One {
+                    wait_seconds: desired.wait.map(|it| it.as_secs().try_into().unwrap()),
+                }
+            })
     }
 }
 
@@ -152,7 +153,7 @@ impl Testbed {
     /// A ring with empty stores that has begun to serve.
     pub(super) fn new(plan: Plan) -> Self {
         let mut world = Self::starting(plan);
-        if world.plan.wish.is_some() {
+        if world.plan.desired.is_some() {
             world.expect(ms(5000), "the order begins", Self::is_level);
         } else {
             world.run(ms(500));
@@ -231,8 +232,8 @@ impl Testbed {
         self.read_seeds(node);
     }
 
-    /// Gives a node the wish of the plan.
-    pub(super) fn tell_wish(&mut self, node: usize) {
+    /// Gives a node the desired state of the plan.
+    pub(super) fn tell_desired(&mut self, node: usize) {
         let order = self.plan.order();
         self.edit(node, |document| document.order = order);
     }

@@ -186,7 +186,7 @@ fn only_a_node_record_of_format_3_lets_its_node_resume() {
 #[test]
 fn a_node_record_of_format_4_has_the_ring_map_and_is_no_earlier_record() {
     let (format, record): (u32, Record) = read("record-format-4.json");
-    let map = record.rescale.expect("a wish").map;
+    let map = record.rescale.expect("a desired state").map;
     assert_eq!(
         (format, map.rank(), map.owners.list().len()),
         (4, (3, 2), 2)

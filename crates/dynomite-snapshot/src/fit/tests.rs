@@ -5,7 +5,7 @@ use dynomite_protocol::hash::HashTag;
 
 const HALF: u32 = 1 << 31;
 
-fn wish(tokens: &[u32]) -> TargetRing {
+fn target_ring(tokens: &[u32]) -> TargetRing {
     TargetRing {
         store_kind: StoreKind::Redis,
         tokens: tokens.iter().copied().map(Token).collect(),
@@ -28,7 +28,7 @@ fn objects(load: &PlannedLoad) -> Vec<&str> {
 
 #[test]
 fn same_tokens_load_their_snapshot_as_it_is() {
-    let plan = fits(&manifest(&[5, HALF]), &wish(&[HALF, 5])).expect("fits");
+    let plan = fits(&manifest(&[5, HALF]), &target_ring(&[HALF, 5])).expect("fits");
     assert_eq!(plan.nodes.len(), 2);
     for (node, object) in plan
         .nodes
@@ -46,13 +46,13 @@ fn same_tokens_load_their_snapshot_as_it_is() {
 
 #[test]
 fn one_node_loads_alone() {
-    let mut wish = wish(&[5, HALF]);
-    wish.only = BTreeSet::from([Token(5)]);
-    let plan = fits(&manifest(&[5, HALF]), &wish).expect("fits");
+    let mut target_ring = target_ring(&[5, HALF]);
+    target_ring.only = BTreeSet::from([Token(5)]);
+    let plan = fits(&manifest(&[5, HALF]), &target_ring).expect("fits");
     assert_eq!(plan.nodes.len(), 1);
     assert_eq!(plan.nodes[0].token, Token(5));
-    wish.only = BTreeSet::from([Token(6)]);
-    let misfits = fits(&manifest(&[5, HALF]), &wish);
+    target_ring.only = BTreeSet::from([Token(6)]);
+    let misfits = fits(&manifest(&[5, HALF]), &target_ring);
     assert_eq!(misfits, Err(vec![Misfit::Token(Token(6))]));
 }
 
@@ -60,14 +60,14 @@ fn one_node_loads_alone() {
 fn another_number_of_nodes_shares_the_snapshots() {
     // Owned by 0: all above HALF; by HALF: 1 to HALF. A third node at a quarter takes half of
     // the latter.
-    let plan = fits(&manifest(&[0, HALF]), &wish(&[0, HALF / 2, HALF])).expect("fits");
+    let plan = fits(&manifest(&[0, HALF]), &target_ring(&[0, HALF / 2, HALF])).expect("fits");
     assert_eq!(objects(&plan.nodes[0]), ["0-0.rdb.zst.enc"]);
     assert_eq!(objects(&plan.nodes[1]), ["2147483648-0.rdb.zst.enc"]);
     assert_eq!(plan.nodes[1].raw, 500_000);
     assert_eq!(plan.nodes[2].memory, 1_000_000);
     assert!(plan.nodes.iter().all(|node| node.keep.is_some()));
     // Fewer nodes: all snapshots for the one.
-    let plan = fits(&manifest(&[0, HALF]), &wish(&[77])).expect("fits");
+    let plan = fits(&manifest(&[0, HALF]), &target_ring(&[77])).expect("fits");
     assert_eq!(objects(&plan.nodes[0]).len(), 2);
     assert_eq!(plan.nodes[0].memory, 4_000_000);
 }
@@ -78,11 +78,11 @@ fn all_obstacles_are_reported_at_once() {
     manifest.snapshots[1].rdb = Some(Version::Redis(11));
     manifest.snapshots[1].source.store_version = "7.2.4".to_owned();
     manifest.ring.hash_tag = Some("{}".to_owned());
-    let mut wish = wish(&[0, HALF]);
-    wish.memory = Room::Bytes(1_500_000);
-    wish.disk = Room::Unknown("the node does not answer".to_owned());
-    wish.key_ids.clear();
-    let misfits = fits(&manifest, &wish).expect_err("much is against it");
+    let mut target_ring = target_ring(&[0, HALF]);
+    target_ring.memory = Room::Bytes(1_500_000);
+    target_ring.disk = Room::Unknown("the node does not answer".to_owned());
+    target_ring.key_ids.clear();
+    let misfits = fits(&manifest, &target_ring).expect_err("much is against it");
     let texts: Vec<String> = misfits.iter().map(ToString::to_string).collect();
     assert_eq!(texts.len(), 6, "{texts:#?}");
     for text in [
@@ -101,17 +101,17 @@ fn all_obstacles_are_reported_at_once() {
         open: b'{',
         close: b'}',
     };
-    wish.placement.hash_tag = Some(tag);
-    assert_eq!(fits(&manifest, &wish).expect_err("less").len(), 5);
+    target_ring.placement.hash_tag = Some(tag);
+    assert_eq!(fits(&manifest, &target_ring).expect_err("less").len(), 5);
 }
 
 #[test]
 fn a_ring_with_a_hash_tag_reads_every_object_of_a_backup_without_one() {
     let tagged = |tokens: &[u32]| {
-        let mut wish = wish(tokens);
+        let mut target_ring = target_ring(tokens);
         let (open, close) = (b'{', b'}');
-        wish.placement.hash_tag = Some(HashTag { open, close });
-        wish
+        target_ring.placement.hash_tag = Some(HashTag { open, close });
+        target_ring
     };
     let (backup, mut ring) = (manifest(&[0, HALF]), tagged(&[0, HALF]));
     let plan = fits(&backup, &ring).expect("it fits");
@@ -138,16 +138,16 @@ fn a_ring_with_a_hash_tag_reads_every_object_of_a_backup_without_one() {
 fn a_store_that_was_full_gets_its_own_data_back() {
     let memory = |has| TargetRing {
         memory: Room::Bytes(has),
-        ..wish(&[5, HALF])
+        ..target_ring(&[5, HALF])
     };
     let manifest = manifest(&[5, HALF]);
     for (has, fit) in [(1_999_999, true), (1_780_000, true), (1_770_000, false)] {
         assert_eq!(fits(&manifest, &memory(has)).is_ok(), fit, "{has}");
     }
     // A volume's limit is exact.
-    let mut wish = wish(&[5, HALF]);
-    wish.disk = Room::Bytes(999_999);
-    assert!(fits(&manifest, &wish).is_err());
+    let mut target_ring = target_ring(&[5, HALF]);
+    target_ring.disk = Room::Bytes(999_999);
+    assert!(fits(&manifest, &target_ring).is_err());
 }
 
 #[test]
@@ -155,16 +155,16 @@ fn snapshots_of_different_stores_can_be_loaded_but_not_put_together() {
     let mut manifest = manifest(&[0, HALF]);
     manifest.snapshots[0].rdb = Some(Version::Valkey(80));
     manifest.snapshots[1].rdb = Some(Version::Redis(12));
-    let mut wish = wish(&[77]);
-    wish.reads = Some(Version::Valkey(80));
-    let misfits = fits(&manifest, &wish).expect_err("mixed");
+    let mut target_ring = target_ring(&[77]);
+    target_ring.reads = Some(Version::Valkey(80));
+    let misfits = fits(&manifest, &target_ring).expect_err("mixed");
     assert!(
         misfits
             .iter()
             .any(|found| matches!(found, Misfit::Mixed { .. }))
     );
     manifest.snapshots[1].rdb = Some(Version::Redis(11));
-    let plan = fits(&manifest, &wish).expect("fits");
+    let plan = fits(&manifest, &target_ring).expect("fits");
     // The newest first, because its header covers the rest.
     assert_eq!(objects(&plan.nodes[0])[0], "0-0.rdb.zst.enc");
 }
@@ -181,31 +181,31 @@ fn file(token: Option<u32>) -> File {
 
 #[test]
 fn file_of_any_store_is_shared_out() {
-    let plan = fits_files(&[file(None)], &wish(&[0, HALF])).expect("fits");
+    let plan = fits_files(&[file(None)], &target_ring(&[0, HALF])).expect("fits");
     for node in &plan.nodes {
         assert_eq!((node.parts[0].owned.clone(), node.raw), (None, 500));
         assert!(node.keep.is_some());
     }
     // Even one node filters it: its keys may lie in any order, but none is anybody else's.
     // The files of several stores, each of which has keys of every token.
-    let plan = fits_files(&[file(None), file(None)], &wish(&[0, HALF])).expect("fits");
+    let plan = fits_files(&[file(None), file(None)], &target_ring(&[0, HALF])).expect("fits");
     assert!(
         plan.nodes
             .iter()
             .all(|node| node.parts.len() == 2 && node.raw == 1000)
     );
-    assert!(fits_files(&[file(None), file(Some(1))], &wish(&[0])).is_err());
-    assert!(fits_files(&[file(Some(1)), file(Some(1))], &wish(&[0])).is_err());
-    assert!(fits_files(&[], &wish(&[0])).is_err());
-    assert!(fits_files(&[file(None)], &wish(&[])).is_err());
+    assert!(fits_files(&[file(None), file(Some(1))], &target_ring(&[0])).is_err());
+    assert!(fits_files(&[file(Some(1)), file(Some(1))], &target_ring(&[0])).is_err());
+    assert!(fits_files(&[], &target_ring(&[0])).is_err());
+    assert!(fits_files(&[file(None)], &target_ring(&[])).is_err());
 }
 
 #[test]
 fn files_of_the_old_manager_are_loaded_as_they_are() {
     let files = [file(Some(0)), file(Some(HALF))];
-    let plan = fits_files(&files, &wish(&[0, HALF])).expect("fits");
+    let plan = fits_files(&files, &target_ring(&[0, HALF])).expect("fits");
     assert!(plan.nodes.iter().all(|node| node.keep.is_none()));
-    let plan = fits_files(&files, &wish(&[0, HALF / 2, HALF])).expect("fits");
+    let plan = fits_files(&files, &target_ring(&[0, HALF / 2, HALF])).expect("fits");
     assert_eq!(objects(&plan.nodes[1]), [files[1].object.as_str()]);
 }
 
@@ -216,7 +216,7 @@ fn an_archive_needs_its_kind_its_tokens_and_disk_but_no_memory() {
         store_kind: StoreKind::Kvrocks,
         stores: [Release::new(Some(Vendor::Kvrocks), version)].into(),
         memory: Room::Bytes(1),
-        ..wish(tokens)
+        ..target_ring(tokens)
     };
     for version in ["2.14.0", "2.15.1"] {
         let plan = fits(&backup, &ring(&[7], version)).expect("fits");
@@ -228,7 +228,10 @@ fn an_archive_needs_its_kind_its_tokens_and_disk_but_no_memory() {
         ..same.clone()
     };
     for (outcome, advice) in [
-        (fits(&backup, &wish(&[7])), "spec.store.kind: kvrocks"),
+        (
+            fits(&backup, &target_ring(&[7])),
+            "spec.store.kind: kvrocks",
+        ),
         (fits(&manifest(&[7]), &same), "spec.store.kind: redis"),
         (fits_files(&[], &same), "spec.store.kind: redis"),
         (fits(&backup, &ring(&[7, HALF], "2.14.0")), "its tokens, 7"),
@@ -252,7 +255,7 @@ fn the_first_group_reads_the_objects_with_other_databases_and_needs_room_for_the
     let mut backup = manifest(&tokens);
     let counts = backup.snapshots[0].counts();
     backup.snapshots[0].keys = [(3, counts.clone()), (16, counts)].into();
-    let mut ring = wish(&tokens);
+    let mut ring = target_ring(&tokens);
     assert_eq!(fits(&backup, &ring).expect("fits").unreachable, 20_000);
     ring.first_group = Some(FirstGroup::At(Token(HALF)));
     let plan = fits(&backup, &ring).expect("fits");

@@ -120,9 +120,9 @@ impl World<'_> {
         };
         let (held, old_claim, mut pods) = (self.held()?, claim()?, self.ring.pod_uids()?);
         pods.retain(|name, _| name == pod);
-        let wish = format!("dynomite.io/replace={}", pods[pod]);
+        let request = format!("dynomite.io/replace={}", pods[pod]);
         self.cluster
-            .kubectl(&["annotate", "pod", pod, &wish, "-n", namespace])?;
+            .kubectl(&["annotate", "pod", pod, &request, "-n", namespace])?;
         self.renewed(&pods)?;
         ensure!(claim()? != old_claim, "{pod} has kept its volume");
         ensure!(self.held()? == held, "the data has changed");

@@ -35,7 +35,7 @@ use dynomite_order::{
     Holding, Message, Operation, Output as Action, Reply, StoreCut, Waiter, identify_bytes,
 };
 use dynomite_protocol::dnode::{OrderState, Tag};
-use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, OrderWish};
+use dynomite_protocol::order::{DesiredOrder, OrderFacts, OrderPosition, OrderRole};
 use dynomite_protocol::token::Token;
 
 use self::channels::Channels;
@@ -346,12 +346,18 @@ impl Ordered {
         self.routes.watch(cx);
     }
 
-    pub(super) fn set_wish(&mut self, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
+    pub(super) fn set_desired(
+        &mut self,
+        desired: Option<DesiredOrder>,
+        feed: Option<(String, u16)>,
+    ) {
         if let Some(feed) = feed {
             self.replica.store_mut().set_feed_address(feed);
         }
-        self.replica.store_mut().set_wish(wish.unwrap_or_default());
-        self.switch.set_wish(wish);
+        self.replica
+            .store_mut()
+            .set_desired(desired.unwrap_or_default());
+        self.switch.set_desired(desired);
     }
 
     /// Takes the next step towards the order. Returns whether this replica has begun its log now.

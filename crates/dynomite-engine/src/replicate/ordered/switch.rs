@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dynomite_order::{Beginning, Config, Store as _};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_protocol::token::Token;
 
 use super::Replica;
@@ -38,7 +38,7 @@ pub(crate) struct StoreUse {
 
 #[derive(Debug, Default)]
 pub(super) struct Switch {
-    wish: Option<OrderWish>,
+    desired: Option<DesiredOrder>,
     /// This engine distributes no writes.
     agreed: bool,
     /// The store was copied from a classical node while the order was wanted. The node may have been
@@ -53,12 +53,12 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    pub(super) fn set_wish(&mut self, wish: Option<OrderWish>) {
-        self.wish = wish;
+    pub(super) fn set_desired(&mut self, desired: Option<DesiredOrder>) {
+        self.desired = desired;
     }
 
     pub(super) fn is_wanted(&self) -> bool {
-        self.wish.is_some()
+        self.desired.is_some()
     }
 
     pub(super) fn is_agreed(&self) -> bool {
@@ -136,24 +136,24 @@ impl Switch {
         replica: &mut Replica,
         store: StoreUse,
     ) -> bool {
-        let wish = self
-            .wish
+        let desired = self
+            .desired
             .filter(|_| own_obstacle(cx.view(), replica).is_none());
         let serves = store.takes_writes && !cx.is_leaving();
         replica.configure(Config {
-            desired: wish,
+            desired,
             is_opposed: self.hellos.values().any(|(it, _)| !it.wants),
             timeout: cx.timeout,
             serves,
             reads_at_leader: cx.settings.read_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
-        self.agreed = wish.is_some()
+        self.agreed = desired.is_some()
             && (self.agreed
                 || self
                     .peer_obstacle(cx.view(), store.has_distributed)
                     .is_none());
-        let words = (wish.is_some(), self.agreed);
+        let words = (desired.is_some(), self.agreed);
         if std::mem::replace(&mut self.said, words) != words {
             self.say_hello_to_all(cx);
         }

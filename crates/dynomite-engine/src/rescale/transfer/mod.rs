@@ -14,11 +14,11 @@
 mod change;
 mod changed_keys;
 mod commands;
-mod errands;
 mod expiry;
 mod key_scan;
 mod large;
 mod limits;
+mod own_requests;
 mod pace;
 mod replies;
 mod throttle;
@@ -35,7 +35,6 @@ use dynomite_protocol::resp::Request;
 use self::change::{Change, written_keys};
 use self::changed_keys::{ChangedKeys, Reason};
 use self::commands::Commands;
-use self::errands::{Errands, Purpose};
 use self::expiry::ExpiryReader;
 pub(super) use self::key_scan::KeyScan;
 use self::large::LargeKeys;
@@ -43,11 +42,12 @@ use self::limits::{
     BATCH_KEYS, CAUGHT_UP_BYTES, CHANGES_INTERVAL, MAX_CHANGES_BYTES, URGENT_BATCHES,
     URGENT_CHANGES_BYTES,
 };
+use self::own_requests::{OwnRequests, Purpose};
 use self::pace::{Activity, Pace};
 pub(super) use self::replies::{cause_of, unexpected};
 pub(super) use self::throttle::Throttle;
 use self::whole_values::WholeValues;
-use super::work::{Errand, Failure, Range, Work};
+use super::work::{Failure, OwnRequest, Range, Work};
 use crate::interface::Now;
 use crate::rescale::work::interrupted;
 use crate::store;
@@ -56,7 +56,7 @@ use crate::store::{carrier, is_any};
 /// The parts that both whole values and large keys use.
 #[derive(Debug)]
 struct Context {
-    errands: Errands,
+    own_requests: OwnRequests,
     expiry: ExpiryReader,
     changed: ChangedKeys,
     pace: Pace,
@@ -89,8 +89,8 @@ pub(super) struct Transfer {
 impl Transfer {
     pub(super) fn new(now: Now, range: Range, with_libraries: bool) -> Self {
         // This is the first read, so its replies come before any key's size, and before any expiry.
-        let mut errands = Errands::default();
-        errands.read(Purpose::Probe, ExpiryReader::probe(), 0);
+        let mut own_requests = OwnRequests::default();
+        own_requests.read(Purpose::Probe, ExpiryReader::probe(), 0);
         Self {
             range,
             libraries: if with_libraries {
@@ -104,7 +104,7 @@ impl Transfer {
             whole: WholeValues::default(),
             large: LargeKeys::default(),
             cx: Context {
-                errands,
+                own_requests,
                 expiry: ExpiryReader::default(),
                 changed: ChangedKeys::default(),
                 pace: Pace::new(now),
@@ -117,7 +117,7 @@ impl Transfer {
 
     pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         let rate = bytes_per_second.filter(|_| !self.is_finishing);
-        self.cx.errands.set_rate(rate);
+        self.cx.own_requests.set_rate(rate);
     }
 
     /// Takes each batch of effects of the leader's store, before the answers of that batch.
@@ -145,7 +145,7 @@ impl Transfer {
         }
         let (pace, memory) = (&self.cx.pace, self.cx.changed.memory());
         if pace.is_outrun(now) || memory + self.large.memory() > MAX_CHANGES_BYTES {
-            return Err(pace.failure(now, self.cx.errands.sent_bytes(), self.large.busiest()));
+            return Err(pace.failure(now, self.cx.own_requests.sent_bytes(), self.large.busiest()));
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Transfer {
     /// The known work that is left, in bytes.
     fn backlog(&self) -> usize {
         let keys = self.scanned.len() + self.cx.changed.len();
-        self.whole.backlog(keys) + self.large.backlog() + self.cx.errands.backlog()
+        self.whole.backlog(keys) + self.large.backlog() + self.cx.own_requests.backlog()
     }
 
     fn advance(&mut self, now: Now) {
@@ -208,15 +208,15 @@ impl Transfer {
                 activity == Activity::Scan && self.cx.changed.memory() < URGENT_CHANGES_BYTES;
             self.due_changes = if waits { 0 } else { self.cx.changed.len() };
             self.cx
-                .errands
+                .own_requests
                 .set_urgent(!waits || self.large.backlog() > 0);
         }
-        if self.libraries == Libraries::Changed && self.cx.errands.has_room(now) {
+        if self.libraries == Libraries::Changed && self.cx.own_requests.has_room(now) {
             self.libraries = Libraries::Sent;
             let reads = Commands::of(&[b"FUNCTION", b"DUMP"]);
-            self.cx.errands.read(Purpose::Libraries, reads, 0);
+            self.cx.own_requests.read(Purpose::Libraries, reads, 0);
         }
-        while self.cx.errands.has_room(now) {
+        while self.cx.own_requests.has_room(now) {
             // Each part has a turn, so that none starves.
             let turns = [
                 self.large.advance(&mut self.cx),
@@ -260,22 +260,22 @@ impl Transfer {
         };
         let mut reads = Commands::default();
         reads.push_encoded(&command);
-        self.cx.errands.read(Purpose::Scan, reads, 0);
+        self.cx.own_requests.read(Purpose::Scan, reads, 0);
         true
     }
 }
 
 impl Work for Transfer {
-    fn poll(&mut self, now: Now) -> Option<Errand> {
-        self.cx.errands.pop(now).or_else(|| {
+    fn poll(&mut self, now: Now) -> Option<OwnRequest> {
+        self.cx.own_requests.pop(now).or_else(|| {
             self.advance(now);
-            self.cx.errands.pop(now)
+            self.cx.own_requests.pop(now)
         })
     }
 
     fn take_reply(&mut self, now: Now, reply: Bytes) -> Result<(), Failure> {
         let cx = &mut self.cx;
-        let Some((purpose, found)) = cx.errands.take_reply(reply) else {
+        let Some((purpose, found)) = cx.own_requests.take_reply(reply) else {
             return Ok(());
         };
         match purpose {
@@ -289,7 +289,7 @@ impl Work for Transfer {
                 let dump = replies::string(&found[0])?;
                 let mut writes = Commands::default();
                 writes.push_encoded(&carrier::restore_libraries(&dump));
-                cx.errands.write_target(None, writes);
+                cx.own_requests.write_target(None, writes);
             }
             Purpose::Libraries => {}
             Purpose::WholeValues(batch) => {
@@ -302,14 +302,14 @@ impl Work for Transfer {
     }
 
     fn take_own_answer(&mut self, _: Now, answer: Bytes) -> Result<(), Failure> {
-        match self.cx.errands.end_own_write() {
+        match self.cx.own_requests.end_own_write() {
             Some(id) => self.large.take_own_answer(&id, &answer, &mut self.cx),
             None => replies::integer(&answer).map(drop),
         }
     }
 
     fn take_target_answer(&mut self, now: Now, answer: Bytes) -> Result<(), Failure> {
-        match self.cx.errands.end_target_write(now) {
+        match self.cx.own_requests.end_target_write(now) {
             Some(id) => self.large.take_target_answer(&id, &answer, &mut self.cx),
             None => replies::check_target(&answer),
         }
@@ -319,13 +319,13 @@ impl Work for Transfer {
         self.scan.is_done()
             && self.libraries != Libraries::Changed
             && self.backlog() == 0
-            && self.cx.errands.is_idle()
+            && self.cx.own_requests.is_idle()
     }
 
     fn progress(&self, now: Now) -> Progress {
         Progress {
             keys: self.cx.pace.keys(),
-            bytes: self.cx.errands.sent_bytes(),
+            bytes: self.cx.own_requests.sent_bytes(),
             backlog_bytes: self.backlog() as u64,
             elapsed_ms: self.cx.pace.elapsed_ms(now),
             ..self.scan.progress()

@@ -10,10 +10,10 @@ use dynomite_protocol::resp::reply;
 
 use super::changed_keys::Reason;
 use super::commands::{Commands, decimal};
-use super::errands::Purpose;
 use super::expiry::Expiry;
 use super::large::LargeKeys;
 use super::limits::{BATCH_KEYS, KEY_COST, MAX_WHOLE_KEY};
+use super::own_requests::Purpose;
 use super::{Context, replies};
 use crate::interface::Now;
 use crate::rescale::work::Failure;
@@ -59,7 +59,7 @@ impl WholeValues {
             reads.push(&[b"MEMORY", b"USAGE", key, b"SAMPLES", SAMPLES]);
         }
         self.unmeasured += keys.len();
-        cx.errands
+        cx.own_requests
             .read(Purpose::WholeValues(Batch::Sizes(keys)), reads, 0);
     }
 
@@ -67,7 +67,7 @@ impl WholeValues {
     pub(super) fn advance(&mut self, cx: &mut Context) -> bool {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < BATCH_KEYS
-            && bytes < cx.errands.batch_bytes()
+            && bytes < cx.own_requests.batch_bytes()
             && let Some((key, size)) = self.measured.pop_front()
         {
             bytes += size;
@@ -83,7 +83,7 @@ impl WholeValues {
         for key in keys {
             cx.expiry.ask(key, &mut reads);
         }
-        cx.errands
+        cx.own_requests
             .read(Purpose::WholeValues(Batch::Strings(batch)), reads, bytes);
         true
     }
@@ -102,7 +102,7 @@ impl WholeValues {
             Batch::Dumps(keys) => take_dumps(now, &keys, found, large, cx)?,
         };
         if writes.count() > 0 {
-            cx.errands.write_target(None, writes);
+            cx.own_requests.write_target(None, writes);
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ fn take_strings(
         }
     }
     if !others.is_empty() {
-        cx.errands
+        cx.own_requests
             .read(Purpose::WholeValues(Batch::Dumps(others)), reads, bytes);
     }
     writes.push_list(&[b"MSET"], &pairs);

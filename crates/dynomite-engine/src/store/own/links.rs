@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_order::StoreEvent;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::Database;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::store::StoreKind;
 
@@ -33,7 +33,7 @@ pub(in crate::store) struct StoreLinks {
     endpoint: Endpoint,
     /// Where the store connects to this engine.
     feed_at: Option<(String, u16)>,
-    wish: OrderWish,
+    desired: DesiredOrder,
     commands: SideLink,
     /// All requests on `commands` go through it.
     pipe: StorePipe,
@@ -82,21 +82,21 @@ impl StoreLinks {
         self.feed_at.as_ref()
     }
 
-    pub(super) fn set_wish(&mut self, wish: OrderWish) {
-        self.wish = wish;
+    pub(super) fn set_desired(&mut self, desired: DesiredOrder) {
+        self.desired = desired;
     }
 
     pub(in crate::store) fn has_home(&self) -> bool {
-        self.wish.home.is_some()
+        self.desired.home.is_some()
     }
 
     pub(in crate::store) fn has_databases(&self) -> bool {
-        self.wish.first_group.is_some()
+        self.desired.first_group.is_some()
     }
 
     /// Whether the order must know if the store syncs.
     pub(in crate::store) fn must_sync(&self) -> bool {
-        self.wish.is_durable
+        self.desired.is_durable
     }
 
     pub(in crate::store) fn set_adapter(&mut self, adapter: Option<Adapter>) {

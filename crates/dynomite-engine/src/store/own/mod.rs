@@ -26,7 +26,7 @@ use bytes::Bytes;
 use dynomite_order::{Requester, Store, StoreEvent, StorePhase};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::QualifiedKey;
-use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::order::DesiredOrder;
 use dynomite_protocol::store::StoreKind;
 
 use self::backlog_read::BacklogRead;
@@ -121,8 +121,8 @@ impl OwnStore {
         self.backend.disable_corrections();
     }
 
-    pub(crate) fn set_wish(&mut self, wish: OrderWish) {
-        self.links.set_wish(wish);
+    pub(crate) fn set_desired(&mut self, desired: DesiredOrder) {
+        self.links.set_desired(desired);
     }
 
     pub(crate) fn set_feed_address(&mut self, address: (String, u16)) {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use dynomite_protocol::home::{HomeFacts, HomeRole, HomeWish};
+use dynomite_protocol::home::{DesiredHome, HomeFacts, HomeRole};
 
 use super::judge::{Judge, Violation, require};
 use super::world::{FAILOVER, Fault, World};
@@ -42,7 +42,7 @@ struct Globe {
     channels: Vec<Channel>,
     partitioned: Vec<usize>,
     unplugged: Vec<Place>,
-    wishes: VecDeque<(Place, HomeWish)>,
+    desired_values: VecDeque<(Place, DesiredHome)>,
     /// The datacenter and the number of the last epoch that was asked for.
     home: (usize, u16),
     forced: [bool; 3],
@@ -66,14 +66,14 @@ impl Globe {
             channels: Vec::new(),
             partitioned: Vec::new(),
             unplugged: Vec::new(),
-            wishes: VecDeque::new(),
+            desired_values: VecDeque::new(),
             home: (0, 1),
             forced: [false; 3],
             round: 0,
             copies: 0,
         };
         for a in globe.places() {
-            globe.sides[a.0].name_home(a.1, HomeWish::new(NAMES[0], 1, false));
+            globe.sides[a.0].name_home(a.1, DesiredHome::new(NAMES[0], 1, false));
             for b in globe.places().into_iter().filter(|b| b.0 > a.0) {
                 let id = CallerId(100 + globe.channels.len() as u64);
                 globe.channels.push(Channel {
@@ -129,8 +129,8 @@ impl Globe {
                     self.judge.allow_forks();
                 }
                 self.home = (side, self.home.1 + 1);
-                let desired = HomeWish::new(NAMES[side], self.home.1, is_forced).unwrap();
-                self.wishes
+                let desired = DesiredHome::new(NAMES[side], self.home.1, is_forced).unwrap();
+                self.desired_values
                     .extend((0..self.sides[side].size()).map(|index| ((side, index), desired)));
             }
         }
@@ -143,7 +143,7 @@ impl Globe {
     fn run(&mut self, rounds: u32) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.round += 1;
-            if let Some(((side, index), desired)) = self.wishes.pop_front() {
+            if let Some(((side, index), desired)) = self.desired_values.pop_front() {
                 self.sides[side].name_home(index, Some(desired));
             }
             (0..self.channels.len()).for_each(|at| self.carry(at));

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use dynomite_protocol::home::{DatacenterId, HomeWish};
-use dynomite_protocol::order::{BacklogSize, OrderFacts, OrderPosition, OrderRole, OrderWish};
+use dynomite_protocol::home::{DatacenterId, DesiredHome};
+use dynomite_protocol::order::{BacklogSize, DesiredOrder, OrderFacts, OrderPosition, OrderRole};
 
 use super::disk::Disk;
 use super::extension::Inert;
@@ -24,7 +24,7 @@ const ROUNDS_PER_TICK: u32 = 2;
 pub(super) const FAILOVER: u32 = 40 * ROUNDS_PER_TICK;
 
 const CONFIG: Config = Config {
-    desired: Some(OrderWish {
+    desired: Some(DesiredOrder {
         wait: None,
         backlog: BacklogSize::OnVolume(1 << 20),
         yields: false,
@@ -88,7 +88,7 @@ struct Node {
     incoming: Vec<Connection>,
     disk: Option<Disk>,
     old_disk: Option<Disk>,
-    home: Option<HomeWish>,
+    home: Option<DesiredHome>,
     archives: bool,
 }
 
@@ -114,7 +114,7 @@ impl Node {
     /// A process that has begun to stop does not come back.
     fn configure(&mut self, config: Config) {
         if !self.replica.config().leaves {
-            let desired = config.desired.map(|it| OrderWish {
+            let desired = config.desired.map(|it| DesiredOrder {
                 home: self.home,
                 archives: self.archives,
                 ..it
@@ -250,7 +250,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn name_home(&mut self, index: usize, home: Option<HomeWish>) {
+    pub(super) fn name_home(&mut self, index: usize, home: Option<DesiredHome>) {
         let node = &mut self.nodes[index];
         node.home = home;
         node.configure(node.replica.config());

@@ -217,7 +217,7 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     };
     // A handover waits for a backup, unless a stale read has hidden one from the other.
     let (rescale, begun_with) = (&view.ring.rescale, status.tokens.iter().map(|it| it.token));
-    if rescale.wish().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
+    if rescale.desired().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
         let message = "a range has moved during the backup: create another DynomiteBackup";
         return fail(status, reason::RESCALING, message, view.now);
     }

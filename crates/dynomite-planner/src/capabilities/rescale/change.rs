@@ -41,7 +41,7 @@ pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
             .rescale
             .as_ref()
             .and_then(|it| it.max_bytes_per_second.as_ref());
-        record.wish.bytes_per_second = limit.and_then(|it| quantity::bytes(&it.0));
+        record.desired.bytes_per_second = limit.and_then(|it| quantity::bytes(&it.0));
     }
     let why = "the change of size goes on";
     if record != before {
@@ -83,7 +83,7 @@ fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     if let Some(map) = moves::later_map(pass.ring, record) {
         return moves::adopt(pass, record, map);
     }
-    match record.wish.task.clone() {
+    match record.desired.task.clone() {
         Some(RescaleTask::HandOver(_)) => return Err(moves::await_outcome(pass.ring)),
         Some(RescaleTask::Copy(copy)) => return moves::follow_copy(pass, record, copy),
         Some(RescaleTask::Sweep) | None => {}
@@ -167,7 +167,7 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
     if !new.is_empty() {
         no_foreign_claim(pass)?;
         // An engine without the map would take the id of a new group for the end of a range.
-        have_map(pass.ring.all(), &record.wish.map)?;
+        have_map(pass.ring.all(), &record.desired.map)?;
         has_turn(pass, record)?;
         record.change_groups(|groups| groups.ids.extend(new));
         return Ok(None);
@@ -188,8 +188,8 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
 fn rest(pass: &Pass<'_>, record: &mut Record) {
     let may_sweep = pass.cluster.spec.consistency.order != Some(WriteOrder::Classical)
         && pass.ring.all().all(Node::ready)
-        && record.wish.map.changed_at > 0;
-    if record.wish.task.is_some() {
+        && record.desired.map.changed_at > 0;
+    if record.desired.task.is_some() {
         record.begin_epoch();
     } else if may_sweep && !proofs_from_files(pass).is_subset(&record.swept_proofs) {
         record.swept_at = None;

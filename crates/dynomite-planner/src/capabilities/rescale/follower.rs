@@ -25,7 +25,7 @@ pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> D
     if record.swept_at.is_none() && placement::has_caught_up(pass.cluster, pass.ring) {
         record.swept_at = Some(pass.now);
     }
-    if record.wish.task.is_some() {
+    if record.desired.task.is_some() {
         record.begin_epoch();
         return Ok(None);
     }
@@ -61,7 +61,7 @@ fn confirm_rebuilt(pass: &Pass<'_>, record: &mut Record) -> Decided {
     }
     have_map(
         pass.ring.all().filter(|node| node.may_serve()),
-        &record.wish.map,
+        &record.desired.map,
     )?;
     record.change = None;
     Ok(None)
@@ -70,7 +70,7 @@ fn confirm_rebuilt(pass: &Pass<'_>, record: &mut Record) -> Decided {
 fn approach(pass: &Pass<'_>, record: &mut Record, goal: Owners) -> Decided {
     let ring = pass.ring;
     no_pending_writes(pass)?;
-    have_map(ring.all(), &record.wish.map)?;
+    have_map(ring.all(), &record.desired.map)?;
     no_backup(pass)?;
     let kept = placement::shared_groups(&record.groups.ids, &goal);
     if kept < record.groups.ids.len() {
@@ -96,7 +96,7 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: Owners) -> Decided {
                 node.name
             )));
         }
-        record.wish.map = record.wish.map.completed(goal);
+        record.desired.map = record.desired.map.completed(goal);
         record.swept_at = None;
         return Ok(None);
     }
@@ -132,7 +132,7 @@ fn drop_groups(pass: &Pass<'_>, record: &mut Record, kept: usize) -> Decided {
     if owners == *record.owners() {
         record.change_groups(|groups| groups.retired = groups.ids.split_off(kept));
     } else {
-        record.wish.map = record.wish.map.completed(owners);
+        record.desired.map = record.desired.map.completed(owners);
     }
     Ok(None)
 }

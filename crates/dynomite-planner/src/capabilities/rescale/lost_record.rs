@@ -1,4 +1,4 @@
-//! Rebuilds the record of a rescaled ring from the wishes that its nodes have saved.
+//! Rebuilds the record of a rescaled ring from the desired states that its nodes have saved.
 //!
 //! A handover needs the task on every node. So any node knows the present owners, or has the handover
 //! that led to them, and the engines find its outcome again.
@@ -61,7 +61,7 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         );
         return Err(Notice::waits(reason::RING_MAP_UNKNOWN, message));
     }
-    let Some(wish) = latest_saved(ring.all()) else {
+    let Some(desired) = latest_saved(ring.all()) else {
         // No key has moved yet, or no key is left.
         let is_harmless =
             !cluster.persistent() || groups.epoch == 0 && ring.all().all(Node::proven);
@@ -75,17 +75,17 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         };
         return Ok(Record::new(groups, map));
     };
-    if !groups.missing(&wish.map.owners).is_empty() {
+    if !groups.missing(&desired.map.owners).is_empty() {
         return Err(unknown_groups(cluster));
     }
-    match groups.epoch.saturating_sub(wish.map.epoch) {
+    match groups.epoch.saturating_sub(desired.map.epoch) {
         0 => {
-            let mut record = Record::new(groups, wish.map.clone());
-            record.wish = wish.clone();
+            let mut record = Record::new(groups, desired.map.clone());
+            record.desired = desired.clone();
             Ok(record)
         }
         // An epoch that begins with other groups has the owners of the epoch before.
-        1 => Ok(Record::new(groups, wish.map.abandoned())),
+        1 => Ok(Record::new(groups, desired.map.abandoned())),
         _ => Err(unknown_map(cluster)),
     }
 }

@@ -24,16 +24,16 @@ use crate::wait::Notice;
 
 /// Orders the sweep of this epoch, and succeeds once every group has finished it.
 pub(super) fn sweep(ring: &Ring<'_>, record: &mut Record) -> Result<(), Notice> {
-    if record.wish.task.is_none() {
-        have_map(ring.all(), &record.wish.map)?;
-        record.wish.task = Some(RescaleTask::Sweep);
+    if record.desired.task.is_none() {
+        have_map(ring.all(), &record.desired.map)?;
+        record.desired.task = Some(RescaleTask::Sweep);
         return Err(await_sweep());
     }
     record
         .groups
         .ids
         .iter()
-        .try_for_each(|id| swept_term(ring, &record.wish.map, *id).map(drop))
+        .try_for_each(|id| swept_term(ring, &record.desired.map, *id).map(drop))
 }
 
 fn await_sweep() -> Notice {
@@ -61,10 +61,10 @@ pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Dec
     }
     has_turn(pass, record)?;
     sweep(pass.ring, record)?;
-    let map = &record.wish.map;
+    let map = &record.desired.map;
     have_map(pass.ring.all(), map)?;
     if let Some((source, target)) = map.owners.move_to(&owners) {
-        record.wish.task = Some(RescaleTask::Copy(Move {
+        record.desired.task = Some(RescaleTask::Copy(Move {
             owners,
             source_term: swept_term(pass.ring, map, Token(source.0))?,
             target_term: swept_term(pass.ring, map, Token(target.0))?,
@@ -97,7 +97,7 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
         return Ok(Some(Action::normal(reason::MOVE_ABANDONED, message)));
     }
     let Some(epoch) = copied_epoch(ring) else {
-        let limit = record.wish.bytes_per_second.map_or(
+        let limit = record.desired.bytes_per_second.map_or(
             "",
             |_| ". Clients' changes count against spec.rescale.maxBytesPerSecond too",
         );
@@ -107,7 +107,7 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
         ));
     };
     healthy(pass)?;
-    have_map(ring.all(), &record.wish.map)?;
+    have_map(ring.all(), &record.desired.map)?;
     no_backup(pass)?;
     let lacks_copy = |node: &&Node<'_>| node.heard().and_then(|it| it.saved_copy) != Some(epoch);
     if let Some(node) = ring.holders(target).find(lacks_copy) {
@@ -116,7 +116,7 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
             node.name
         )));
     }
-    record.wish.task = Some(RescaleTask::HandOver(copy));
+    record.desired.task = Some(RescaleTask::HandOver(copy));
     Ok(None)
 }
 
@@ -150,7 +150,7 @@ fn reason_to_yield(pass: &Pass<'_>, record: &Record) -> Option<&'static str> {
 
 /// The epoch of the move, once the source reports that the target has the range.
 fn copied_epoch(ring: &Ring<'_>) -> Option<u64> {
-    let ((source, _), map) = (ring.rescale.moving()?, &ring.rescale.wish()?.map);
+    let ((source, _), map) = (ring.rescale.moving()?, &ring.rescale.desired()?.map);
     let mut reports = ring
         .holders(source)
         .filter_map(|node| facts_under(node, map));
@@ -179,7 +179,7 @@ pub(super) fn await_outcome(ring: &Ring<'_>) -> Notice {
 pub(super) fn later_map<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a RingMap> {
     let maps = ring.all().filter_map(|node| facts(node)?.map.as_ref());
     maps.max_by_key(|it| it.rank())
-        .filter(|it| it.rank() > record.wish.map.rank())
+        .filter(|it| it.rank() > record.desired.map.rank())
 }
 
 pub(super) fn adopt(pass: &Pass<'_>, record: &mut Record, map: &RingMap) -> Decided {
@@ -195,13 +195,13 @@ pub(super) fn adopt(pass: &Pass<'_>, record: &mut Record, map: &RingMap) -> Deci
             format!("the nodes have moved {}", range(pass.ring)),
         )
     };
-    (record.wish.map, record.wish.task, record.swept_at) = (map.clone(), None, None);
+    (record.desired.map, record.desired.task, record.swept_at) = (map.clone(), None, None);
     Ok(Some(event))
 }
 
 fn reported_failure<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a MoveFailure> {
     let mut failures = ring.all().filter_map(|node| facts(node)?.failure.as_ref());
-    failures.find(|it| it.epoch == record.wish.map.epoch)
+    failures.find(|it| it.epoch == record.desired.map.epoch)
 }
 
 /// Records why the move has failed, in the engine's words if it has any, and returns the Event.
@@ -209,7 +209,7 @@ fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action
     let failure = reported_failure(pass.ring, record)
         .cloned()
         .unwrap_or_else(|| MoveFailure {
-            epoch: record.wish.map.epoch,
+            epoch: record.desired.map.epoch,
             cause: FailureCause::Interrupted,
             message: otherwise.to_owned(),
         });

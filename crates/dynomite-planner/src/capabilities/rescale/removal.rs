@@ -43,7 +43,7 @@ pub(super) fn retire(pass: &Pass<'_>, record: &mut Record) -> Decided {
     have_map(
         ring.all()
             .filter(|node| !ring.rescale.is_vacant(node.token)),
-        &record.wish.map,
+        &record.desired.map,
     )?;
     no_restore(pass)?;
     no_backup(pass)?;

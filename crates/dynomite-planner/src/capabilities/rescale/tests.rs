@@ -44,14 +44,14 @@ fn record_text(world: &mut FakeCluster) -> &mut String {
 
 fn copies(world: &FakeCluster) -> bool {
     matches!(
-        record(world).and_then(|it| it.wish.task),
+        record(world).and_then(|it| it.desired.task),
         Some(RescaleTask::Copy(_))
     )
 }
 
 fn hands_over(world: &FakeCluster) -> bool {
     matches!(
-        record(world).and_then(|it| it.wish.task),
+        record(world).and_then(|it| it.desired.task),
         Some(RescaleTask::HandOver(_))
     )
 }
@@ -93,12 +93,12 @@ fn finish(world: &mut FakeCluster) {
     assert_eq!(observed.pods.len(), nodes);
     if let Some(record) = record(world) {
         assert_eq!(record.owners().list().len(), cluster.tokens.len());
-        assert_eq!((&record.wish.task, &record.change), (&None, &None));
+        assert_eq!((&record.desired.task, &record.change), (&None, &None));
         assert!(
             observed
                 .pods
                 .keys()
-                .all(|it| world.lives[it].wish() == Some(&record.wish))
+                .all(|it| world.lives[it].desired_rescale() == Some(&record.desired))
         );
     }
     assert!(!engines(world).has_foreign_keys());
@@ -230,7 +230,7 @@ fn a_record_from_before_the_change_is_replaced() {
 #[test]
 fn a_ring_made_again_over_its_claims_finds_its_map_or_stops() {
     let before = grown();
-    for lost in ["nothing", "the record", "the record and the wishes"] {
+    for lost in ["nothing", "the record", "the record and the documents"] {
         let mut world = before.clone();
         for pod in before.observed.pods.keys() {
             world.kill(pod);
@@ -252,7 +252,7 @@ fn a_ring_made_again_over_its_claims_finds_its_map_or_stops() {
         if lost != "nothing" {
             world.observed.config_maps.clear();
         }
-        if lost.ends_with("wishes") {
+        if lost.ends_with("documents") {
             world.lives.clear();
             world.engines = None;
             run_until(&mut world, |it| {
@@ -330,18 +330,20 @@ fn the_handover_waits_for_every_node_and_for_the_disks() {
     stays(&mut world, copies);
     world.mute.clear();
     // A follower is repaired within the move.
-    let epoch = record(&world).unwrap().wish.map.epoch;
+    let epoch = record(&world).unwrap().desired.map.epoch;
     world.kill("ring-c-0");
     run_until(&mut world, hands_over);
-    assert_eq!(record(&world).unwrap().wish.map.epoch, epoch);
+    assert_eq!(record(&world).unwrap().desired.map.epoch, epoch);
 }
 
 #[test]
 fn no_sweep_begins_before_every_node_has_saved_the_map() {
     let mut world = copying(ring(2, 1), 2);
-    run_until(&mut world, |it| record(it).unwrap().wish.map.changed_at > 0);
+    run_until(&mut world, |it| {
+        record(it).unwrap().desired.map.changed_at > 0
+    });
     world.deaf.push("ring-b-0".to_owned());
-    stays(&mut world, |it| record(it).unwrap().wish.task.is_none());
+    stays(&mut world, |it| record(it).unwrap().desired.task.is_none());
 }
 
 #[test]
@@ -402,7 +404,10 @@ fn a_pause_gives_up_the_copy_and_a_new_rate_does_not() {
     });
     world.pass();
     assert!(copies(&world));
-    assert_eq!(record(&world).unwrap().wish.bytes_per_second, Some(1 << 20));
+    assert_eq!(
+        record(&world).unwrap().desired.bytes_per_second,
+        Some(1 << 20)
+    );
     world.edit(|spec| spec.rescale.as_mut().unwrap().paused = true);
     run_until(&mut world, |it| it.reasons() == ["RescalePaused"]);
     assert!(!engines(&mut world).has_foreign_keys());
@@ -426,7 +431,10 @@ fn new_pods_that_cannot_start_leave_when_the_size_is_set_back() {
 fn the_recorded_sample_is_read_and_written_unchanged() {
     let sample = include_str!("record-format-3.json");
     let record = Record::read(sample).unwrap().unwrap();
-    assert!(matches!(record.wish.task, Some(RescaleTask::HandOver(_))));
+    assert!(matches!(
+        record.desired.task,
+        Some(RescaleTask::HandOver(_))
+    ));
     assert_eq!(
         serde_json::to_string_pretty(&record).unwrap(),
         sample.trim_end()

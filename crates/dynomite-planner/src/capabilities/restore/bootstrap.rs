@@ -24,7 +24,7 @@ pub(crate) fn first(
     ring: &Ring<'_>,
     is_blank: impl FnOnce() -> bool,
 ) -> Option<DynomiteRestore> {
-    let wish = cluster.spec.bootstrap.as_ref()?.restore_from.as_ref()?;
+    let request = cluster.spec.bootstrap.as_ref()?.restore_from.as_ref()?;
     let name = cluster.bootstrap_restore()?;
     if ring.serves() || cluster.deleting || observed.restores.contains_key(&name) {
         return None;
@@ -35,10 +35,10 @@ pub(crate) fn first(
     }
     let spec = DynomiteRestoreSpec {
         cluster: cluster.id.name.clone(),
-        store: wish.store.clone(),
-        from: wish.from.clone(),
-        source_cluster: wish.source_cluster.clone(),
-        remove_expiry: wish.remove_expiry,
+        store: request.store.clone(),
+        from: request.from.clone(),
+        source_cluster: request.source_cluster.clone(),
+        remove_expiry: request.remove_expiry,
         ..DynomiteRestoreSpec::default()
     };
     Some(new_restore(cluster, name, spec))

@@ -3,7 +3,7 @@
 use dynomite_api::crd::{BackupPhase, DynomiteRestore};
 use kube::{Resource, ResourceExt};
 
-use super::scope::wish;
+use super::scope::target_ring;
 use super::source::NoSource;
 use super::{RestoreView, undo};
 use crate::capabilities::backup::{new_backup, status_of};
@@ -46,7 +46,7 @@ pub(super) fn completed(
     }
     let Some(status) = backup.map(status_of) else {
         // A mistake in the restore's nodes or tokens should not cost a whole replay.
-        let ring = wish(view, restore)?;
+        let ring = target_ring(view, restore)?;
         if let Some(token) = ring.only.iter().find(|it| !ring.tokens.contains(it)) {
             let why = format!(
                 "the ring has no token {token}: name a token from status.racks of the DynomiteCluster, or use spec.nodes"

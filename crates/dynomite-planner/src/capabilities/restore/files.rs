@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::RestoreView;
-use super::scope::wish;
+use super::scope::target_ring;
 use super::source::{NoSource, Source, does_not_fit, range, run, token_load};
 use crate::plan::Step;
 use crate::reason;
@@ -75,8 +75,8 @@ pub(super) fn source(
         other => return Err(NoSource::unexpected(other)),
     };
     let given: Result<Vec<File>, NoSource> = files.iter().map(file).collect();
-    let wish = wish(view, restore)?;
-    let plan = fits_files(&given?, &wish).map_err(|misfits| does_not_fit(view, &misfits))?;
+    let target_ring = target_ring(view, restore)?;
+    let plan = fits_files(&given?, &target_ring).map_err(|misfits| does_not_fit(view, &misfits))?;
     let tokens: Vec<FitToken> = files
         .iter()
         .filter_map(|file| Some(FitToken(file.token?.0)))
@@ -93,9 +93,9 @@ pub(super) fn source(
         }
     };
     let loads = plan.nodes.iter().map(|load| {
-        let mut loads = token_load(load, &wish, part);
+        let mut loads = token_load(load, &target_ring, part);
         // Filter even if the tokens are the same: the old ring's placement of keys is unknown.
-        loads.keep = Some(range(load.token, &wish.tokens));
+        loads.keep = Some(range(load.token, &target_ring.tokens));
         loads
     });
     let saved = files

@@ -97,7 +97,7 @@ fn schedule(spec: &RefreshSpec) -> BackupSchedule {
 
 fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRestore {
     let name = cluster.scheduled_name(REFRESH, at);
-    let wish = DynomiteRestoreSpec {
+    let request = DynomiteRestoreSpec {
         cluster: cluster.id.name.clone(),
         store: spec.store.clone(),
         from: RestoreFrom {
@@ -108,7 +108,7 @@ fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRe
         remove_expiry: spec.remove_expiry,
         ..DynomiteRestoreSpec::default()
     };
-    let mut restore = new_restore(cluster, name, wish);
+    let mut restore = new_restore(cluster, name, request);
     let labels = restore.metadata.labels.get_or_insert_default();
     labels.insert(LABEL_SCHEDULE.to_owned(), REFRESH.to_owned());
     let annotations = restore.metadata.annotations.get_or_insert_default();

@@ -21,7 +21,7 @@ use crate::ring::{Node, hash_tag, write_order};
 const VOLUME_MIN: u64 = 1 << 20;
 
 /// The properties of the ring that the data must fit.
-pub(super) fn wish(
+pub(super) fn target_ring(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
 ) -> Result<TargetRing, NoSource> {

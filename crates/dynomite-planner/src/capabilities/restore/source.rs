@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use super::bootstrap::take_hash_tag;
 use super::checks::named;
 use super::limits::DENIED;
-use super::scope::wish;
+use super::scope::target_ring;
 use super::{RestoreView, derived_backup, files};
 use crate::capabilities::backup::damaged_backups::known_damage;
 use crate::plan::Step;
@@ -133,8 +133,8 @@ pub(crate) fn source(
     check_kind(manifest.store_kind(), view.cluster.store.kind)
         .map_err(|misfit| does_not_fit(view, &[misfit]))?;
     take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
-    let wish = wish(view, restore)?;
-    let plan = fits(&manifest, &wish).map_err(|misfits| does_not_fit(view, &misfits))?;
+    let target_ring = target_ring(view, restore)?;
+    let plan = fits(&manifest, &target_ring).map_err(|misfits| does_not_fit(view, &misfits))?;
     // Earlier sidecars reject an entry with a position in the log.
     for snapshot in &mut manifest.snapshots {
         snapshot.log = None;
@@ -156,7 +156,9 @@ pub(crate) fn source(
         place,
         id: manifest.backup.id.clone(),
         as_of: manifest.backup.time.or(Some(manifest.backup.finished_at)),
-        loads: loads.map(|load| token_load(load, &wish, part)).collect(),
+        loads: loads
+            .map(|load| token_load(load, &target_ring, part))
+            .collect(),
         directory,
         files: Vec::new(),
         unreachable: plan.unreachable,
@@ -190,13 +192,16 @@ pub(super) fn range(own: FitToken, ring: &[FitToken]) -> TokenRange {
 
 pub(super) fn token_load(
     load: &PlannedLoad,
-    wish: &TargetRing,
+    target_ring: &TargetRing,
     part: impl Fn(&Part) -> RestorePart,
 ) -> TokenLoad {
     TokenLoad {
         token: Token(load.token.0),
         parts: load.parts.iter().map(part).collect(),
-        keep: load.keep.is_some().then(|| range(load.token, &wish.tokens)),
+        keep: load
+            .keep
+            .is_some()
+            .then(|| range(load.token, &target_ring.tokens)),
         databases: match load.databases {
             DatabaseShare::ByToken => None,
             DatabaseShare::Zero => Some(RestoredDatabases::Zero),

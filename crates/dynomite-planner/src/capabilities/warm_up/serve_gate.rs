@@ -25,7 +25,7 @@ fn has_data(pass: &Pass<'_>) -> bool {
     let ring = pass.ring;
     let has = |node: &Node<'_>| match node.report.as_ref().map(|report| report.proof.kind) {
         Ok(ProofKind::Restored) => true,
-        Ok(ProofKind::WarmUp) => ring.home.wish().is_some(),
+        Ok(ProofKind::WarmUp) => ring.home.desired().is_some(),
         Ok(ProofKind::AcceptedLocal) => accepted_by_person(node),
         _ => false,
     };

@@ -31,7 +31,7 @@ fn named(world: &FakeCluster) -> Vec<Option<u32>> {
     let pods = world.observed.pods.keys();
     let documents = pods.filter_map(|it| world.lives.get(it)?.desired.as_ref());
     let mut groups: Vec<_> = documents
-        .map(|it| Some(it.wish()?.first_group?.0))
+        .map(|it| Some(it.desired_order()?.first_group?.0))
         .collect();
     groups.dedup();
     groups

@@ -75,7 +75,7 @@ pub(super) fn risk_of_beginning(
     ring: &Ring<'_>,
     token: Token,
 ) -> Option<Notice> {
-    ring.home.wish?;
+    ring.home.desired?;
     // The other datacenters learn the epoch from the first replicas that begin.
     if cluster.accepts_loss() || ring.home.is_followed_by(token) || has_local_donor(ring, token) {
         return None;

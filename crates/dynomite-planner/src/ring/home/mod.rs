@@ -26,7 +26,7 @@ mod takeover;
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{DatacenterId, Epoch, HomeFacts, HomeWish, LocalWriteFacts};
+use dynomite_api::contract::{DatacenterId, DesiredHome, Epoch, HomeFacts, LocalWriteFacts};
 use dynomite_api::crd::HomeSpec;
 use dynomite_protocol::ring_map::Owners;
 
@@ -39,7 +39,7 @@ use attachment::Attachment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Home {
-    wish: Option<HomeWish>,
+    desired: Option<DesiredHome>,
     /// Why the spec's home is not in the documents yet.
     obstacle: Option<Notice>,
     /// The highest epoch that an engine has ever reported.
@@ -50,7 +50,7 @@ pub(crate) struct Home {
     /// Whether a following token has never had the home's data.
     awaits_first_copy: bool,
     /// The promotion that the spec asks for, while the documents keep the earlier home.
-    held_claim: Option<HomeWish>,
+    held_claim: Option<DesiredHome>,
     attachment: Attachment,
     /// The ring map in the link Secret of the home that this ring follows.
     owners: Option<Owners>,
@@ -60,7 +60,7 @@ impl Home {
     /// Fills in the ring's home. Each part depends on the parts before it.
     pub(super) fn resolve(cluster: &Cluster, observed: &Observed, ring: &mut Ring<'_>) {
         ring.home = Self::new(cluster, ring);
-        if ring.home.wish.is_none() {
+        if ring.home.desired.is_none() {
             return;
         }
         ring.home.attachment = Attachment::of(cluster, ring);
@@ -70,21 +70,22 @@ impl Home {
     }
 
     fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
-        let Some(wish) = cluster.spec.home.as_ref().and_then(HomeSpec::wish) else {
+        let Some(desired) = cluster.spec.home.as_ref().and_then(HomeSpec::desired) else {
             return Self::default();
         };
-        let obstacle = naming::obstacle(cluster, ring, wish);
+        let obstacle = naming::obstacle(cluster, ring, desired);
         if obstacle.is_some() {
             return Self {
                 obstacle,
                 ..Self::default()
             };
         }
-        takeover::held_back(cluster, ring, wish).unwrap_or_else(|| Self::under(cluster, ring, wish))
+        takeover::held_back(cluster, ring, desired)
+            .unwrap_or_else(|| Self::under(cluster, ring, desired))
     }
 
-    /// The state of a ring whose documents have this wish.
-    fn under(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Self {
+    /// The state of a ring whose documents have this desired state.
+    fn under(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Self {
         let recorded = cluster
             .status_home
             .as_ref()
@@ -99,11 +100,11 @@ impl Home {
         let epoch = highest_epoch(ring.all()).max(recorded).unwrap_or_default();
         let following = ring.tokens.by_ordinal.iter().filter_map(|&token| {
             let epoch = highest_epoch(ring.holders(token)).unwrap_or(epoch);
-            Some((token, home_elsewhere(cluster, ring, token, wish, epoch)?))
+            Some((token, home_elsewhere(cluster, ring, token, desired, epoch)?))
         });
         let following: BTreeMap<_, _> = following.collect();
         Self {
-            wish: Some(wish),
+            desired: Some(desired),
             epoch,
             awaits_first_copy: following
                 .keys()
@@ -114,21 +115,21 @@ impl Home {
     }
 
     /// The home for the nodes' documents.
-    pub(crate) fn wish(&self) -> Option<HomeWish> {
-        self.wish
+    pub(crate) fn desired(&self) -> Option<DesiredHome> {
+        self.desired
     }
 
     /// The home for the documents of a group. A new group of the home has no log that could be handed
     /// over, so only force lets it begin in the epoch of the other groups.
-    pub(crate) fn wish_for(&self, cluster: &Cluster, is_vacant: bool) -> Option<HomeWish> {
+    pub(crate) fn desired_for(&self, cluster: &Cluster, is_vacant: bool) -> Option<DesiredHome> {
         if is_vacant
             && self.epoch.number > 1
             && self.epoch.home == cluster.datacenter_id()
             && !self.is_followed()
         {
-            return HomeWish::new(&cluster.spec.datacenter, self.epoch.number, true);
+            return DesiredHome::new(&cluster.spec.datacenter, self.epoch.number, true);
         }
-        self.wish
+        self.desired
     }
 
     /// The home's ring map, if this ring follows and has the home's link Secret.
@@ -175,26 +176,27 @@ fn home_elsewhere(
     cluster: &Cluster,
     ring: &Ring<'_>,
     token: Token,
-    wish: HomeWish,
+    desired: DesiredHome,
     epoch: Epoch,
 ) -> Option<DatacenterId> {
-    let is_claimed = begins_here(cluster, wish)
-        && (!epoch.is_named() || wish.is_forced() && wish.epoch() >= epoch);
+    let is_claimed = begins_here(cluster, desired)
+        && (!epoch.is_named() || desired.is_forced() && desired.epoch() >= epoch);
     // An heir is the home from the handover on, before it has won an election in its own epoch.
     let mut reports = ring.holders(token).filter_map(Node::home);
     let is_heir = reports.any(|it| it.epoch == epoch && !it.follows());
     let home = if epoch.is_named() {
         epoch
     } else {
-        wish.epoch()
+        desired.epoch()
     }
     .home;
     (!is_claimed && !is_heir && epoch.home != cluster.datacenter_id()).then_some(home)
 }
 
-/// Whether a wish makes this ring the home without a handover.
-fn begins_here(cluster: &Cluster, wish: HomeWish) -> bool {
-    wish.name() == cluster.spec.datacenter && (wish.epoch().number == 1 || wish.is_forced())
+/// Whether a desired state makes this ring the home without a handover.
+fn begins_here(cluster: &Cluster, desired: DesiredHome) -> bool {
+    desired.name() == cluster.spec.datacenter
+        && (desired.epoch().number == 1 || desired.is_forced())
 }
 
 impl Node<'_> {

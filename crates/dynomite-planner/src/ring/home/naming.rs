@@ -1,7 +1,7 @@
 //! When the spec's home first goes into the documents. It then stays there, whatever the nodes report:
 //! without it, a following datacenter would elect leaders of its own.
 
-use dynomite_api::contract::{DesiredLog, HomeWish, NodeDesired, NodeReport};
+use dynomite_api::contract::{DesiredHome, DesiredLog, NodeDesired, NodeReport};
 
 use super::{begins_here, takeover};
 use crate::reason;
@@ -10,7 +10,7 @@ use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// Why a ring that has served is not told of its first home yet.
-pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Option<Notice> {
+pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Option<Notice> {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     if ring.served_since.is_none()
         || cluster.status_home.is_some()
@@ -44,7 +44,7 @@ pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
             "one order can begin: see the condition OneOrder".to_owned(),
         ))
     } else {
-        request_for_consent(cluster, ring, wish)
+        request_for_consent(cluster, ring, desired)
     }
 }
 
@@ -57,12 +57,12 @@ pub(super) fn too_old(ring: &Ring<'_>) -> Option<Notice> {
     Some(Notice::waits(reason::HOME_HELD_BACK, message))
 }
 
-fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Option<Notice> {
-    let would_depose = wish.epoch().number > 1 && !cluster.spec.remote_datacenters.is_empty();
-    if begins_here(cluster, wish) && would_depose && !takeover::may_erase(cluster) {
+fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Option<Notice> {
+    let would_depose = desired.epoch().number > 1 && !cluster.spec.remote_datacenters.is_empty();
+    if begins_here(cluster, desired) && would_depose && !takeover::may_erase(cluster) {
         return Some(takeover::request_for_consent(cluster));
     }
-    if begins_here(cluster, wish)
+    if begins_here(cluster, desired)
         || cluster.accepts_loss()
         || ring.all().all(|node| node.keys() == 0)
     {
@@ -70,7 +70,7 @@ fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
     }
     let own = &cluster.spec.datacenter;
     let home = cluster
-        .remote_name(wish.epoch().home)
+        .remote_name(desired.epoch().home)
         .unwrap_or("the present home");
     let files = if cluster.persistent() {
         "Each node keeps its files in kept-aside for up to a week, if its volume has room"

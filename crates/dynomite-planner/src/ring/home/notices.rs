@@ -48,7 +48,7 @@ pub(crate) fn condition(
 
 /// Why the datacenters are not level, the gravest cause first.
 fn troubles(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
-    if ring.home.wish.is_none() {
+    if ring.home.desired.is_none() {
         return ring.home.obstacle.iter().cloned().collect();
     }
     if let Some(notice) = attachment::closed_links(ring) {
@@ -201,8 +201,8 @@ fn unfitness(ring: &Ring<'_>) -> Option<String> {
 
 /// The engines resolve two homes in any later epoch. In the first, the homes have unrelated data.
 fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
-    let wish = ring.home.wish?;
-    let is_decided = wish.is_forced() && wish.epoch().number > 1;
+    let desired = ring.home.desired?;
+    let is_decided = desired.is_forced() && desired.epoch().number > 1;
     let own = Some(ring.home.epoch).filter(|it| it.number == 1 && !is_decided)?;
     let mut sightings = ring.all().filter_map(Node::home).flat_map(|it| &it.remotes);
     let other = sightings.find(|it| is_heard(it) && it.epoch.number == 1 && it.epoch != own)?;
@@ -359,23 +359,24 @@ fn distrusted_link(ring: &Ring<'_>, name: &str) -> Option<Notice> {
 }
 
 fn stale_spec(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
-    let (wish, epoch) = (ring.home.wish?, ring.home.epoch);
+    let (desired, epoch) = (ring.home.desired?, ring.home.epoch);
     let is_moving = matches!(
         status::role(cluster, ring),
         HomeRole::TakingOver | HomeRole::HandingOver
     );
-    if !epoch.is_named() || wish.epoch() == epoch || is_moving || ring.home.held_claim.is_some() {
+    if !epoch.is_named() || desired.epoch() == epoch || is_moving || ring.home.held_claim.is_some()
+    {
         return None;
     }
-    let remedy = if wish.epoch().number < epoch.number {
+    let remedy = if desired.epoch().number < epoch.number {
         "The ring works as it is; copy datacenter and epoch from status.home to end this notice"
     } else {
         "The home moves only when a following ring names itself with a higher epoch"
     };
     let message = format!(
         "spec.home names {} in epoch {}, but the home is {} in epoch {}. {remedy}",
-        wish.name(),
-        wish.epoch().number,
+        desired.name(),
+        desired.epoch().number,
         status::name(cluster, epoch.home).unwrap_or("a datacenter without a link"),
         epoch.number
     );

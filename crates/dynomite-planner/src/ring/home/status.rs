@@ -21,12 +21,12 @@ pub(crate) fn status(
     before: Option<&HomeStatus>,
     now: Timestamp,
 ) -> Option<HomeStatus> {
-    let (wish, epoch) = (ring.home.wish?, ring.home.epoch);
+    let (desired, epoch) = (ring.home.desired?, ring.home.epoch);
     let before = before.cloned().unwrap_or_default();
     let datacenter = if epoch.is_named() {
         name(cluster, epoch.home).unwrap_or_default()
     } else {
-        wish.name()
+        desired.name()
     };
     let remotes: Vec<_> = cluster
         .remote_names()
@@ -74,7 +74,7 @@ pub(super) fn name(cluster: &Cluster, id: DatacenterId) -> Option<&str> {
 pub(super) fn tokens_at_home(cluster: &Cluster, ring: &Ring<'_>) -> usize {
     let forced = ring
         .home
-        .wish
+        .desired
         .filter(|it| it.is_forced() && it.name() == cluster.spec.datacenter);
     let tokens = ring.tokens.by_ordinal.iter().filter(|token| {
         let epoch = highest_epoch(ring.holders(**token)).unwrap_or(ring.home.epoch);
@@ -92,7 +92,7 @@ pub(super) fn role(cluster: &Cluster, ring: &Ring<'_>) -> HomeRole {
         .any(|it| it.role == HomeRole::HandingOver && it.epoch == epoch);
     let claims = ring
         .home
-        .wish
+        .desired
         .is_some_and(|it| it.name() == cluster.spec.datacenter && it.epoch().number > epoch.number);
     if here == ring.tokens.by_ordinal.len() && !is_sealed {
         HomeRole::Home

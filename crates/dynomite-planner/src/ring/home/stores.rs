@@ -31,7 +31,7 @@ pub(super) fn too_old(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
 
 /// The risk under the home that is in force, or that the spec asks for.
 pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
-    ring.home.wish?;
+    ring.home.desired?;
     let message = match status::role(cluster, ring) {
         HomeRole::Home => as_home(cluster, ring, ring.oldest_store()?),
         HomeRole::TakingOver => promotion_risk(cluster, ring),
@@ -42,7 +42,7 @@ pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
 
 /// The risk that a change of this ring's store to `next` would add.
 pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) -> Option<String> {
-    ring.home.wish?;
+    ring.home.desired?;
     if ring.home.is_followed() {
         as_follower(cluster, ring, next).filter(|_| ring.releases().all(|it| !next.can_follow(it)))
     } else {

@@ -1,7 +1,7 @@
 //! Holds back the promotion of a ring that never had the home's data, because all datacenters would copy that ring.
 
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
-use dynomite_api::contract::HomeWish;
+use dynomite_api::contract::DesiredHome;
 use dynomite_api::crd::HomeStatus;
 
 use super::Home;
@@ -12,7 +12,7 @@ use crate::wait::Notice;
 
 /// The state under the earlier home, if the spec's promotion must wait. A promotion that has reached a
 /// node is never withdrawn.
-pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: HomeWish) -> Option<Home> {
+pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) -> Option<Home> {
     let told = || ring.all().filter_map(|node| node.document()?.log?.home);
     if claim.name() != cluster.spec.datacenter
         || told().any(|it| it == claim)
@@ -21,8 +21,8 @@ pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: HomeWish) -> 
         return None;
     }
     let status = cluster.status_home.as_ref();
-    let recorded = status.and_then(|it| HomeWish::new(&it.datacenter, it.epoch.max(1), false));
-    let earlier = told().max_by_key(HomeWish::epoch).or(recorded);
+    let recorded = status.and_then(|it| DesiredHome::new(&it.datacenter, it.epoch.max(1), false));
+    let earlier = told().max_by_key(DesiredHome::epoch).or(recorded);
     let earlier = earlier.filter(|it| it.epoch().number <= claim.epoch().number)?;
     let home = Home::under(cluster, ring, earlier);
     // A copy that arrives later shows that the home lives, so force would lose its latest writes.

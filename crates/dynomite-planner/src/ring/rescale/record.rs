@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,8 @@ const FORMAT: u32 = 3;
 pub(crate) struct Record {
     format: u32,
     pub(crate) groups: Groups,
-    pub(crate) wish: RescaleWish,
+    #[serde(rename = "wish")]
+    pub(crate) desired: DesiredRescale,
     pub(crate) change: Option<Change>,
     /// Since when no node has had foreign keys; absent from the start of a move until its sweep ends.
     pub(crate) swept_at: Option<Timestamp>,
@@ -43,7 +44,7 @@ impl Record {
         Self {
             format: FORMAT,
             groups,
-            wish: RescaleWish {
+            desired: DesiredRescale {
                 map,
                 task: None,
                 bytes_per_second: None,
@@ -76,7 +77,7 @@ impl Record {
     }
 
     pub(crate) fn owners(&self) -> &Owners {
-        &self.wish.map.owners
+        &self.desired.map.owners
     }
 
     pub(crate) fn goal(&self) -> Option<&Owners> {
@@ -85,25 +86,25 @@ impl Record {
 
     /// Ends the task, and keeps the owners. Only the engines may end a handover.
     pub(crate) fn begin_epoch(&mut self) {
-        assert!(!matches!(self.wish.task, Some(RescaleTask::HandOver(_))));
-        self.wish.map = self.wish.map.abandoned();
-        self.wish.task = None;
+        assert!(!matches!(self.desired.task, Some(RescaleTask::HandOver(_))));
+        self.desired.map = self.desired.map.abandoned();
+        self.desired.task = None;
     }
 
     pub(crate) fn change_groups(&mut self, change: impl FnOnce(&mut Groups)) {
         self.begin_epoch();
-        self.groups.epoch = self.wish.map.epoch;
+        self.groups.epoch = self.desired.map.epoch;
         change(&mut self.groups);
     }
 }
 
-/// Orders a ring's wishes by the time at which they were recorded.
-pub(super) fn sequence(wish: &RescaleWish) -> ((u64, u64), u8) {
-    let task = match wish.task {
+/// Orders a ring's desired states by the time at which they were recorded.
+pub(super) fn sequence(desired: &DesiredRescale) -> ((u64, u64), u8) {
+    let task = match desired.task {
         None => 0,
         Some(RescaleTask::Sweep) => 1,
         Some(RescaleTask::Copy(_)) => 2,
         Some(RescaleTask::HandOver(_)) => 3,
     };
-    (wish.map.rank(), task)
+    (desired.map.rank(), task)
 }

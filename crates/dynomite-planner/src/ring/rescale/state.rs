@@ -2,7 +2,7 @@
 
 use dynomite_api::Token;
 use dynomite_api::crd::MoveStatus;
-use dynomite_protocol::rescale::{Move, MoveFailure, RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, Move, MoveFailure, RescaleTask};
 use dynomite_protocol::ring_map::RingMap;
 use jiff::Timestamp;
 
@@ -35,7 +35,7 @@ pub struct ChangeProgress {
 impl RescaleState {
     pub(crate) fn new(tokens: &Tokens, nodes: &[Node<'_>]) -> Self {
         let record = tokens.rescaled.clone();
-        let recorded = record.as_ref().map(|it| sequence(&it.wish));
+        let recorded = record.as_ref().map(|it| sequence(&it.desired));
         let is_outdated = latest_saved(nodes.iter()).map(sequence) > recorded
             || tokens.groups.as_ref() != record.as_ref().map(|it| &it.groups);
         Self {
@@ -54,9 +54,9 @@ impl RescaleState {
         self.is_outdated
     }
 
-    /// The recorded wish; `None` if the ring was never rescaled.
-    pub fn wish(&self) -> Option<&RescaleWish> {
-        Some(&self.record()?.wish)
+    /// The recorded desired state; `None` if the ring was never rescaled.
+    pub fn desired(&self) -> Option<&DesiredRescale> {
+        Some(&self.record()?.desired)
     }
 
     /// The end of a group's range; `None` if the group has no range.
@@ -88,7 +88,7 @@ impl RescaleState {
     /// Whether a change of size or a sweep has yet to end.
     pub fn is_changing(&self) -> bool {
         self.record()
-            .is_some_and(|it| it.change.is_some() || it.wish.task.is_some())
+            .is_some_and(|it| it.change.is_some() || it.desired.task.is_some())
             || !self.is_swept()
     }
 
@@ -140,7 +140,7 @@ impl RescaleState {
     }
 
     fn current_move(&self) -> Option<&Move> {
-        match self.wish()?.task.as_ref()? {
+        match self.desired()?.task.as_ref()? {
             RescaleTask::Sweep => None,
             RescaleTask::Copy(it) | RescaleTask::HandOver(it) => Some(it),
         }
@@ -171,14 +171,14 @@ impl RescaleState {
     }
 }
 
-/// The wish on a node's disk.
-pub(crate) fn saved<'a>(node: &Node<'a>) -> Option<&'a RescaleWish> {
+/// The desired state on a node's disk.
+pub(crate) fn saved<'a>(node: &Node<'a>) -> Option<&'a DesiredRescale> {
     node.heard()?.rescale.as_ref()
 }
 
 pub(crate) fn latest_saved<'n, 'a: 'n>(
     nodes: impl Iterator<Item = &'n Node<'a>>,
-) -> Option<&'a RescaleWish> {
+) -> Option<&'a DesiredRescale> {
     nodes.filter_map(saved).max_by_key(|it| sequence(it))
 }
 

@@ -172,7 +172,7 @@ impl SecureServer {
             SecureRoute::Ring => self.ring(request.headers()).await,
             SecureRoute::Received => self.received(request.headers()).await,
             SecureRoute::ProcessCall(word) => self.process_call(word, identity).await,
-            SecureRoute::BackupCall(wish) => Ok(self.backup_call(wish, identity).await),
+            SecureRoute::BackupCall(call) => Ok(self.backup_call(call, identity).await),
             SecureRoute::Answer => self.answer_call(request).await,
             SecureRoute::Credentials => self.credentials(request).await,
             SecureRoute::Bucket => self.bucket(request).await,

@@ -1,7 +1,7 @@
 //! Two rings with their own CAs on loopback. The gateway of the far ring is a node of another token.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{DatacenterLink, HomeWish, NodeDesired};
+use dynomite_api::contract::{DatacenterLink, DesiredHome, NodeDesired};
 
 use super::*;
 use crate::gateway::Dialer;
@@ -41,7 +41,7 @@ fn document(
     own.clone_into(&mut desired.node.datacenter);
     desired.node.pod_uid.clear();
     desired.peers.clear();
-    desired.log.home = HomeWish::new("far", 1, false);
+    desired.log.home = DesiredHome::new("far", 1, false);
     desired.links = vec![DatacenterLink {
         datacenter: other.to_owned(),
         host: gateway.ip().to_string(),

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CutPoint, Donor, NodeReport, Peer,
-    Source, Wish,
+    CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CallRequest, CutPoint, Donor,
+    NodeReport, Peer, Source,
 };
 use dynomite_lifecycle::{CopyRefusal, CutObservation, DesiredRefusal, ProcessCall};
 use http_body_util::{BodyExt, Full};
@@ -500,20 +500,23 @@ async fn a_person_asks_for_a_backup_and_hears_what_the_operator_makes() {
             assert_eq!(put(CN_NODE).await, StatusCode::FORBIDDEN);
             assert_eq!(put(CN_ADMIN).await, StatusCode::FORBIDDEN);
             assert_eq!(put(CN_OPERATOR).await, StatusCode::OK);
-            call.wish
+            call.request
         };
-        let (heard, wish) = tokio::join!(asked, operator);
+        let (heard, request) = tokio::join!(asked, operator);
         let (status, body) = heard.unwrap();
-        (wish, status, String::from_utf8(body.to_vec()).unwrap())
+        (request, status, String::from_utf8(body.to_vec()).unwrap())
     };
     let made = CallOutcome::Made {
         object: "DynomiteBackup".to_owned(),
         namespace: "data".to_owned(),
         name: "b".to_owned(),
     };
-    let (wish, status, body) = call("/REST/v1/admin/takeSnapshot?name=b", made).await;
+    let (request, status, body) = call("/REST/v1/admin/takeSnapshot?name=b", made).await;
     let name = Some("b".to_owned());
-    assert_eq!((wish, status), (Wish::Backup { name }, StatusCode::OK));
+    assert_eq!(
+        (request, status),
+        (CallRequest::Backup { name }, StatusCode::OK)
+    );
     let words: Vec<String> = serde_json::from_str(&body).unwrap();
     assert_eq!(words[..2], ["ok", "DynomiteBackup b"]);
     assert!(
@@ -523,11 +526,11 @@ async fn a_person_asks_for_a_backup_and_hears_what_the_operator_makes() {
 
     let why = "there is no such backup".to_owned();
     let refused = CallOutcome::Refused { why: why.clone() };
-    let (wish, status, body) = call("/REST/v1/admin/restore", refused).await;
+    let (request, status, body) = call("/REST/v1/admin/restore", refused).await;
     let from = "latest".to_owned();
     assert_eq!(
-        (wish, status),
-        (Wish::Restore { from }, StatusCode::CONFLICT)
+        (request, status),
+        (CallRequest::Restore { from }, StatusCode::CONFLICT)
     );
     assert!(body.contains(&why), "{body}");
 

@@ -102,7 +102,7 @@ impl Life {
             seed,
             level,
             tokens: PER_RACK,
-            wish: None,
+            desired: None,
             delay: ms(delay),
             timeout: ms(600),
             without: setup.without,

@@ -67,7 +67,7 @@ fn no_fault(mover: &mut Mover) -> Result<(), String> {
     mover.finish()?;
     let failed = mover.world.sent("").find(|it| !it.is_acknowledged());
     check(failed.is_none(), || format!("a request fails: {failed:?}"))?;
-    check(mover.wish.map.epoch == 1, || {
+    check(mover.desired.map.epoch == 1, || {
         "an attempt is abandoned".to_owned()
     })
 }
@@ -94,7 +94,7 @@ fn two_faults(mover: &mut Mover) -> Result<(), String> {
         Mover::hands_over,
         Mover::any_holds,
         Mover::any_holds,
-        |it| it.wish.map.epoch > 0,
+        |it| it.desired.map.epoch > 0,
     ];
     let moment = mover.world.random.choose(&moments);
     mover.until("the moment of the faults", moment)?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::rescale::{Move, RescaleFacts, RescaleTask, RescaleWish};
+use dynomite_protocol::rescale::{DesiredRescale, Move, RescaleFacts, RescaleTask};
 use dynomite_protocol::ring_map::{Owner, Owners, RingMap};
 use dynomite_protocol::token::Token;
 use dynomite_sim::history::{check, judge};
@@ -41,8 +41,8 @@ fn owners(ends: &[(usize, u32)]) -> Owners {
 pub(super) struct Mover {
     pub(super) world: Testbed,
     pub(super) load: Load,
-    pub(super) wish: RescaleWish,
-    /// Whether the operator takes further steps. It sends its wish in any case.
+    pub(super) desired: DesiredRescale,
+    /// Whether the operator takes further steps. It sends its desired state in any case.
     pub(super) decides: bool,
     /// The nodes that the operator does not reach.
     pub(super) unreached: Vec<usize>,
@@ -63,14 +63,14 @@ impl Mover {
             1 => (three(10), three(4)),
             _ => (three(9), two(TARGET)),
         };
-        let wish = RescaleWish {
+        let desired = DesiredRescale {
             map: RingMap::first(before),
             task: None,
             bytes_per_second: None,
         };
         let mut world = Testbed::new(Plan {
             tokens: GROUPS,
-            rescale: Some(wish.clone()),
+            rescale: Some(desired.clone()),
             ..*plan
         });
         world.copies_when_apart = world.plan.level == Consistency::DcOne;
@@ -84,7 +84,7 @@ impl Mover {
         let mut mover = Self {
             load: Load::wide(&mut world),
             world,
-            wish,
+            desired,
             decides: true,
             unreached: Vec::new(),
             goal,
@@ -109,11 +109,11 @@ impl Mover {
     }
 
     pub(super) fn copies(&self) -> bool {
-        matches!(self.wish.task, Some(RescaleTask::Copy(_)))
+        matches!(self.desired.task, Some(RescaleTask::Copy(_)))
     }
 
     pub(super) fn hands_over(&self) -> bool {
-        matches!(self.wish.task, Some(RescaleTask::HandOver(_)))
+        matches!(self.desired.task, Some(RescaleTask::HandOver(_)))
     }
 
     pub(super) fn rush(&mut self) {
@@ -136,7 +136,7 @@ impl Mover {
             if self.decides {
                 self.decide();
             }
-            self.send_wish();
+            self.send_desired();
         }
         let rushes = self.world.now < self.rush_until;
         self.load
@@ -180,7 +180,7 @@ impl Mover {
         let latest = self
             .reports(self.world.replicas(group))
             .max_by_key(|it| it.term);
-        latest.filter(|it| it.term.is_some() && it.map.as_ref() == Some(&self.wish.map))
+        latest.filter(|it| it.term.is_some() && it.map.as_ref() == Some(&self.desired.map))
     }
 
     /// The move in the present terms.
@@ -192,10 +192,10 @@ impl Mover {
         })
     }
 
-    pub(super) fn all_have_the_wish(&self) -> bool {
+    pub(super) fn all_have_desired(&self) -> bool {
         self.world
             .all()
-            .all(|node| self.world.nodes[node].rescale_wish() == Some(&self.wish))
+            .all(|node| self.world.nodes[node].desired_rescale() == Some(&self.desired))
     }
 
     fn is_healthy(&self) -> bool {
@@ -219,22 +219,22 @@ impl Mover {
     fn decide(&mut self) {
         let maps = self.reports(self.world.all()).filter_map(|it| it.map);
         if let Some(map) = maps.max_by_key(RingMap::rank)
-            && map.rank() > self.wish.map.rank()
+            && map.rank() > self.desired.map.rank()
         {
             return self.record(map);
         }
-        match self.wish.task.clone() {
-            None if self.all_have_the_wish() => self.order(Some(RescaleTask::Sweep)),
-            Some(RescaleTask::Sweep) if self.is_swept() && self.wish.map.owners != self.goal => {
+        match self.desired.task.clone() {
+            None if self.all_have_desired() => self.order(Some(RescaleTask::Sweep)),
+            Some(RescaleTask::Sweep) if self.is_swept() && self.desired.map.owners != self.goal => {
                 self.order(self.attempt().map(RescaleTask::Copy));
             }
             Some(RescaleTask::Copy(attempt)) => {
                 let source = self.leader(SOURCE).unwrap_or_default();
                 let has_failed = source
                     .failure
-                    .is_some_and(|it| it.epoch == self.wish.map.epoch);
+                    .is_some_and(|it| it.epoch == self.desired.map.epoch);
                 if has_failed || self.attempt().as_ref() != Some(&attempt) {
-                    self.record(self.wish.map.abandoned());
+                    self.record(self.desired.map.abandoned());
                 } else if source.is_copied && self.is_healthy() {
                     self.order(Some(RescaleTask::HandOver(attempt)));
                 }
@@ -244,28 +244,28 @@ impl Mover {
     }
 
     pub(super) fn record(&mut self, map: RingMap) {
-        self.wish.map = map;
+        self.desired.map = map;
         self.order(None);
     }
 
     pub(super) fn order(&mut self, task: Option<RescaleTask>) {
         self.world.say(format!(
             "the operator orders {task:?} with map {:?}",
-            self.wish.map.rank()
+            self.desired.map.rank()
         ));
-        self.wish.task = task;
-        self.world.plan.rescale = Some(self.wish.clone());
+        self.desired.task = task;
+        self.world.plan.rescale = Some(self.desired.clone());
     }
 
-    /// Some nodes get the wish only in a later pass.
-    pub(super) fn send_wish(&mut self) {
+    /// Some nodes get the desired state only in a later pass.
+    pub(super) fn send_desired(&mut self) {
         for node in self.world.all() {
             if !self.reaches(node) || self.world.random.one_in(5) {
                 continue;
             }
-            if self.world.nodes[node].rescale_wish() != Some(&self.wish) {
+            if self.world.nodes[node].desired_rescale() != Some(&self.desired) {
                 self.world
-                    .edit(node, |it| it.rescale = Some(self.wish.clone()));
+                    .edit(node, |it| it.rescale = Some(self.desired.clone()));
                 self.rush();
             }
             self.world.read_seeds(node);
@@ -276,7 +276,7 @@ impl Mover {
     pub(super) fn finish(&mut self) -> Result<(), String> {
         self.decides = true;
         self.until("the move is complete", |it| {
-            it.wish.map.owners == it.goal && it.is_swept() && it.is_healthy() && !it.any_holds()
+            it.desired.map.owners == it.goal && it.is_swept() && it.is_healthy() && !it.any_holds()
         })?;
         let world = &mut self.world;
         let is_answered = |it: &Testbed| it.operations.iter().all(|it| it.reply.is_some());

@@ -115,9 +115,9 @@ impl Mover {
     fn abandon_a_copy(&mut self) -> Result<(), String> {
         self.set_doomed_keys(true)?;
         self.stop_after_the_copy()?;
-        self.record(self.wish.map.abandoned());
+        self.record(self.desired.map.abandoned());
         self.until("all nodes have the map", |it| {
-            it.all_have_the_wish() && it.attempt().is_some()
+            it.all_have_desired() && it.attempt().is_some()
         })?;
         self.set_doomed_keys(false)
     }
@@ -170,9 +170,9 @@ fn the_fence_at_the_target_is_needed() {
         mover.block_group(source, TARGET);
         mover.set_doomed_keys(true)?;
         mover.run(ms(60));
-        mover.record(mover.wish.map.abandoned());
+        mover.record(mover.desired.map.abandoned());
         mover.until("all nodes have the map", |it| {
-            it.all_have_the_wish() && it.attempt().is_some()
+            it.all_have_desired() && it.attempt().is_some()
         })?;
         mover.set_doomed_keys(false)?;
         mover.order(Some(RescaleTask::Sweep));
@@ -215,7 +215,7 @@ fn hanging_up_on_stale_peers_is_needed() {
             mover.world.break_connections(peer, orphan);
         }
         mover.world.restart(node);
-        mover.until("the move is completed", |it| it.wish.map.changed_at > 0)?;
+        mover.until("the move is completed", |it| it.desired.map.changed_at > 0)?;
         mover.world.thaw(orphan);
         for key in 0..30 {
             let client = mover.world.client(orphan);
@@ -252,7 +252,7 @@ fn the_term_of_the_source_is_needed() {
 fn the_operator_must_not_abandon_a_handover() {
     expect_harm(plan, |mover| {
         mover.unreached = mover.hide_the_outcome()?;
-        mover.record(mover.wish.map.abandoned());
+        mover.record(mover.desired.map.abandoned());
         mover.run(ms(4000));
         Ok(())
     });

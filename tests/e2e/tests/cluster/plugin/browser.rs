@@ -40,10 +40,10 @@ impl Browser {
                 .is_root()
                 .then_some("--no-sandbox"),
         );
-        let wish =
+        let request =
             json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": flags}}}});
         let sessions = format!("http://{address}/session");
-        let created = curl(&[&sessions, "--json", &wish.to_string()])?;
+        let created = curl(&[&sessions, "--json", &request.to_string()])?;
         let browser = Self {
             session: format!("{sessions}/{}", text(&created["value"]["sessionId"])),
             _driver: driver,

@@ -94,8 +94,8 @@ impl Fixture {
     /// Asks for a backup to be loaded, and waits until it is found out what it is worth.
     fn verified(&self, name: &str, expected: &str) -> Result<Value> {
         let what = format!("dynb/{name}");
-        let wish = r#"{"spec":{"verify":true}}"#;
-        self.kubectl(&["patch", &what, "--type", "merge", "-p", wish])?;
+        let request = r#"{"spec":{"verify":true}}"#;
+        self.kubectl(&["patch", &what, "--type", "merge", "-p", request])?;
         let limit = format!("--timeout={}s", DONE_WITHIN.as_secs());
         let condition = format!("--for=condition=Verified={expected}");
         let args = ["-n", NAMESPACE, "wait", &condition, &limit, &what];
@@ -445,10 +445,10 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     ensure!(level(&ring)? != before, "the ring has changed");
     fixture.backup("too-late")?;
     let failures_before = ring.events("NodeFailed")?;
-    let wish = format!("dynomite.io/restore={then}");
-    fixture.kubectl(&["annotate", "dyn", "ring", &wish])?;
+    let request = format!("dynomite.io/restore={then}");
+    fixture.kubectl(&["annotate", "dyn", "ring", &request])?;
     let name = format!("ring.{}-0", then.to_lowercase().replace(['-', ':'], ""));
-    wait_for("the wish to be taken", DONE_WITHIN, || {
+    wait_for("the request to be taken", DONE_WITHIN, || {
         let asked = ring.get()?["metadata"]["annotations"]["dynomite.io/restore"].is_string();
         let made = fixture.kubectl(&["get", "dynr", "-o", "name"])?;
         Ok(holds(!asked && made.contains(&name), made))

@@ -21,9 +21,9 @@ use crate::error_text::shown;
 use crate::interface::Now;
 use crate::rescale::transfer::change::{Change, Type};
 use crate::rescale::transfer::commands::{Commands, decimal};
-use crate::rescale::transfer::errands::Purpose;
 use crate::rescale::transfer::expiry::Expiry;
 use crate::rescale::transfer::limits::{KEY_COST, PIECE_BYTES};
+use crate::rescale::transfer::own_requests::Purpose;
 use crate::rescale::transfer::{Context, replies};
 use crate::rescale::work::Failure;
 
@@ -100,7 +100,7 @@ pub(super) struct LargeKey {
     id: KeyId,
     size: usize,
     content: Content,
-    /// Whether the key is in a queue, or has an errand open.
+    /// Whether the key is in a queue, or has a request open.
     is_active: bool,
     /// Whether the key has changed since the last round began.
     needs_round: bool,
@@ -210,7 +210,7 @@ impl LargeKey {
                         self.is_at_target = None;
                     }
                     self.needs_round = true;
-                    return cx.errands.write_own(Some(self.id.clone()), writes);
+                    return cx.own_requests.write_own(Some(self.id.clone()), writes);
                 }
                 sequence.ask(&mut reads);
             }
@@ -218,7 +218,7 @@ impl LargeKey {
         // As the last read, it also shows that the key had not expired during the others.
         cx.expiry.ask(&self.id.name, &mut reads);
         self.needs_round = false;
-        cx.errands
+        cx.own_requests
             .read(Purpose::LargeKey(self.id.clone()), reads, expected);
     }
 
@@ -250,7 +250,7 @@ impl LargeKey {
         if let (Expiry::At(time), true) = (expiry, self.is_complete()) {
             writes.push(&[b"PEXPIREAT", name, &decimal(time)]);
         }
-        cx.errands.write_target(Some(self.id.clone()), writes);
+        cx.own_requests.write_target(Some(self.id.clone()), writes);
         Ok(())
     }
 
@@ -304,10 +304,10 @@ impl LargeKey {
 
     /// Frees what the attempt has written. Overwriting a large value would block the target.
     pub(super) fn clean_up(&self, cx: &mut Context) {
-        cx.errands
+        cx.own_requests
             .write_target(None, Commands::of(&[b"UNLINK", &self.id.name]));
         if let Content::Sequence(_, sequence) = &self.content {
-            cx.errands.write_own(None, sequence.drop_snapshot());
+            cx.own_requests.write_own(None, sequence.drop_snapshot());
         }
     }
 }

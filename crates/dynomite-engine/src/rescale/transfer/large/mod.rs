@@ -62,7 +62,7 @@ impl Totals {
     }
 }
 
-/// A key with work has one errand open, or is in one of the three queues.
+/// A key with work has one request open, or is in one of the three queues.
 #[derive(Debug, Default)]
 pub(super) struct LargeKeys {
     keys: BTreeMap<Bytes, LargeKey>,
@@ -109,7 +109,7 @@ impl LargeKeys {
         self.ready.append(&mut self.edited);
     }
 
-    /// Starts the next errand of one key. Returns whether a key was in line.
+    /// Starts the next request of one key. Returns whether a key was in line.
     pub(super) fn advance(&mut self, cx: &mut Context) -> bool {
         let may_begin = self.totals.copying_bytes < COPYING_BYTES;
         let next = may_begin.then(|| self.waiting.pop_front()).flatten();

@@ -48,7 +48,7 @@ pub(super) struct Sequence {
     snapshot: Bytes,
     phase: Phase,
     ranges: Ranges,
-    /// The last errand, unless it was a round.
+    /// The last request, unless it was a round.
     own_write: Option<OwnWrite>,
     edits: VecDeque<Bytes>,
     memory: usize,
@@ -124,7 +124,7 @@ impl Sequence {
         Commands::of(&[b"UNLINK", &self.snapshot])
     }
 
-    /// The next errand, unless it is a round.
+    /// The next request, unless it is a round.
     pub(super) fn next_own_write(&mut self) -> Option<Commands> {
         let last = self.own_write.take();
         let (purpose, writes) = if self.phase == Phase::NeedsSnapshot {

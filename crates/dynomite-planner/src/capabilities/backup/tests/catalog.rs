@@ -163,7 +163,7 @@ fn the_scratch_store_has_room_for_one_that_was_found() {
 }
 
 #[test]
-fn a_wish_that_cannot_be_is_refused_with_the_reason() {
+fn a_request_that_cannot_be_is_refused_with_the_reason() {
     for (value, words) in [("all", "NAMESPACE/CLUSTER"), ("a/b/c", "NAMESPACE/CLUSTER")] {
         let (mut world, _) = lost();
         annotate(&mut world, value);

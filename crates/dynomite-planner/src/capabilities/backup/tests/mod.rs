@@ -147,8 +147,8 @@ fn a_backup_of_a_rescaled_ring_has_the_tokens_of_one_map() {
     let text = &world.storage.objects[&format!("{}manifest.json", status.directory)];
     let manifest = Manifest::read(text.as_bytes()).expect("it can be read");
     let owners = world.lives["ring-a-0"]
-        .wish()
-        .expect("a wish")
+        .desired_rescale()
+        .expect("a desired state")
         .map
         .owners
         .list();

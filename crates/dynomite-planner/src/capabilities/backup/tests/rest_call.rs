@@ -1,11 +1,11 @@
 //! Backups by the old REST calls: each request is carried out once and answered.
 
-use dynomite_api::contract::Wish;
+use dynomite_api::contract::CallRequest;
 
 use super::*;
 
-fn named(name: &str) -> Wish {
-    Wish::Backup {
+fn named(name: &str) -> CallRequest {
+    CallRequest::Backup {
         name: Some(name.to_owned()),
     }
 }
@@ -14,7 +14,7 @@ fn names(world: &FakeCluster) -> Vec<&str> {
     world.observed.backups.keys().map(String::as_str).collect()
 }
 
-const UNNAMED: Wish = Wish::Backup { name: None };
+const UNNAMED: CallRequest = CallRequest::Backup { name: None };
 
 #[test]
 fn a_call_makes_a_backup_and_hears_its_name() {

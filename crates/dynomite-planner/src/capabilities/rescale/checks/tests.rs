@@ -268,5 +268,5 @@ fn the_status_follows_an_accepted_change_and_a_home_waits_for_its_end() {
     let status = world.resource.status.as_ref().expect("a status");
     assert_eq!((status.ranges.len(), status.nodes_per_rack), (3, Some(3)));
     assert_eq!(holds(&world, ConditionType::Rescaled), Some(true));
-    assert!(world.in_pass(|pass| pass.ring.home.wish().is_some()));
+    assert!(world.in_pass(|pass| pass.ring.home.desired().is_some()));
 }

@@ -191,7 +191,7 @@ fn asked_twice_it_is_done_once_and_again_when_it_has_ended() {
 }
 
 #[test]
-fn no_restore_begins_while_the_wish_for_it_stands() {
+fn no_restore_begins_while_the_request_for_it_stands() {
     let mut world = ring();
     for _ in 0..60 {
         // As if taking it off failed every time.
@@ -207,7 +207,7 @@ fn no_restore_begins_while_the_wish_for_it_stands() {
 }
 
 #[test]
-fn a_wish_for_what_is_being_given_up_is_refused_until_that_has_ended() {
+fn a_request_for_what_is_being_given_up_is_refused_until_that_has_ended() {
     for (at, deleted, answer) in [
         (RestorePhase::Staging, false, "RestoreRefused"),
         (RestorePhase::Loading, false, "RestoreRefused"),

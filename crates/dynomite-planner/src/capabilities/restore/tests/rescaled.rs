@@ -20,13 +20,13 @@ fn each_group_loads_its_present_range_and_an_emptied_group_loads_nothing() {
         for _ in 0..40 {
             world.pass();
             for desired in world.lives.values().filter_map(|it| it.desired.as_ref()) {
-                let Some((order, wish)) = desired.restore.as_ref().zip(desired.rescale.as_ref())
+                let Some((order, rescale)) = desired.restore.as_ref().zip(desired.rescale.as_ref())
                 else {
                     continue;
                 };
                 let (keep, owners) = (
                     order.keep.as_ref().expect("a range"),
-                    wish.map.owners.list(),
+                    rescale.map.owners.list(),
                 );
                 assert!(
                     keep.tokens

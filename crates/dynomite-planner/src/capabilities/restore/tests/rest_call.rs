@@ -1,7 +1,7 @@
 //! Restores by the old REST call: each request is carried out once, and answered before the restore
 //! begins.
 
-use dynomite_api::contract::Wish;
+use dynomite_api::contract::CallRequest;
 
 use super::*;
 
@@ -11,8 +11,8 @@ fn ring() -> FakeCluster {
     world
 }
 
-fn of(from: &str) -> Wish {
-    Wish::Restore {
+fn of(from: &str) -> CallRequest {
+    CallRequest::Restore {
         from: from.to_owned(),
     }
 }
@@ -89,7 +89,7 @@ fn an_invalid_restore_call_is_refused_and_a_backup_waits_for_a_restore() {
         }
         world.pass();
     }
-    world.call("ring-a-0", Wish::Backup { name: None });
+    world.call("ring-a-0", CallRequest::Backup { name: None });
     let said = world.answers();
     assert!(
         said[0]

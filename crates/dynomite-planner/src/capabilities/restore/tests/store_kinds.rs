@@ -1,6 +1,6 @@
 //! Backups and restores of rings with another kind of store than Redis.
 
-use dynomite_api::contract::{StoreKind, StoreMake, Wish};
+use dynomite_api::contract::{CallRequest, StoreKind, StoreMake};
 use dynomite_api::crd::DynomiteBackupStatus;
 
 use super::*;
@@ -74,7 +74,7 @@ fn memcached_refuses_backups_and_restores_with_the_reason() {
     assert!(status.message.contains(why), "{status:?}");
     ask(&mut world, &json!({"latest": true}));
     assert_refused(&mut world, why);
-    world.call("ring-a-0", Wish::Backup { name: None });
+    world.call("ring-a-0", CallRequest::Backup { name: None });
     assert!(
         world.answers()[0]
             .as_ref()

@@ -1,6 +1,6 @@
 //! Rings that detach, grow, and take the home's ring map.
 
-use super::local_writes::{report, wished, writing};
+use super::local_writes::{report, wanted, writing};
 use super::*;
 use crate::fake_cluster::Engines;
 use crate::observed::SourceObject;
@@ -118,7 +118,7 @@ fn a_ring_detaches_once_every_node_has_delivered_its_writes() {
     world.edit(|spec| spec.home.as_mut().expect("a home").detached = true);
     run(&mut world);
     assert_eq!(
-        (linked_nodes(&world).len(), wished(&world, NODES[0])),
+        (linked_nodes(&world).len(), wanted(&world, NODES[0])),
         (2, None)
     );
     world.mute.push("ring-a-1".to_owned());

@@ -17,8 +17,12 @@ pub(super) fn writing(mut world: FakeCluster) -> FakeCluster {
     world
 }
 
-pub(super) fn wished(world: &FakeCluster, node: &str) -> Option<u64> {
-    world.lives[node].desired.as_ref()?.wish()?.local_writes
+pub(super) fn wanted(world: &FakeCluster, node: &str) -> Option<u64> {
+    world.lives[node]
+        .desired
+        .as_ref()?
+        .desired_order()?
+        .local_writes
 }
 
 /// Lets every engine report pending writes of 1 MiB each.
@@ -50,7 +54,7 @@ fn the_field_reaches_the_engines_and_replaces_no_pod() {
     for bytes in [DEFAULT, None] {
         switch(&mut world, bytes.is_some());
         world.settle();
-        assert_eq!(NODES.map(|node| wished(&world, node)), [bytes; 3]);
+        assert_eq!(NODES.map(|node| wanted(&world, node)), [bytes; 3]);
         assert_eq!(status(&world).local_writes.is_some(), bytes.is_some());
         assert_eq!(world.waits(), []);
     }
@@ -87,8 +91,8 @@ fn an_old_or_silent_node_holds_local_writes_back_but_never_withdraws_them() {
                 bytes.is_none()
             );
             world.pass();
-            assert_eq!(wished(&world, "ring-a-0"), bytes);
-            assert_eq!(wished(&world, "ring-b-0"), bytes.filter(|_| place > 0));
+            assert_eq!(wanted(&world, "ring-a-0"), bytes);
+            assert_eq!(wanted(&world, "ring-b-0"), bytes.filter(|_| place > 0));
         }
     }
 }
@@ -126,7 +130,7 @@ fn the_journal_fits_the_engines_memory_and_the_volume() {
         // The pod keeps its limit until it is replaced.
         world.edit(|spec| spec.dynomite.resources = None);
         world.pass();
-        assert_eq!(wished(&world, NODES[0]), Some(mebibytes << 20), "{limit}");
+        assert_eq!(wanted(&world, NODES[0]), Some(mebibytes << 20), "{limit}");
     }
 }
 
@@ -220,7 +224,7 @@ fn a_deletion_waits_for_pending_writes_or_for_consent() {
     world.resource.metadata.deletion_timestamp = world.resource.metadata.creation_timestamp.clone();
     run(&mut world);
     assert!(world.cluster().has_finalizer && says(&world, "to lose these writes"));
-    assert_eq!(wished(&world, NODES[0]), None);
+    assert_eq!(wanted(&world, NODES[0]), None);
     let ends: [fn(&mut FakeCluster); 3] = [
         |it| assert_eq!(report(it, 0, 0), None),
         |it| {

@@ -90,7 +90,7 @@ fn one_replica_of_each_token_copies_the_home_and_the_ring_is_ready_afterwards() 
         for document in run(&mut world) {
             assert!(document.grant.is_none() && !document.serve);
             assert!(document.peers.iter().all(|it| it.datacenter == "dc1"));
-            assert!(document.wish().is_some_and(|it| it.home.is_some()));
+            assert!(document.desired_order().is_some_and(|it| it.home.is_some()));
         }
         assert_eq!(said(&world, ConditionType::Ready), "AwaitingHome");
         world.far().is_away = false;
@@ -233,11 +233,11 @@ fn an_old_or_silent_node_holds_a_home_back_but_never_withdraws_it() {
             oddity(report);
             assert!(has_begun || world.reasons().contains(&"HomeHeldBack"));
             world.pass();
-            let wish = world.lives["ring-a-0"]
+            let desired = world.lives["ring-a-0"]
                 .desired
                 .as_ref()
-                .and_then(NodeDesired::wish);
-            assert_eq!(wish.is_some_and(|it| it.home.is_some()), has_begun);
+                .and_then(NodeDesired::desired_order);
+            assert_eq!(desired.is_some_and(|it| it.home.is_some()), has_begun);
         }
     }
 }

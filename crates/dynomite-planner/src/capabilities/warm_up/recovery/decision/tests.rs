@@ -341,9 +341,9 @@ fn a_ring_that_was_copied_without_its_data_begins_with_the_backup_of_its_spec() 
             let life = world.lives.get_mut(node).expect("it lived");
             life.before = !is_empty;
         }
-        let wish = serde_json::json!({"restoreFrom": {"from": {"backup": "b1"}}});
-        let wish = serde_json::from_value(wish).expect("a wish");
-        world.edit(|spec| spec.bootstrap = Some(wish));
+        let request = serde_json::json!({"restoreFrom": {"from": {"backup": "b1"}}});
+        let request = serde_json::from_value(request).expect("a request");
+        world.edit(|spec| spec.bootstrap = Some(request));
         if is_copy {
             world.observed.stateful_sets.clear();
             world.observed.services.clear();

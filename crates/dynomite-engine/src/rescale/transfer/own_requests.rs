@@ -11,7 +11,7 @@ use super::throttle::Throttle;
 use super::whole_values::Batch;
 use super::window::Window;
 use crate::interface::Now;
-use crate::rescale::work::Errand;
+use crate::rescale::work::OwnRequest;
 
 #[derive(Debug)]
 pub(super) enum Purpose {
@@ -31,8 +31,8 @@ struct OpenRead {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Errands {
-    unsent: VecDeque<Errand>,
+pub(super) struct OwnRequests {
+    unsent: VecDeque<OwnRequest>,
     reads: VecDeque<OpenRead>,
     /// A write names the large key that waits for its answer.
     own_writes: VecDeque<Option<KeyId>>,
@@ -44,7 +44,7 @@ pub(super) struct Errands {
     sent_bytes: u64,
 }
 
-impl Errands {
+impl OwnRequests {
     pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.throttle.set_rate(bytes_per_second);
     }
@@ -75,12 +75,13 @@ impl Errands {
             replies: Vec::with_capacity(reads.count()),
             cost,
         });
-        self.unsent.extend(reads.into_each().map(Errand::Read));
+        self.unsent.extend(reads.into_each().map(OwnRequest::Read));
     }
 
     pub(super) fn write_own(&mut self, waiter: Option<KeyId>, writes: Commands) {
         self.own_writes.push_back(waiter);
-        self.unsent.push_back(Errand::WriteOwn(writes.into_write()));
+        self.unsent
+            .push_back(OwnRequest::WriteOwn(writes.into_write()));
     }
 
     pub(super) fn write_target(&mut self, waiter: Option<KeyId>, writes: Commands) {
@@ -90,15 +91,15 @@ impl Errands {
         self.throttle.spend(writes.bytes());
         self.target_writes.push_back((waiter, cost));
         self.unsent
-            .push_back(Errand::WriteTarget(writes.into_write()));
+            .push_back(OwnRequest::WriteTarget(writes.into_write()));
     }
 
-    pub(super) fn pop(&mut self, now: Now) -> Option<Errand> {
-        let errand = self.unsent.pop_front()?;
-        if matches!(errand, Errand::WriteTarget(_)) {
+    pub(super) fn pop(&mut self, now: Now) -> Option<OwnRequest> {
+        let own_request = self.unsent.pop_front()?;
+        if matches!(own_request, OwnRequest::WriteTarget(_)) {
             self.window.note_write(now);
         }
-        Some(errand)
+        Some(own_request)
     }
 
     /// Returns the oldest read when it has a reply for each of its commands.
