@@ -147,8 +147,11 @@ impl<'a> Volume<'a> {
     }
 
     /// Whether the files have every write that their replica has confirmed.
-    pub fn is_whole(&self) -> bool {
-        !self.is_flawed && self.applied_position.is_some_and(AppliedPosition::is_whole)
+    pub fn has_all_confirmed(&self) -> bool {
+        !self.is_flawed
+            && self
+                .applied_position
+                .is_some_and(AppliedPosition::has_all_confirmed)
     }
 
     /// Whether both volumes belong to one history of a durable ring, so that their ranks can be compared.
@@ -229,14 +232,14 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let is_majority = 2 * sound.len() > volumes.len();
     let has_as_much = |own: &Volume<'_>| {
         is_majority && flawed.until.duration_since(own.until) <= FOLLOWER_HANDICAP
-            || is_level_with(own, flawed)
+            || has_all_writes_of(own, flawed)
     };
     let other = furthest(&sound).filter(|it| named(it).is_some_and(has_as_much));
     other.or(Some(best))
 }
 
 /// Whether `own` has every write of `other`, as far as their positions are exact.
-fn is_level_with(own: &Volume<'_>, other: &Volume<'_>) -> bool {
+fn has_all_writes_of(own: &Volume<'_>, other: &Volume<'_>) -> bool {
     let is_exact = other.complete || other.exact_position().is_some();
     match in_one_history(&[own, other]).as_deref() {
         Some([(_, at), (_, theirs)]) => {
@@ -300,12 +303,15 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
 /// The best volume of a durable ring. A volume without an applied position holds half of a copy. `None` unless some
 /// volume is whole, because the stores may not have synced yet.
 fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
-    let has_synced = |it: &&&Volume<'_>| it.applied_position.is_some_and(AppliedPosition::is_whole);
+    let has_synced = |it: &&&Volume<'_>| {
+        it.applied_position
+            .is_some_and(AppliedPosition::has_all_confirmed)
+    };
     let whole = volumes.iter().find(has_synced)?;
     let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
     // Every acknowledged write is on a follower's disk. If the followers elect one of their own, only the former
     // leader needs a copy.
-    let can_resume = |it: &Volume<'_>| it.is_whole() && it.exact_position().is_some();
+    let can_resume = |it: &Volume<'_>| it.has_all_confirmed() && it.exact_position().is_some();
     let has_led = |it: &Volume<'_>| {
         it.applied_position
             .is_some_and(|at| at.bound() == Bound::Term)
@@ -320,7 +326,11 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
             .filter(|_| volume.history().is_some())?;
         // The others can resume from an exact position.
         Some((
-            (at.rank(), volume.is_whole(), at.bound() == Bound::Exact),
+            (
+                at.rank(),
+                volume.has_all_confirmed(),
+                at.bound() == Bound::Exact,
+            ),
             *volume,
         ))
     });
@@ -369,7 +379,7 @@ fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
 /// Whether `own` has every entry of an elected leader that `other` has noted.
 fn has_as_much((own, at): &Placed<'_, '_>, (other, other_at): &Placed<'_, '_>) -> bool {
     // A replica that leads alone or in an outdated term calls itself in sync too.
-    let was_fed = at.level && at.term.is_elected() && at.term >= other_at.elected.term;
+    let was_fed = at.in_sync && at.term.is_elected() && at.term >= other_at.elected.term;
     (at.elected, at.last) >= (other_at.elected, other_at.last)
         || (was_fed && !own.complete && other.with_handicap(other.noted) <= own.until)
 }
@@ -616,7 +626,7 @@ mod tests {
                 number: LogIndex(number),
             },
             unconfirmed: 2,
-            level: true,
+            in_sync: true,
             ..OrderPosition::default()
         });
         received
@@ -651,7 +661,7 @@ mod tests {
         AppliedPosition {
             data_id: 1,
             position: OrderPosition {
-                level: false,
+                in_sync: false,
                 unconfirmed: 0,
                 ..position
             },
@@ -663,11 +673,14 @@ mod tests {
     fn positions_outrank_clocks_accounts_and_keys() {
         use Bound::{AtLeast, Exact};
         let plain = |number| Some(position_at(2, number, None));
-        let claimed = |counter, number, bound, is_whole| {
+        let claimed = |counter, number, bound, has_all_confirmed| {
             Some(position_at(
                 counter,
                 number,
-                Some(Claim { bound, is_whole }),
+                Some(Claim {
+                    bound,
+                    has_all_confirmed,
+                }),
             ))
         };
         let whole = |counter, number, bound| claimed(counter, number, bound, true);
@@ -706,7 +719,16 @@ mod tests {
     #[test]
     fn whole_followers_elect_without_their_leader() {
         use Bound::{AtLeast, Exact, Term};
-        let at = |number, bound, is_whole| position_at(2, number, Some(Claim { bound, is_whole }));
+        let at = |number, bound, has_all_confirmed| {
+            position_at(
+                2,
+                number,
+                Some(Claim {
+                    bound,
+                    has_all_confirmed,
+                }),
+            )
+        };
         let (leader, follower) = (at(1, Term, true), at(50, Exact, true));
         for (third, expected) in [
             (at(49, Exact, true), "b"),

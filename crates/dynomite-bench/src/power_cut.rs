@@ -105,7 +105,8 @@ fn writes(address: SocketAddr, client: &mut Option<Connection>) -> bool {
 }
 
 fn cut(ring: &mut SidecarRing, writers: usize) -> Outage {
-    let is_durable = |ring: &SidecarRing, node| ring.serving(node).is_some_and(|it| it.is_durable);
+    let is_durable =
+        |ring: &SidecarRing, node| ring.serving(node).is_some_and(|it| it.counts_on_disk);
     ring.wait_until("all nodes count", |ring| {
         ALL.iter().all(|it| is_durable(ring, *it))
     });

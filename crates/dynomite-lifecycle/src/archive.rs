@@ -3,7 +3,7 @@
 //! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new chain
 //! costs a backup and leaves a time that cannot be restored, so it is the last resort.
 //!
-//! A ring's last restorable time is the earliest among its heads. So a leader *rests*, and leaves its head as it
+//! A ring's last restorable time is the earliest among its heads. So a leader *idles*, and leaves its head as it
 //! is, only while no group gets writes.
 //!
 //! Times are durations since any fixed moment, so that no step of the wall clock ends a chain.
@@ -121,8 +121,8 @@ impl ArchiveDuty {
         self.role == ArchiveRole::Leader && since_segment >= 2 * self.interval
     }
 
-    /// Whether an idle leader may go on resting, whose last round was so long ago.
-    pub fn may_rest(&self, since_round: Duration) -> bool {
+    /// Whether an idle leader may stay idle, whose last round was so long ago.
+    pub fn may_idle(&self, since_round: Duration) -> bool {
         since_round + self.idle_look() < REST
     }
 

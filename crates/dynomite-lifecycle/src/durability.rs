@@ -25,7 +25,7 @@ pub(crate) fn files(cx: &Context) -> Option<AppliedPosition> {
 
 /// Only the applied position shows whether the files may be replaced.
 pub(crate) fn awaits_position(cx: &Context) -> bool {
-    cx.desired.is_durable() && cx.applied_position() == StoredPosition::Unread
+    cx.desired.recovers_from_disk() && cx.applied_position() == StoredPosition::Unread
 }
 
 /// Whether the files of a durable ring and the donor have one history. Such a donor has given up no write.
@@ -33,7 +33,7 @@ pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     let theirs = donor.order.as_ref().and_then(|it| it.position);
     let is_same =
         |own: &AppliedPosition| theirs.is_some_and(|it| it.history == own.position.history);
-    cx.desired.is_durable() && cx.applied_position().found().is_some_and(is_same)
+    cx.desired.recovers_from_disk() && cx.applied_position().found().is_some_and(is_same)
 }
 
 /// How a donor stands to the own files of a durable ring.
@@ -86,7 +86,7 @@ pub(crate) fn followers_elect(
 /// position, and the other replicas may need them.
 pub(crate) fn must_return_to_files(cx: &Context) -> bool {
     let order = cx.engine.fresh().and_then(|it| it.facts.order.as_ref());
-    cx.desired.is_durable()
+    cx.desired.recovers_from_disk()
         && order.is_some_and(|order| {
             let has_rejected = order.rejections.as_ref().is_some_and(|it| it.awaits_copy);
             order.needs_copy && order.position.is_none() && !has_rejected

@@ -154,7 +154,7 @@ impl Rescale {
 
 fn next_save_step(cx: &mut Context, step: Option<SaveStep>) -> Option<SaveStep> {
     let store = cx.store.fresh()?;
-    let keeps_up = cx.order_facts()?.position?.level;
+    let keeps_up = cx.order_facts()?.position?.in_sync;
     if !keeps_up || complains(store) || store.saving || cx.outbox.is_busy() {
         return None;
     }

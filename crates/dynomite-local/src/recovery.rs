@@ -166,7 +166,7 @@ impl Replicas {
 
 /// How many whole volumes show that the freshest volume has every write which they have confirmed.
 fn witnesses(volumes: &[Volume<'_>]) -> usize {
-    let whole = || volumes.iter().filter(|it| it.is_whole());
+    let whole = || volumes.iter().filter(|it| it.has_all_confirmed());
     let best = freshest(volumes).and_then(|best| whole().find(|it| it.node == best.node));
     best.map_or(0, |best| {
         whole().filter(|it| it.is_ranked_with(best)).count()
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_majority_of_whole_volumes_goes_on_after_a_short_wait() {
-        let found = |history, is_whole| {
+        let found = |history, has_all_confirmed| {
             StoredPosition::from(Some(AppliedPosition {
                 position: OrderPosition {
                     history,
@@ -271,7 +271,7 @@ mod tests {
                 },
                 claim: Some(Claim {
                     bound: Bound::Exact,
-                    is_whole,
+                    has_all_confirmed,
                 }),
                 data_id: 1,
             }))

@@ -102,7 +102,7 @@ impl View<'_> {
     }
 
     /// Whether it confirms nothing until it has saved another hard state.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn has_stopped_confirming(&self) -> bool {
         self.role.is_waiting() && !self.may_follow()
     }
 
@@ -121,7 +121,8 @@ impl View<'_> {
             Admission::Granted => self.life.log().map(|log| log.position().into()),
         };
         // In a durable ring, the next hard state is saved before a confirmation counts.
-        let confirms_nothing = self.rests() || self.is_durable() && !self.admission.is_granted();
+        let confirms_nothing = self.has_stopped_confirming()
+            || self.recovers_from_disk() && !self.admission.is_granted();
         HardState {
             promised: self.election.promised(),
             debt: debt.map(|debt| Debt {
@@ -150,7 +151,7 @@ impl View<'_> {
         match self.role {
             Role::Leader(_) | Role::Reader(_) => false,
             Role::Follower(follower) if follower.has_joined() => {
-                self.is_durable() && volume.hard_state().saved() != self.hard_state()
+                self.recovers_from_disk() && volume.hard_state().saved() != self.hard_state()
             }
             Role::Follower(_) | Role::Waiting => true,
         }
@@ -192,7 +193,7 @@ impl View<'_> {
     }
 
     /// Whether the store's files are to be the replica's synced log.
-    pub(crate) fn is_durable(&self) -> bool {
+    pub(crate) fn recovers_from_disk(&self) -> bool {
         self.config.is_durable() && self.saves_position()
     }
 
@@ -228,7 +229,7 @@ impl View<'_> {
     fn awaits_earlier_entries(&self) -> bool {
         let lacks =
             |log: &Log| log.committed() < log.first() && !log.term_at(log.first()).is_elected();
-        !self.is_durable()
+        !self.recovers_from_disk()
             && self.life.log().is_some_and(lacks)
             && !self.lag.was_ever_in_sync()
             && self.election.ticks_leaderless() < EARLIER_ENTRIES
@@ -318,7 +319,7 @@ impl View<'_> {
         (sends || self.health.has_heavy_work) && !self.health.is_stuck
     }
 
-    /// See [`OrderPosition::level`].
+    /// See [`OrderPosition::in_sync`].
     pub(crate) fn is_in_sync(&self) -> bool {
         match self.role {
             Role::Leader(_) => true,
@@ -335,7 +336,7 @@ impl View<'_> {
 
         Some(OrderPosition {
             unconfirmed: log.unconfirmed(),
-            level: self.is_in_sync(),
+            in_sync: self.is_in_sync(),
             ..log.position_at(self.applied)
         })
     }

@@ -197,5 +197,5 @@ fields! {
     Term { counter leader }
     EntryId { term number }
     Tally { writes bytes written_at fork fork_writes }
-    OrderPosition { history base term last elected committed unconfirmed level } (apart confirmed tally)
+    OrderPosition { history base term last elected committed unconfirmed in_sync } (apart confirmed tally)
 }

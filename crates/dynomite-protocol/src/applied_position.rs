@@ -35,7 +35,8 @@ pub struct AppliedPosition {
 pub struct Claim {
     pub bound: Bound,
     /// The files have every entry that their replica has confirmed: it was admitted, and its store synced.
-    pub is_whole: bool,
+    #[cfg_attr(feature = "serde", serde(rename = "isWhole"))]
+    pub has_all_confirmed: bool,
 }
 
 /// The numbers are part of the format.
@@ -55,9 +56,9 @@ impl AppliedPosition {
         self.claim.unwrap_or_default().bound
     }
 
-    /// See [`Claim::is_whole`].
-    pub fn is_whole(&self) -> bool {
-        self.claim.is_some_and(|it| it.is_whole)
+    /// See [`Claim::has_all_confirmed`].
+    pub fn has_all_confirmed(&self) -> bool {
+        self.claim.is_some_and(|it| it.has_all_confirmed)
     }
 
     /// The last elected entry for which the files stand. A leader outranks all followers of its term.
@@ -77,7 +78,7 @@ impl AppliedPosition {
         }
         let claim = self.claim.and(Some(Claim {
             bound: Bound::AtLeast,
-            is_whole: false,
+            has_all_confirmed: false,
         }));
         claim.and(Some(Self { claim, ..self }))
     }
@@ -119,8 +120,12 @@ impl AppliedPosition {
         for number in self.numbers(format) {
             let _ = write!(text, " {number}");
         }
-        if let Some(Claim { bound, is_whole }) = self.claim {
-            let _ = write!(text, " {} {}", bound as u8, u8::from(is_whole));
+        if let Some(Claim {
+            bound,
+            has_all_confirmed,
+        }) = self.claim
+        {
+            let _ = write!(text, " {} {}", bound as u8, u8::from(has_all_confirmed));
         }
         text.freeze()
     }
@@ -137,7 +142,7 @@ impl AppliedPosition {
             let bounds = [Bound::Exact, Bound::AtLeast, Bound::Term];
             parsed.claim = Some(Claim {
                 bound: *bounds.get(usize::try_from(next()?).ok()?)?,
-                is_whole: next()? == 1,
+                has_all_confirmed: next()? == 1,
             });
         }
         Some(parsed)

@@ -125,7 +125,8 @@ pub struct OrderPosition {
     /// How many writes in later entries were acknowledged at `DC_ONE`.
     pub unconfirmed: u64,
     /// Whether the replica leads, or gets its leader's entries without delay.
-    pub level: bool,
+    #[cfg_attr(feature = "serde", serde(rename = "level"))]
+    pub in_sync: bool,
     /// In a report of received writes: the last entry that was confirmed on receipt, while the store lacks it.
     #[cfg_attr(
         feature = "serde",
@@ -242,8 +243,11 @@ pub struct OrderFacts {
     )]
     pub data_id: Option<u64>,
     /// Whether the replica is admitted, and has each entry on its disk before it confirms that entry.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
-    pub is_durable: bool,
+    #[cfg_attr(
+        feature = "serde",
+        serde(rename = "isDurable", skip_serializing_if = "std::ops::Not::not")
+    )]
+    pub counts_on_disk: bool,
     /// Whether so many volumes of the token are nearly full that its leader refuses writes which add data.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub refuses_growth: bool,
@@ -272,7 +276,7 @@ pub struct OrderFacts {
 impl OrderFacts {
     /// Whether the replica leads a majority, or follows such a leader without delay.
     pub fn is_in_step(&self) -> bool {
-        self.majority && self.position.is_some_and(|it| it.level)
+        self.majority && self.position.is_some_and(|it| it.in_sync)
     }
 }
 

@@ -54,7 +54,7 @@ pub struct Segment<N> {
     pub last: Token,
     /// The id of the local group that these keys belong to. In a rack without that group,
     /// the next node covers for it.
-    pub home: Token,
+    pub group: Token,
     /// The owner in each rack of the local datacenter, in the order of the racks.
     pub local: Vec<N>,
     /// For each other datacenter the owner in each of its racks, the preselected rack first.
@@ -120,14 +120,14 @@ impl<N: Copy> Topology<N> {
     pub fn ensure_segment(&mut self, group: Token) -> Option<usize> {
         let mut nodes = self.racks().iter().flat_map(|rack| &rack.nodes);
         nodes.find(|(token, _)| *token == group)?;
-        if self.segments.iter().all(|it| it.home != group) {
+        if self.segments.iter().all(|it| it.group != group) {
             self.segments.push(Segment {
-                home: group,
+                group,
                 local: owners(&self.datacenters[self.local_datacenter], 0, group),
                 ..self.segments.last()?.clone()
             });
         }
-        self.segments.iter().position(|it| it.home == group)
+        self.segments.iter().position(|it| it.group == group)
     }
 
     pub fn segment_of(&self, token: Token) -> usize {
@@ -219,7 +219,7 @@ fn segments<N: Copy>(
         .flat_map(|rack| rack.nodes.iter().map(|(token, _)| *token))
         .collect();
     homes.sort_unstable();
-    let home = |last: Token| {
+    let group_of = |last: Token| {
         if let Some(map) = map {
             return map.group_of(last);
         }
@@ -230,8 +230,8 @@ fn segments<N: Copy>(
         .into_iter()
         .map(|last| Segment {
             last,
-            home: home(last),
-            local: owners(&datacenters[local_datacenter], 0, home(last)),
+            group: group_of(last),
+            local: owners(&datacenters[local_datacenter], 0, group_of(last)),
             remote: datacenters
                 .iter()
                 .enumerate()

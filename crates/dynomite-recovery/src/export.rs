@@ -115,7 +115,7 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
         bail!("the backup has no token {missing}, but {tokens}");
     }
     if let [first, _, ..] = &manifest.snapshots[..]
-        && first.archive.is_some()
+        && first.tar.is_some()
         && arguments.token.len() != 1
     {
         bail!(
@@ -164,13 +164,13 @@ async fn object(
     let key = key
         .map(|with| encryption_key(arguments, &with.key_id))
         .transpose()?;
-    if snapshot.archive.is_some() && arguments.pattern.is_some() {
+    if snapshot.tar.is_some() && arguments.pattern.is_some() {
         bail!("this backup consists of a store's files: leave out --match");
     }
     let mut raw = RawSnapshot::open(bucket, directory, manifest, snapshot, key.as_ref()).await?;
     let (mut commands, mut text) = (arguments.commands(), BytesMut::new());
     while let Some(piece) = raw.next_piece().await? {
-        if snapshot.archive.is_some() {
+        if snapshot.tar.is_some() {
             out.write_all(piece)?;
         } else {
             commands.push(piece, &mut text)?;
@@ -178,7 +178,7 @@ async fn object(
         out.write_all(&text)?;
         text.clear();
     }
-    if snapshot.archive.is_none() {
+    if snapshot.tar.is_none() {
         commands.finish(&mut text)?;
     }
     Ok(out.write_all(&text)?)

@@ -31,7 +31,7 @@ pub struct Base {
 impl Archive {
     pub const KEY: [u8; 32] = [0; 32];
 
-    /// Returns when each group has a chain. Its heads stay recent, unless [`let_rest`](Self::let_rest) follows.
+    /// Returns when each group has a chain. Its heads stay recent, unless [`let_idle`](Self::let_idle) follows.
     pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
         Self::start_in(Dir::fresh(), ring, interval_seconds)
     }
@@ -45,7 +45,7 @@ impl Archive {
             interval_seconds,
             compress: true,
             encryption_key: Some(KEY_ID.to_owned()),
-            may_rest: false,
+            may_idle: false,
         };
         for node in ring.nodes() {
             ring.change(node, |it| it.archive = Some(order.clone()));
@@ -54,9 +54,9 @@ impl Archive {
         archive
     }
 
-    pub fn let_rest(ring: &mut SidecarRing) {
+    pub fn let_idle(ring: &mut SidecarRing) {
         for node in ring.nodes() {
-            ring.change(node, |it| it.archive.as_mut().unwrap().may_rest = true);
+            ring.change(node, |it| it.archive.as_mut().unwrap().may_idle = true);
         }
     }
 

@@ -451,13 +451,13 @@ impl Ring {
     }
 
     /// Waits until every rack has executed the same entries, without a copy of a store.
-    pub fn wait_until_level(&self) {
+    pub fn wait_until_in_sync(&self) {
         let racks = self.racks();
         eventually("all racks have the same last entry", || {
             let last = |rack: &usize| {
                 let facts = self.facts(*rack);
                 assert!(!facts.needs_copy, "rack {rack} needs a copy: {facts:?}");
-                let position = facts.position.filter(|it| it.level)?;
+                let position = facts.position.filter(|it| it.in_sync)?;
                 Some((position.history, position.entry()))
             };
             let all: Vec<_> = racks.iter().map(last).collect();

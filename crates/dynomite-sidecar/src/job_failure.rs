@@ -98,7 +98,7 @@ impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
         use dynomite_snapshot::transfer::TransferError as Of;
         let reason = match &error {
-            Of::Rdb(_) | Of::Archive(_) => FAILURE_NOT_WHOLE,
+            Of::Rdb(_) | Of::Tar(_) => FAILURE_NOT_WHOLE,
             Of::Envelope(_) => FAILURE_DAMAGED,
             Of::Key(_) => "EncryptionKeyMissing",
             Of::Differs { .. } => FAILURE_DIGEST_DIFFERS,

@@ -10,16 +10,16 @@ pub enum SnapshotFormat {
     /// Keys and values, which can be counted and filtered.
     Rdb,
     /// The store's files, which only the store can read.
-    Archive,
+    Tar,
 }
 
 impl SnapshotFormat {
-    pub(crate) const ALL: [Self; 2] = [Self::Rdb, Self::Archive];
+    pub(crate) const ALL: [Self; 2] = [Self::Rdb, Self::Tar];
 
     pub(crate) fn extension(self) -> &'static str {
         match self {
             Self::Rdb => ".rdb",
-            Self::Archive => ".tar",
+            Self::Tar => ".tar",
         }
     }
 
@@ -27,7 +27,7 @@ impl SnapshotFormat {
     pub fn manifest_version(self) -> u32 {
         match self {
             Self::Rdb => 1,
-            Self::Archive => 2,
+            Self::Tar => 2,
         }
     }
 }
@@ -36,7 +36,7 @@ impl SnapshotFormat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
     pub raw: Extent,
-    /// `None` for an archive.
+    /// `None` for a tar stream.
     pub rdb: Option<Summary>,
 }
 

@@ -148,7 +148,7 @@ struct Material<'a> {
     raw: u64,
     memory: u64,
     writer: Option<&'a str>,
-    /// `None` for an archive.
+    /// `None` for a tar stream.
     rdb: Option<Version>,
     /// Keys by database; `None` without a manifest.
     keys: Option<&'a BTreeMap<u32, Counts>>,
@@ -161,10 +161,10 @@ pub fn check_kind(data: StoreKind, ring: StoreKind) -> Result<(), Misfit> {
         .ok_or(Misfit::Kind { data, ring })
 }
 
-/// Checks that a store reads the files in an archive. An RDB is judged by its format instead.
+/// Checks that a store reads the files in a tar stream. An RDB is judged by its format instead.
 pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> {
     let writer = Release::new(Some(Vendor::Kvrocks), &snapshot.source.store_version);
-    if snapshot.archive.is_none() || store.reads(writer).is_ok() {
+    if snapshot.tar.is_none() || store.reads(writer).is_ok() {
         return Ok(());
     }
     Err(Misfit::Release { writer, store })
@@ -232,7 +232,7 @@ impl<'a> Material<'a> {
             token: Some(snapshot.token),
             stored: snapshot.stored.bytes,
             raw: snapshot.raw.bytes,
-            memory: match snapshot.archive {
+            memory: match snapshot.tar {
                 // The files stay on the volume.
                 Some(_) => 0,
                 // Data takes more room in memory than in the file, never less by much.

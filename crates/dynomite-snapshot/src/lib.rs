@@ -20,7 +20,7 @@
 //! | `hidden_keys` | Leaves the engine's own keys, and what a move has left behind, out of a snapshot. |
 //! | `filter`, `token_ranges` | Re-shards a snapshot. |
 //! | `databases` | The numbers of databases in a backup, and the group that gets them back. |
-//! | `archive` | The files of a disk store as one stream. |
+//! | `tar_stream` | The files of a disk store as one stream. |
 //! | `contents` | The two formats of a snapshot. |
 //! | `rdb` | Reads and verifies an RDB stream. |
 //! | `sha256`, `future_times`, `limits` | Digests, recorded times that lie in the future, and memory limits. |
@@ -31,7 +31,6 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod archive;
 mod bucket;
 pub mod catalog;
 pub mod commands;
@@ -50,6 +49,7 @@ pub mod manifest;
 pub mod rdb;
 pub mod retention;
 pub mod sha256;
+pub mod tar_stream;
 pub mod task;
 pub mod token_ranges;
 pub mod transfer;

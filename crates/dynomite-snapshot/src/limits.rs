@@ -25,7 +25,7 @@ pub const MAX_MARKS: usize = 1 << 20;
 /// Bytes of a manifest; a ring of a thousand nodes needs less than 1 MiB.
 pub const MAX_MANIFEST: usize = 4 << 20;
 
-/// Files of an archive. With tables of 128 MiB, that is enough for 12 TiB on one node.
+/// Files of a tar stream. With tables of 128 MiB, that is enough for 12 TiB on one node.
 pub const MAX_FILES: usize = 100_000;
 
 /// Bytes of effects in one record of a segment. A larger entry has several records.

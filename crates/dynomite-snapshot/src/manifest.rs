@@ -87,7 +87,7 @@ pub struct Snapshot {
     pub object: String,
     /// The object: after compression and encryption.
     pub stored: Extent,
-    /// The RDB or the archive.
+    /// The RDB or the tar stream.
     pub raw: Extent,
     /// Whether the store had written a checksum of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,9 +95,9 @@ pub struct Snapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb: Option<Version>,
     /// Present in place of `rdb` and `checksum`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<Archive>,
-    /// Keys by database. The keys in an archive are not counted.
+    #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
+    pub tar: Option<TarFacts>,
+    /// Keys by database. The keys in a tar stream are not counted.
     pub keys: BTreeMap<u32, Counts>,
     /// Libraries of functions.
     pub functions: u64,
@@ -130,10 +130,10 @@ pub struct LogPosition {
     pub time: Timestamp,
 }
 
-/// A snapshot that consists of a store's files: see [`archive`](crate::archive).
+/// A snapshot that consists of a store's files: see [`tar_stream`](crate::tar_stream).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Archive {
+pub struct TarFacts {
     pub store_kind: StoreKind,
     /// Whether the store surely had no keys.
     pub empty: bool,
@@ -276,18 +276,16 @@ impl Manifest {
         let counts = Counts::sum(self.snapshots.iter().flat_map(|it| it.keys.values()));
         self.snapshots
             .iter()
-            .all(|it| it.archive.is_none())
+            .all(|it| it.tar.is_none())
             .then(|| counts.total())
     }
 
     /// Whether it brings back any data.
     pub fn has_keys(&self) -> bool {
-        self.snapshots
-            .iter()
-            .any(|snapshot| match snapshot.archive {
-                Some(archive) => !archive.empty,
-                None => snapshot.counts().total() > 0,
-            })
+        self.snapshots.iter().any(|snapshot| match snapshot.tar {
+            Some(tar) => !tar.empty,
+            None => snapshot.counts().total() > 0,
+        })
     }
 
     /// Bytes of all objects but the manifest.
@@ -333,14 +331,13 @@ impl RingShape {
 
 impl Snapshot {
     pub fn format(&self) -> SnapshotFormat {
-        self.archive
-            .map_or(SnapshotFormat::Rdb, |_| SnapshotFormat::Archive)
+        self.tar
+            .map_or(SnapshotFormat::Rdb, |_| SnapshotFormat::Tar)
     }
 
     /// The kind of store that wrote it, and that can load it.
     pub fn store_kind(&self) -> StoreKind {
-        self.archive
-            .map_or(StoreKind::Redis, |archive| archive.store_kind)
+        self.tar.map_or(StoreKind::Redis, |tar| tar.store_kind)
     }
 
     /// Keys of all databases.

@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 
-use crate::archive::{ArchiveError, ArchiveVerifier};
 use crate::contents::{Contents, Extent, SnapshotFormat};
 use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack, context};
 use crate::manifest::{Compression, Manifest, Snapshot};
 use crate::rdb::{self, Verifier};
+use crate::tar_stream::{TarError, TarVerifier};
 
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
@@ -14,7 +14,7 @@ pub enum TransferError {
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
     #[error(transparent)]
-    Archive(#[from] ArchiveError),
+    Tar(#[from] TarError),
     /// The object cannot be made or unpacked.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
@@ -30,35 +30,35 @@ pub enum TransferError {
 
 enum ContentVerifier {
     Rdb(Box<Verifier>),
-    Archive(Box<ArchiveVerifier>),
+    Tar(Box<TarVerifier>),
 }
 
 impl ContentVerifier {
     fn new(format: SnapshotFormat, now: Timestamp) -> Self {
         match format {
             SnapshotFormat::Rdb => Self::Rdb(Box::new(Verifier::new(now))),
-            SnapshotFormat::Archive => Self::Archive(Box::default()),
+            SnapshotFormat::Tar => Self::Tar(Box::default()),
         }
     }
 
     fn bytes(&self) -> u64 {
         match self {
             Self::Rdb(verifier) => verifier.bytes(),
-            Self::Archive(verifier) => verifier.bytes(),
+            Self::Tar(verifier) => verifier.bytes(),
         }
     }
 
     fn update(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
         match self {
             Self::Rdb(verifier) => Ok(verifier.update(bytes)?),
-            Self::Archive(verifier) => Ok(verifier.update(bytes)?),
+            Self::Tar(verifier) => Ok(verifier.update(bytes)?),
         }
     }
 
     fn finish(self) -> Result<Contents, TransferError> {
         Ok(match self {
             Self::Rdb(verifier) => verifier.finish()?.into(),
-            Self::Archive(verifier) => Contents {
+            Self::Tar(verifier) => Contents {
                 raw: verifier.finish()?,
                 rdb: None,
             },

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{TestCluster, TestRing, wait_for};
 
 /// The time limit for replicas without a backlog to become equal.
-const LEVEL_WITHIN: Duration = Duration::from_mins(1);
+const IN_SYNC_WITHIN: Duration = Duration::from_mins(1);
 
 /// An expiry time far after the end of the test.
 const FAR: u64 = 4_102_444_800_000;
@@ -288,13 +288,13 @@ fn held_of(ring: &TestRing<'_>, pattern: &str) -> Result<BTreeMap<String, DataDi
 }
 
 /// Waits until all racks hold the same data; returns each token's digest, by ordinal.
-pub fn level(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
-    level_of(ring, "*")
+pub fn in_sync(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
+    in_sync_for(ring, "*")
 }
 
 /// Like [`level`], for the keys that match a pattern.
-pub fn level_of(ring: &TestRing<'_>, pattern: &str) -> Result<Vec<DataDigest>> {
-    wait_for("all racks to hold the same", LEVEL_WITHIN, || {
+pub fn in_sync_for(ring: &TestRing<'_>, pattern: &str) -> Result<Vec<DataDigest>> {
+    wait_for("all racks to hold the same", IN_SYNC_WITHIN, || {
         let all = held_of(ring, pattern)?;
         let mut tokens = BTreeMap::new();
         for (pod, held) in &all {

@@ -21,12 +21,16 @@ pub struct ArchiveOrder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
     /// Whether heads may be written rarely while no group gets writes. Nobody waits for a recent head then.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub may_rest: bool,
+    #[serde(
+        rename = "mayRest",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub may_idle: bool,
 }
 
 impl ArchiveOrder {
-    /// The feature of a sidecar that knows [`may_rest`](Self::may_rest).
+    /// The feature of a sidecar that knows [`may_idle`](Self::may_idle).
     pub const FEATURE_REST: &str = "archive-rest";
 
     /// The feature of a sidecar that archives and replays logs.

@@ -189,7 +189,8 @@ pub enum CompareAsk {
     },
     /// Check these keys, and repair each one that does not have the winning value in the replica's
     /// own store. The answer is a [`Repairs`].
-    Level {
+    #[serde(rename = "level")]
+    Mend {
         /// The keys with the replicas' votes, in the order of [`CompareOrder::replicas`].
         keys: Vec<(Key, Vec<KeyVote>)>,
     },

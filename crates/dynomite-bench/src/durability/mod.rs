@@ -112,7 +112,7 @@ fn start(
         durable
             .racks()
             .into_iter()
-            .all(|it| durable.facts(it).is_durable)
+            .all(|it| durable.facts(it).counts_on_disk)
     });
     let primary = || {
         let primary = Candidate::primary(&store, None, "appendonly yes\nappendfsync always");

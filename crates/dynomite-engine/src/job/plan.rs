@@ -103,8 +103,8 @@ pub(crate) struct JobPart {
     /// Only a part that one replica decides first has stages.
     pub(super) stage: Option<Box<Stage>>,
     pub numbering: Numbering,
-    /// The token of its keys, if it may go through that token's leader.
-    pub home: Option<Token>,
+    /// The group of its keys, if it may go through that group's leader.
+    pub group: Option<Token>,
     /// Whether it has gone that way.
     pub(super) is_submitted: bool,
     /// Whether its leader must answer with its effects.
@@ -123,8 +123,8 @@ pub(crate) struct JobPart {
 pub(crate) enum Numbering {
     /// No number: a read, or a write from an engine that does not number.
     None,
-    /// The next number of this token, for the nodes with the token.
-    Home(Token),
+    /// The next number of this group, for its replicas.
+    Group(Token),
     Given(WriteNumber),
 }
 
@@ -139,7 +139,7 @@ impl JobPart {
             answer: None,
             stage: None,
             numbering: Numbering::None,
-            home: None,
+            group: None,
             is_submitted: false,
             needs_effects: false,
             reads_keys: false,

@@ -117,7 +117,7 @@ impl Replication {
 
     /// The token of a part, if that token has a leader.
     fn leaders_token(&self, cx: &Context<'_>, part: &JobPart) -> Option<Token> {
-        part.home
+        part.group
             .filter(|token| self.is_ordered(cx.ring, cx.links, *token))
     }
 

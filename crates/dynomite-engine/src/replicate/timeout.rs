@@ -37,7 +37,7 @@ impl Replication {
         };
         let waits = |part: &JobPart| {
             if part.is_submitted() {
-                let target = part.home.and_then(|token| self.ordered.target_of(token));
+                let target = part.group.and_then(|token| self.ordered.target_of(token));
                 return target.is_some_and(has_worked);
             }
             let mut asked = part.votes().iter().zip(&part.targets);

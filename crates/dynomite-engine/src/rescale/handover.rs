@@ -64,8 +64,8 @@ impl Handover {
         others: Step,
         is_called: bool,
     ) -> Option<Outcome> {
-        let is_level = cx.lower.settings.token != of.source
-            || cx.replication.moves().is_level_in(of.source_term)
+        let is_in_sync = cx.lower.settings.token != of.source
+            || cx.replication.moves().is_in_sync_during(of.source_term)
             || !cx.protections.has(Protection::SourceTerm);
         loop {
             let is_drained = self
@@ -79,7 +79,7 @@ impl Handover {
                     is_called,
                     is_drained,
                     others,
-                    is_level,
+                    is_in_sync,
                 },
             ) else {
                 break;

@@ -62,7 +62,7 @@ impl<P> InternalClient<P> {
             .map_or_else(|| payload.clone(), |it| it.put_on(payload));
         // Without targets it cannot be distributed if the order ends.
         let mut part = JobPart::new(payload, question, smallvec::SmallVec::new());
-        (part.home, part.needs_decider) = (Some(to.group), true);
+        (part.group, part.needs_decider) = (Some(to.group), true);
         *cx.last_own_request += 1;
         self.open.insert(*cx.last_own_request, purpose);
         let plan = JobPlan::new(&WRITES, vec![part], Merge::OwnRequest);

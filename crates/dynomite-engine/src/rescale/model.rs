@@ -181,7 +181,7 @@ impl World {
             is_called: self.copier.stage >= Some(Stage::Calling),
             is_drained: self.nodes[at].request.is_none() || without == Some(Protection::Drain),
             others: self.nodes[at].heard,
-            is_level: true,
+            is_in_sync: true,
         };
         let step = &mut self.nodes[at].own.step;
         *step = next_step(*step, sight).unwrap_or(*step);

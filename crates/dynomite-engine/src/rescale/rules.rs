@@ -13,14 +13,14 @@ pub(super) struct Sight {
     /// The lowest step of the other engines.
     pub others: Step,
     /// At a replica of the source: whether the move's leader has all requests and writes of this replica.
-    pub is_level: bool,
+    pub is_in_sync: bool,
 }
 
 pub(super) fn next_step(step: Step, sight: Sight) -> Option<Step> {
     match step {
         Step::Prepared if sight.is_called => Some(Step::Holding),
         Step::Holding if sight.is_drained => Some(Step::Drained),
-        Step::Drained if sight.others >= Step::Drained && sight.is_level => Some(Step::Closed),
+        Step::Drained if sight.others >= Step::Drained && sight.is_in_sync => Some(Step::Closed),
         _ => None,
     }
 }

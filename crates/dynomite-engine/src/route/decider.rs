@@ -26,7 +26,7 @@ impl Router<'_> {
                 .to_owned()
         } else if self
             .replication
-            .is_ordered(self.ring, self.links, segment.home)
+            .is_ordered(self.ring, self.links, segment.group)
         {
             return Ok(());
         } else if segment.local.len() > 1 {

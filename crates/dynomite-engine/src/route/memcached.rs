@@ -156,7 +156,7 @@ impl Router<'_> {
         reach: Reach,
     ) -> JobPart {
         let mut part = self.part(command, payload, segment, reach);
-        (part.home, part.reads_keys) = (None, false);
+        (part.group, part.reads_keys) = (None, false);
         part
     }
 }

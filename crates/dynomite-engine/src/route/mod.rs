@@ -137,9 +137,9 @@ impl Router<'_> {
         };
         let segment = self.ring.topology().segment(segment);
         let mut part = JobPart::new(payload, question, voters.arrange(&segment.local));
-        (part.home, part.reads_keys) = (Some(segment.home), true);
+        (part.group, part.reads_keys) = (Some(segment.group), true);
         if command.access == Access::Write {
-            part.numbering = Numbering::Home(segment.home);
+            part.numbering = Numbering::Group(segment.group);
         }
         part
     }

@@ -120,7 +120,7 @@ impl Router<'_> {
                 self.ring.own_segment(),
                 Reach::LOCAL,
             );
-            (part.home, part.reads_keys) = (None, false);
+            (part.group, part.reads_keys) = (None, false);
             plan.parts[0] = part;
         }
         let rack = &self.ring.topology().racks()[self.ring.topology().local_rack()];
@@ -145,7 +145,7 @@ impl Router<'_> {
             // Without a home, all parts take the same way as the first.
             // Clients send `INFO` when they connect, so it does not wait for a silent node's counts.
             for mut part in ring.parts {
-                part.home = None;
+                part.group = None;
                 part.if_silent = (counts == KeyCounts::Ring).then_some(error_text::NO_COUNTS);
                 plan.parts.push(part);
             }
@@ -211,7 +211,7 @@ impl Router<'_> {
             self.check_decider(command.name, segment)?;
             let mut part = self.part(command, payload.clone(), segment, reach);
             part.needs_decider = true;
-            if parts.iter().all(|earlier| earlier.home != part.home) {
+            if parts.iter().all(|earlier| earlier.group != part.group) {
                 parts.push(part);
             }
         }

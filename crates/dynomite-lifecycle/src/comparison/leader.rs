@@ -28,12 +28,12 @@ pub fn verdict_with_leader(votes: &[KeyVote], replicas: &[Leadership]) -> Verdic
     let is_contested = !same(&votes[leader], &votes[winner])
         && (has_majority(votes, winner) || votes[leader] == KeyVote::Absent);
     // A follower in an earlier term may still lack writes that the leader has inherited.
-    let is_level = |it: &Leadership| it.term.is_some() && it.term == replicas[leader].term;
+    let is_in_sync = |it: &Leadership| it.term.is_some() && it.term == replicas[leader].term;
     let winner = match leader_has_written(replicas) {
         _ if is_damaged(leader) => winner,
         _ if !is_contested => leader,
         Some(true) => leader,
-        Some(false) if replicas.iter().all(is_level) => winner,
+        Some(false) if replicas.iter().all(is_in_sync) => winner,
         _ => return Verdict::Unclear,
     };
     if leaders.next().is_some() || is_damaged(winner) {

@@ -122,7 +122,7 @@ impl Context {
             (Some(StoredPosition::Found(found)), Some(_)) => {
                 // Only a durable ring keeps its applied position right in every role of the store.
                 let is_kept = match found.claim {
-                    Some(_) => self.desired.is_durable(),
+                    Some(_) => self.desired.recovers_from_disk(),
                     None => self.record.resumable,
                 };
                 let data_id = self.order_facts().and_then(|it| it.data_id);

@@ -39,8 +39,8 @@ impl Desired {
         self.get().is_none_or(|it| it.store.kind.has(ability))
     }
 
-    /// Whether a write is to be answered only when a majority has it on disk.
-    pub(crate) fn is_durable(&self) -> bool {
+    /// Whether the ring is durable, and the store keeps its applied position in its files.
+    pub(crate) fn recovers_from_disk(&self) -> bool {
         self.get()
             .is_some_and(|it| it.log.is_durable && it.keeps_position())
     }

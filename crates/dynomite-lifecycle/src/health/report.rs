@@ -148,7 +148,7 @@ impl View<'_> {
         }
         // The engine is on standby meanwhile, so its refusal of `PING` is no fault.
         let hangs = cx.engine.is_slow(&cx.desired.health());
-        if opening.is_continuation() && cx.desired.is_durable() && !hangs {
+        if opening.is_continuation() && cx.desired.recovers_from_disk() && !hangs {
             let message = "the engine goes on from the store's files. A former leader first waits for \
                            another replica, which would notice an old copy of this volume. If no other \
                            replica can return, replace one; that loses any writes which only it has";
@@ -210,7 +210,7 @@ impl View<'_> {
             let message = "the engine has not said yet which datacenter is the home".to_owned();
             return starting((reason::ENGINE_UNRESPONSIVE, message));
         }
-        if cx.desired.is_durable() && !cx.engine_process.is_up() {
+        if cx.desired.recovers_from_disk() && !cx.engine_process.is_up() {
             return process_phase(&cx.engine_process);
         }
         let unsaved = self

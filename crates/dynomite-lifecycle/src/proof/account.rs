@@ -208,11 +208,11 @@ mod tests {
 
     #[test]
     fn another_position_in_the_order_is_another_account() {
-        let at = |last, level| {
+        let at = |last, in_sync| {
             let mut received = Received::default();
             received.position = Some(OrderPosition {
                 last: LogIndex(last),
-                level,
+                in_sync,
                 ..OrderPosition::default()
             });
             received

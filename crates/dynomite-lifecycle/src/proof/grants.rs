@@ -106,14 +106,14 @@ pub(crate) fn command_spent_bootstrap(cx: &mut Context) -> bool {
 /// their files. A durable ring always goes on, so that an election finds its last writes.
 fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
     let has_stopped = cx.record.account.as_ref().is_some_and(|it| it.complete);
-    let is_durable = durability::files(cx).is_some();
+    let has_files = durability::files(cx).is_some();
     let is_home = cx.home_facts().is_some() && cx.record.resumable && has_stopped;
     // Other replicas must copy files with a flaw, because equal positions would not mean equal data.
     let continues = matches!(grant, Grant::AcceptLocal { .. })
-        && (is_durable || is_home)
+        && (has_files || is_home)
         && !cx.volume.has_loaded_flaw();
     continues.then(|| OpeningCause::Continuation {
-        until: if is_durable {
+        until: if has_files {
             Timestamp::MAX
         } else {
             after(cx.now, RESUME_LIMIT)

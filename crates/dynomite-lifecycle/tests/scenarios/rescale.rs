@@ -22,11 +22,11 @@ fn desired_rescale(map: &RingMap, task: Option<RescaleTask>) -> DesiredRescale {
     }
 }
 
-fn engine_facts(level: bool) -> OrderFacts {
+fn engine_facts(in_sync: bool) -> OrderFacts {
     OrderFacts {
         rescale: Some(Box::default()),
         position: Some(OrderPosition {
-            level,
+            in_sync,
             ..OrderPosition::default()
         }),
         ..OrderFacts::default()

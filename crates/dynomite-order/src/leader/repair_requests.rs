@@ -30,7 +30,7 @@ pub(super) struct RepairRequests {
     waiting: Vec<(Recipient, RepairRequest)>,
     dump: Option<Dump>,
     /// Until then, only a repair that a commit waits for begins.
-    rests_until: Duration,
+    pause_until: Duration,
     /// The values of all entries after this one were too large, so reading them again would only cost time.
     too_large_after: Option<LogIndex>,
 }
@@ -56,7 +56,7 @@ impl RepairRequests {
         self.waiting
             .retain(|(_, it)| log.repair_of(it.span()).is_none());
         let is_due = |(_, it): &(_, RepairRequest)| {
-            now.since_start >= self.rests_until || log.committed() < it.last
+            now.since_start >= self.pause_until || log.committed() < it.last
         };
         while self.dump.is_none()
             && let Some(next) = self.waiting.iter().position(is_due)
@@ -109,7 +109,7 @@ impl RepairRequests {
     ) -> Option<Entry> {
         let dump = self.dump.take()?;
         let rest = now.since_start.saturating_sub(dump.since) * REPAIR_REST;
-        self.rests_until = now.since_start + rest.min(LONGEST_REPAIR_REST);
+        self.pause_until = now.since_start + rest.min(LONGEST_REPAIR_REST);
         let Some(values) = values else {
             self.too_large_after = Some(dump.request.span().after);
             out.send_to(dump.sender, Body::RepairRefused(dump.request));

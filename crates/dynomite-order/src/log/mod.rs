@@ -300,7 +300,7 @@ impl Log {
             elected: self.elected_at(number),
             committed: self.committed.min(number),
             unconfirmed: 0,
-            level: false,
+            in_sync: false,
             confirmed: None,
 
             tally: self.tally_at(number),

@@ -180,7 +180,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             is_reader: self.is_reader(),
             counts: self.group.votes() && self.admission.is_granted(),
             is_synced: self.config.is_durable()
-                && durability::is_whole(&self.view())
+                && durability::counts_on_disk(&self.view())
                 && !self.awaits_position(),
             terms: self.ancestry.last(terms),
         })

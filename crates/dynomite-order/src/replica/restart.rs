@@ -194,8 +194,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                     self.set_data_id(data_id);
                 }
                 self.driver.note_position(&found);
-                if self.view().is_durable()
-                    && found.is_whole()
+                if self.view().recovers_from_disk()
+                    && found.has_all_confirmed()
                     && self.protections.has(Protection::WholeFiles)
                 {
                     self.admission.limit_debt(position);

@@ -47,7 +47,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(term) = election::vote(&self.view()) {
             self.election.vote(term);
             // Whole files vote with all their entries, even if no peer has vouched for them yet.
-            if !(self.view().is_durable() && admission::has_paid_debt(&self.view())) {
+            if !(self.view().recovers_from_disk() && admission::has_paid_debt(&self.view())) {
                 self.admission.note_vote();
             }
         }

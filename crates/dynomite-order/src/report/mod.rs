@@ -67,7 +67,7 @@ pub(crate) fn facts(
         rescale: None,
         resumable: view.data_id() == Some(view.saved_data_id()),
         data_id: Some(view.saved_data_id()),
-        is_durable: durability::is_whole(view),
+        counts_on_disk: durability::counts_on_disk(view),
         refuses_growth: view.role.reader().is_none() && view.refuses_growth(),
         volume_failure: volume_failure(view),
         resumption: resume::report(view),

@@ -17,15 +17,17 @@ use crate::volume::Volume;
 /// Whether the replica must not be admitted yet, because a copy is still on its way to the store's files.
 /// A store that is not set to sync counts as before, so that a ring can be switched while it serves.
 pub(crate) fn awaits_files(view: &View) -> bool {
-    view.is_durable()
+    view.recovers_from_disk()
         && view.health.syncing == Syncing::Soon
         && !view.admission.is_granted()
         && view.protections.has(Protection::WrittenCopy)
 }
 
 /// Whether the replica counts, and has on its disk what it confirms.
-pub(crate) fn is_whole(view: &View) -> bool {
-    view.is_durable() && view.health.syncing == Syncing::Always && view.admission.is_granted()
+pub(crate) fn counts_on_disk(view: &View) -> bool {
+    view.recovers_from_disk()
+        && view.health.syncing == Syncing::Always
+        && view.admission.is_granted()
 }
 
 /// The term for which the store executes requests. After a seal not even a key may expire, so the store goes
@@ -38,7 +40,7 @@ pub(crate) fn executing_term(view: &View) -> Option<Term> {
 /// How the store is to describe its files; `None` if it must have no applied position.
 pub(crate) fn label(view: &View) -> Option<Label> {
     let leads = executing_term(view);
-    if !view.is_durable() {
+    if !view.recovers_from_disk() {
         return Some(Label {
             data_id: view.data_id().filter(|_| leads.is_none())?,
             ..Label::default()
@@ -46,10 +48,11 @@ pub(crate) fn label(view: &View) -> Option<Label> {
     }
     view.life.based_log().filter(|log| !log.has_ended())?;
     // Until the replica has heard its peers, files that it has resumed from stay as whole as they were.
-    let is_whole =
-        is_whole(view) || view.health.syncing != Syncing::Off && admission::has_paid_debt(view);
-    let led = leads
-        .filter(|it| it.is_elected() && is_whole && view.protections.has(Protection::LeaderRank));
+    let has_all_confirmed = counts_on_disk(view)
+        || view.health.syncing != Syncing::Off && admission::has_paid_debt(view);
+    let led = leads.filter(|it| {
+        it.is_elected() && has_all_confirmed && view.protections.has(Protection::LeaderRank)
+    });
     let bound = match (led, leads, view.data_id()) {
         (Some(_), ..) => Bound::Term,
         (None, None, Some(_)) => Bound::Exact,
@@ -57,7 +60,10 @@ pub(crate) fn label(view: &View) -> Option<Label> {
     };
     Some(Label {
         data_id: Some(view.volume?.data_id()).filter(|it| *it != 0)?,
-        claim: Some(Claim { bound, is_whole }),
+        claim: Some(Claim {
+            bound,
+            has_all_confirmed,
+        }),
         led,
         protections: view.protections,
     })
@@ -69,7 +75,7 @@ pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool 
     let is_saved = view
         .volume
         .is_some_and(|it| it.hard_state().saved() == view.hard_state());
-    is_whole(view) && label(view).is_some_and(|label| !is_saved || !driver.has_label(label))
+    counts_on_disk(view) && label(view).is_some_and(|label| !is_saved || !driver.has_label(label))
 }
 
 /// What a replica may take from the position in its files. A durable ring never gives a position up, so that
@@ -77,7 +83,7 @@ pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool 
 pub(crate) fn usable(view: &View, found: AppliedPosition) -> Result<AppliedPosition, Refusal> {
     let found = found.seen_from(view.volume.map_or(0, Volume::data_id));
     let found = found.ok_or(Refusal::OtherDataId)?;
-    let is_usable = view.is_durable() || found.bound() == Bound::Exact;
+    let is_usable = view.recovers_from_disk() || found.bound() == Bound::Exact;
     is_usable.then_some(found).ok_or(Refusal::NoPosition)
 }
 

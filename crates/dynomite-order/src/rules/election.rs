@@ -130,7 +130,10 @@ pub(crate) fn wins_with_loss(view: &View) -> bool {
 /// Whether this replica announces a clean shutdown, which leaves its last promise with its leader. A replica
 /// with a volume must not, or two later starts could each count without knowing the other's votes.
 pub(crate) fn may_shut_down(view: &View) -> bool {
-    view.config.leaves && view.volume.is_none() && view.rests() && view.hears_leader()
+    view.config.leaves
+        && view.volume.is_none()
+        && view.has_stopped_confirming()
+        && view.hears_leader()
 }
 
 /// Whether this replica and the voters that agree can elect a leader. They must be a majority, as in Raft.
@@ -277,7 +280,7 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
 pub(crate) fn is_last_with_data(view: &View) -> bool {
     let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
     // A new history would void the files of a durable ring. Its node resumes from them instead.
-    let has_files = view.is_durable() && view.saved_data_id() != 0;
+    let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;
     view.election.ticks_leaderless() >= ALONE
         && !has_files
         && epoch::mandate(view).is_some()

@@ -109,11 +109,11 @@ pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
     if inheritance(view).is_some() && view.life.log()?.has_effects_after(view.applied) {
         return None;
     }
-    // A leader with an heir repairs no follower, so a majority must rest at this replica's last entry.
+    // A leader with an heir repairs no follower, so a majority must stand still at this replica's last entry.
     // A rejected effect needs its repair before the seal, because the heir's stores would reject it too.
     let own = view.life.log()?.position();
 
-    let rests = |peer: &Peer| {
+    let is_at_own_end = |peer: &Peer| {
         peer.with_log().is_some_and(|(it, at)| {
             it.is_active()
                 && it.leads().is_none()
@@ -121,8 +121,9 @@ pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
                 && (it.store.fit || at.committed == at.last)
         })
     };
-    let may_seal =
-        own.term.epoch() == epoch && view.role.leader().is_none() && view.group.is_majority(rests);
+    let may_seal = own.term.epoch() == epoch
+        && view.role.leader().is_none()
+        && view.group.is_majority(is_at_own_end);
     let heir = sealed_for(view, epoch).or(applicant(view).filter(|_| may_seal));
     Some(highest.next_counter(epoch, heir))
 }

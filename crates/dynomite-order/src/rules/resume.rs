@@ -24,7 +24,7 @@ pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     let is_refused = match view.resume {
         Resume::Refused(Refusal::Interrupted) => false,
         // A durable ring tries again, unless a donor has all that the files have.
-        Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.is_durable(),
+        Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.recovers_from_disk(),
         other => matches!(other, Resume::Refused(_)),
     };
     let may_resume = view.volume?.data_id() != 0
@@ -59,8 +59,8 @@ fn has_caught_up(view: &View) -> bool {
                 && leaders.all(|(_, at)| at.history == own.history && at.elected < own.elected)
                 && view.phase == StorePhase::Following
         }
-        Role::Reader(reader) => own.level || reader.has_waited_for_home(),
-        _ => own.level,
+        Role::Reader(reader) => own.in_sync || reader.has_waited_for_home(),
+        _ => own.in_sync,
     }
 }
 
@@ -68,7 +68,7 @@ fn has_caught_up(view: &View) -> bool {
 /// other replicas would copy that one.
 fn may_help_to_elect(view: &View) -> bool {
     let mut terms = view.group.states().filter_map(PeerState::leads);
-    view.is_durable() && admission::has_paid_debt(view) && !terms.any(Term::is_elected)
+    view.recovers_from_disk() && admission::has_paid_debt(view) && !terms.any(Term::is_elected)
 }
 
 /// The state after one more tick.

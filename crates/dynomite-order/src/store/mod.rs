@@ -42,7 +42,7 @@ pub trait Store {
     /// Takes its oldest event.
     fn poll_event(&mut self) -> Option<StoreEvent>;
 
-    /// Called with each tick of the replica. See [`OrderPosition::level`].
+    /// Called with each tick of the replica. See [`OrderPosition::in_sync`].
     fn tick(&mut self, is_in_sync: bool);
 
     /// Begins to follow. Its data is the result of the entries up to `applied`.

@@ -138,9 +138,12 @@ fn the_recorded_position_of_a_durable_leader_outranks_its_followers_only_on_its_
     let found = AppliedPosition::parse(text.as_bytes()).unwrap();
     assert_eq!(found.text(), text);
     let own = found.seen_from(5).unwrap();
-    assert!(own.is_whole() && own.rank() > cursor(u64::from(u32::MAX)).entry);
+    assert!(own.has_all_confirmed() && own.rank() > cursor(u64::from(u32::MAX)).entry);
     let copy = found.seen_from(6).unwrap();
-    assert_eq!((copy.is_whole(), copy.rank()), (false, cursor(4).entry));
+    assert_eq!(
+        (copy.has_all_confirmed(), copy.rank()),
+        (false, cursor(4).entry)
+    );
     for end in 0..text.len() {
         assert_eq!(AppliedPosition::parse(&text.as_bytes()[..end]), None);
     }

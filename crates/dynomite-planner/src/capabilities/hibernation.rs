@@ -93,7 +93,7 @@ pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet)
     if !is_edited || nodes().any(crashes) || pass.cluster.skips_checks() {
         return None;
     }
-    let node = nodes().find(|node| !node.proven() && !node.poised())?;
+    let node = nodes().find(|node| !node.proven() && !node.waits_for_gate())?;
     let message = format!(
         "rack {rack} gets the changed pods when node {} has started. If it cannot start without the change: {}",
         node.name,

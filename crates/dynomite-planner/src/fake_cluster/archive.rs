@@ -19,7 +19,7 @@ pub(crate) struct Archive {
     /// Whether the engines are too old to archive.
     pub(crate) is_unknown: bool,
     /// Whether leaders leave their heads as they are, if their order allows that.
-    pub(crate) rests: bool,
+    pub(crate) idles: bool,
 }
 
 impl FakeCluster {
@@ -68,11 +68,11 @@ impl FakeCluster {
         let group = Token(desired.node.token.0);
         let is_stamped =
             life.order.knows_archive && life.desired_rescale().is_none_or(|it| it.task.is_none());
-        let rests = self.archive.rests
-            && desired.archive.as_ref()?.may_rest
+        let idles = self.archive.idles
+            && desired.archive.as_ref()?.may_idle
             && self.archive.chains.contains_key(&group);
         if is_stamped
-            && !rests
+            && !idles
             && life.order.role == OrderRole::Leader
             && desired.serve
             && desired.hold.is_none()
@@ -104,7 +104,7 @@ impl FakeCluster {
                 name: chain.name.to_string(),
                 last: head.last,
                 until: head.until,
-                idle_until: rests.then_some(self.now),
+                idle_until: idles.then_some(self.now),
             }),
             is_drained: desired.hold.is_some(),
             ..ArchiveReport::default()

@@ -119,7 +119,7 @@ impl Far {
         let has_log = is_home || life.data == self.data;
         let majority = is_proven && has_log && (is_home || is_heard);
         let mut position = OrderPosition {
-            level: majority,
+            in_sync: majority,
             ..OrderPosition::default()
         };
         if has_log {

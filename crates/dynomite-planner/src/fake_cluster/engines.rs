@@ -150,7 +150,7 @@ impl FakeCluster {
                     OrderRole::Follower
                 };
                 let position = Some(OrderPosition {
-                    level: true,
+                    in_sync: true,
                     ..OrderPosition::default()
                 });
                 life.order = OrderFacts {

@@ -9,7 +9,7 @@ use dynomite_api::annotations::{
 use dynomite_api::contract::{PORT_SECURE, env};
 use dynomite_api::crd::{DynomiteBackup, GROUP};
 use dynomite_protocol::store::Ability;
-use dynomite_snapshot::archive::room_to_load;
+use dynomite_snapshot::tar_stream::room_to_load;
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, EnvVar, EphemeralVolumeSource, PersistentVolumeClaimSpec,
     PersistentVolumeClaimTemplate, Pod, PodReadinessGate, PodSpec, Probe, TCPSocketAction, Volume,

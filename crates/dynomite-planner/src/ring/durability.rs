@@ -65,7 +65,7 @@ pub(crate) fn condition(
 }
 
 fn syncs(node: &Node<'_>) -> bool {
-    node.order().is_some_and(|it| it.is_durable)
+    node.order().is_some_and(|it| it.counts_on_disk)
 }
 
 /// Why a replica may lose a write that it confirms now.

@@ -368,7 +368,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether nothing but the serve gate keeps the node from serving.
-    pub fn poised(&self) -> bool {
+    pub fn waits_for_gate(&self) -> bool {
         let is_normal = self
             .engine()
             .is_some_and(|it| it.state == EngineState::Normal);

@@ -199,7 +199,8 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
         Some(others.cloned().collect()).filter(|racks: &Racks| !racks.is_empty())
     };
     let mut declared = cluster.racks.iter().map(|rack| &rack.name);
-    if let Some(rack) = declared.find(|rack| !present.contains(rack) && is_whole(ring, rack)) {
+    if let Some(rack) = declared.find(|rack| !present.contains(rack) && holds_all_data(ring, rack))
+    {
         return Some(with(rack));
     }
     let is_declared = |rack: &String| cluster.rack_spec(rack).is_some();
@@ -226,7 +227,7 @@ fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[
 }
 
 /// Whether every node of a declared rack holds the data.
-fn is_whole(ring: &Ring<'_>, rack: &str) -> bool {
+fn holds_all_data(ring: &Ring<'_>, rack: &str) -> bool {
     let level = |node: &Node<'_>| {
         let is_behind = ring.sync.behind(&node.name).is_some();
         !is_behind && !ring.sync.trails(&node.name) && !node.is_to_renew()

@@ -118,7 +118,7 @@ impl<'n> Member<'n> {
                 ..Behind::default()
             });
         }
-        let is_in_sync = self.follows(leader) && self.position.level;
+        let is_in_sync = self.follows(leader) && self.position.in_sync;
         ((is_in_sync || self.is_to_renew) && self.has_other_base(leader)).then_some(Behind {
             reference,
             other_base: true,
@@ -134,7 +134,7 @@ impl<'n> Member<'n> {
             return Standing::Behind(behind);
         }
         let has_no_vote = leader.facts.majority && self.awaits_admission();
-        if self.follows(leader) && self.position.level && !has_no_vote {
+        if self.follows(leader) && self.position.in_sync && !has_no_vote {
             return Standing::InSync;
         }
         // Only a renewal joins leaders that are apart, and a node that is cut off would block it.
@@ -267,7 +267,7 @@ mod tests {
             let mut position = OrderPosition {
                 last: LogIndex(50),
                 committed: LogIndex(50),
-                level: true,
+                in_sync: true,
                 ..OrderPosition::default()
             };
             change(name, &mut life.order, &mut position);
@@ -303,7 +303,7 @@ mod tests {
     fn replicas_that_need_a_copy_are_renewed_one_at_a_time() {
         let world = world(|name, facts, position| {
             if name != A {
-                (facts.needs_copy, position.level, position.last.0) = (true, false, 10);
+                (facts.needs_copy, position.in_sync, position.last.0) = (true, false, 10);
             }
         });
         let sync = sync(&world);
@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn no_node_leaves_while_a_replica_is_not_in_step() {
         let changes: [fn(&mut OrderFacts, &mut OrderPosition); 3] = [
-            |_, position| position.level = false,
+            |_, position| position.in_sync = false,
             |facts, _| (facts.role, facts.majority) = (OrderRole::Leader, false),
             |facts, _| facts.admitted = false,
         ];

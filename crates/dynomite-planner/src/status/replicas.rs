@@ -42,8 +42,8 @@ impl<'a> StatusInput<'a> {
         if self.overlooks(Lapse::Slowness, node) {
             return true;
         }
-        let works =
-            node.proven() && report.ready || node.poised() && report.phase == NodePhase::CatchingUp;
+        let works = node.proven() && report.ready
+            || node.waits_for_gate() && report.phase == NodePhase::CatchingUp;
         // At the end of an outage, the Services of the racks get their endpoints first.
         let is_due =
             self.was_available() || report.at.duration_since(report.since) >= KUBELET_IS_LATE;
@@ -142,7 +142,7 @@ impl Lapse {
         if facts.role == OrderRole::Classical || !report.ready {
             None
         } else if facts.majority && facts.admitted {
-            (!facts.position?.level).then_some(Self::Lag)
+            (!facts.position?.in_sync).then_some(Self::Lag)
         } else {
             Some(Self::NoVote)
         }

@@ -377,7 +377,7 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
 }
 
 #[test]
-fn replicas_are_not_called_level_while_that_is_in_doubt() {
+fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     use dynomite_api::contract::{Received, Source};
     let mut world = FakeCluster::settled(3, 1);
     // A coordinator has just gone: perhaps it comes back, and sends the rest.
@@ -430,7 +430,7 @@ fn a_nodes_problems_are_in_its_findings() {
 }
 
 #[test]
-fn level_replicas_speak_of_their_own_datacenter_only() {
+fn replicas_in_sync_speak_of_their_own_datacenter_only() {
     let mut world = FakeCluster::settled(2, 1);
     for life in world.lives.values_mut() {
         life.received = Some(dynomite_api::contract::Received::default());

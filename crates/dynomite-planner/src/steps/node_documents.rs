@@ -178,7 +178,7 @@ fn only_order_differs(
 ) -> bool {
     let before = snapshot::earlier_orders(pass.cluster, pass.observed, node);
     let other_rest = desired.archive.clone().map(|it| ArchiveOrder {
-        may_rest: !it.may_rest,
+        may_idle: !it.may_idle,
         ..it
     });
     let mut candidates = before.into_iter().map(Some).chain([None]);

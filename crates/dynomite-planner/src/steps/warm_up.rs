@@ -68,7 +68,7 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             node: name,
             message: without_hasty_advice(&report.message).to_owned(),
         }),
-        _ if pass.ring.served_since.is_none() && node.poised() => {}
+        _ if pass.ring.served_since.is_none() && node.waits_for_gate() => {}
         _ if waits_for_turn(pass, node) => {
             let message = format!(
                 "node {name} waits for its turn to copy its data: {} may at once (spec.warmUp.maxParallel)",
@@ -96,12 +96,16 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
 }
 
-/// Opens the gate when all nodes are poised, or enough racks are and the others are blocked or
+/// Opens the gate when all nodes wait for the gate, or enough racks do and the others are blocked or
 /// late. No node may still hold a bootstrap grant: it could start empty after the others took
 /// writes.
 pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     let ring = pass.ring;
-    let missing: Vec<&Node<'_>> = ring.nodes.iter().filter(|node| !node.poised()).collect();
+    let missing: Vec<&Node<'_>> = ring
+        .nodes
+        .iter()
+        .filter(|node| !node.waits_for_gate())
+        .collect();
     let holding = |node: &&Node<'_>| may_begin_empty(pass, node);
     let opens = match readiness(pass) {
         Readiness::All | Readiness::WithoutMissing => !ring.nodes.iter().any(|n| holding(&n)),
@@ -111,7 +115,10 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
         }
     };
     if !opens {
-        let late = ring.nodes.iter().filter(|n| !n.poised() || holding(n));
+        let late = ring
+            .nodes
+            .iter()
+            .filter(|n| !n.waits_for_gate() || holding(n));
         let missing: Vec<&str> = late.map(|node| node.name.as_str()).collect();
         let message = format!(
             "the ring begins to serve when all nodes are ready for it; missing: {}",

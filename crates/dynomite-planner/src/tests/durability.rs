@@ -39,7 +39,7 @@ fn asked() -> FakeCluster {
 fn durable() -> FakeCluster {
     let mut world = asked();
     for node in [A, B, C] {
-        world.order_of(node).is_durable = true;
+        world.order_of(node).counts_on_disk = true;
     }
     world.settle();
     world
@@ -161,8 +161,8 @@ fn the_promise_begins_with_the_last_voter_and_outlasts_its_restart() {
     let mut world = asked();
     world.settle();
     assert_says(&mut world, "False NotSyncing: node ring-a-0 does not sync");
-    world.order_of(A).is_durable = true;
-    world.order_of(B).is_durable = true;
+    world.order_of(A).counts_on_disk = true;
+    world.order_of(B).counts_on_disk = true;
     for (is_heard, admitted, is_durable, words) in [
         (false, true, true, "False NotSyncing: node ring-c-0 is down"),
         (true, true, true, "True Synced"),
@@ -177,7 +177,7 @@ fn the_promise_begins_with_the_last_voter_and_outlasts_its_restart() {
     ] {
         world.mute = Vec::from_iter((!is_heard).then(|| C.to_owned()));
         let facts = world.order_of(C);
-        (facts.admitted, facts.is_durable) = (admitted, is_durable);
+        (facts.admitted, facts.counts_on_disk) = (admitted, is_durable);
         world.tick();
         world.pass();
         assert_says(&mut world, words);

@@ -43,7 +43,7 @@ async fn serving_requests_of(server: &Path, bytes: u64) -> Bench {
         interval_seconds: 1,
         compress: false,
         encryption_key: None,
-        may_rest: false,
+        may_idle: false,
     });
     desired
         .engine

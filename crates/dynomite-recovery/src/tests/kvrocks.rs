@@ -93,7 +93,7 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
         order.encryption_key = Some("2026".to_owned());
     });
     let entry = entry(source.ended().await);
-    assert!(entry.object.contains(".tar.zst.enc") && !entry.archive.unwrap().empty);
+    assert!(entry.object.contains(".tar.zst.enc") && !entry.tar.unwrap().empty);
     assert_eq!(source.checkpoint_bytes(), 0);
 
     let pod = ScratchPod::with_store(server.clone(), |_| true).await;
@@ -163,7 +163,7 @@ async fn the_recorded_backup_loads_and_an_empty_store_says_so() {
     let values = bench.values();
     bench.ask("FLUSHALL");
     bench.order(|_| {});
-    assert!(entry(bench.ended().await).archive.unwrap().empty);
+    assert!(entry(bench.ended().await).tar.unwrap().empty);
 
     let manifest = Manifest::read(&fixture_file("kvrocks-2.14/manifest.json")).unwrap();
     let recorded = &manifest.snapshots[0];

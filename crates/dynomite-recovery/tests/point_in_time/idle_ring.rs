@@ -26,7 +26,7 @@ fn heads_rest_only_while_no_token_gets_writes() {
     let interval = Duration::from_secs(seconds.into());
     let mut ring = SidecarRing::start(programs, 3, |_| ());
     let archive = Archive::start(&mut ring, seconds);
-    Archive::let_rest(&mut ring);
+    Archive::let_idle(&mut ring);
     ring.wait_until("all leaders rest", |ring| {
         let mut ends = ring.groups().map(|it| Archive::end(ring, it));
         ends.all(|it| it.is_some_and(|it| it.reach() > it.until + 2 * interval))

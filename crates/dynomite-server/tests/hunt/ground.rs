@@ -293,7 +293,7 @@ impl Round<'_> {
         eventually("all racks have the same last entry", || {
             let facts = [0, 1, 2].map(|rack| self.ring.facts(rack));
             needs_copy = facts.iter().any(|it| it.needs_copy);
-            let last = facts.map(|it| it.position.filter(|it| it.level).map(|it| it.entry()));
+            let last = facts.map(|it| it.position.filter(|it| it.in_sync).map(|it| it.entry()));
             needs_copy || last.iter().all(|it| it.is_some() && *it == last[0])
         });
         if needs_copy {

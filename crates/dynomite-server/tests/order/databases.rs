@@ -57,7 +57,7 @@ fn leave_strays(ring: &Ring, requests: &str) {
     ring.leader_among(&ring.racks_without(leader));
     ring.node(leader).get("/state/normal").unwrap();
     write(ring.client(ring.leader()), "INCR handovers");
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
 }
 
@@ -91,7 +91,7 @@ fn faults_are_corrected_and_backlogs_are_read(ring: &Ring) {
         members.join(" ")
     );
     write(ring.client(0), &requests);
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     ring.store(1).expect("SELECT 3; LLEN l", "+OK; :200");
 }

@@ -52,14 +52,14 @@ fn a_repair_keeps_a_flush_that_came_together_with_a_damaged_key() {
     let deposed = ring.leader();
     ring.set_level("dc_one");
     write(&ring, deposed, &[&["SET", "flushed", "old"]]);
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.isolate(deposed);
     write(&ring, deposed, &[&["SET", "both", "minority"]]);
     let leader = ring.leader_among(&ring.racks_without(deposed));
     write(&ring, leader, &[&["EVAL", SCRIPT, "1", "both"]]);
     ring.mend();
     ring.leader();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     assert_eq!(ring.store(deposed).ask(&["KEYS", "*"]).texts(), ["both"]);
 }
@@ -85,7 +85,7 @@ fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
                 continue;
             }
             tried += 1;
-            ring.wait_until_level();
+            ring.wait_until_in_sync();
             for mut store in [ring.store(0), ring.store(1)] {
                 let left = if form.starts_with('H') {
                     store.ask(&["HTTL", "h", "FIELDS", "1", "f"]).list()[0].clone()
@@ -121,7 +121,7 @@ fn a_key_expires_in_all_racks(ring: &Ring) {
         client.ask(&["SET", "long", "v", "EX", "1000"]),
         Reply::of("OK")
     );
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     assert_expires_within(ring, "long", 1000);
 
@@ -129,7 +129,7 @@ fn a_key_expires_in_all_racks(ring: &Ring) {
     let before = ring.ask_stores(&["DBSIZE"]);
     let lock = ["SET", "short", "v", "NX", "PX", "100"];
     assert_eq!(client.ask(&lock), Reply::of("OK"));
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     eventually("every store has deleted the key", || {
         ring.ask_stores(&["DBSIZE"]) == before
     });
@@ -178,7 +178,7 @@ fn random_effects_and_evictions_are_decided_once(ring: &Ring) {
     }
     assert_ne!(ring.store(leader).info("evicted_keys"), "0");
     configure("0", "noeviction");
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     for key in &keys {
         write(ring, follower, &[&["DEL", key]]);
@@ -199,7 +199,7 @@ pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize)
     ring.leader();
     ring.set_level("dc_quorum");
     write(ring, newcomer, &[&["INCR", "after-the-cut"]]);
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     let base = |rack| ring.facts(rack).position.unwrap().base;
     assert_eq!(base(newcomer), base(donor));
@@ -228,7 +228,7 @@ fn a_tail_is_repaired(ring: &Ring) {
         ring.client(deposed),
         "SELECT 2; SET moved old; SELECT 4; SET flushed old",
     );
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
 
     ring.isolate(deposed);
     write(
@@ -266,7 +266,7 @@ fn a_tail_is_repaired(ring: &Ring) {
     );
     ring.mend();
     ring.leader();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
 
     let mut store = ring.store(deposed);

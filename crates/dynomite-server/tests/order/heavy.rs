@@ -70,7 +70,7 @@ fn harmlessly_by(
         "{what}: {:.2?}, others waited {longest:.2?}",
         start.elapsed()
     );
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal_by(&[], digest);
 }
 
@@ -149,7 +149,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
         }
         // This compares `original`, once for all its cases.
         ring.client(0).ask(&["DEL", "a", "b"]).text();
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.wait_until_equal();
     }
     assert!(seen > 0, "the slow logs show no request");
@@ -163,7 +163,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
     for flush in ["flushall", "flushdb"] {
         REPERTOIRES[3].fill(&mut ring.client(1), 100_000);
         assert_eq!(ring.client(2).ask(&[flush]), Reply::of("OK"));
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         assert_eq!(ring.ask_stores(&["DBSIZE"]), vec![Reply::Number(0); 3]);
     }
 }
@@ -272,7 +272,7 @@ fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_l
         }
     });
     ring.node(paused).signal(Signal::CONT);
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
 }
 
@@ -341,7 +341,7 @@ fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
         assert_eq!(client.ask(&["SET", "v", &value]), Reply::of("OK"));
     }
     eventually("the copy is ended", || has_replicas("1"));
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.set_order(false);
     // The leader's store is a primary all along, so it may still await its engine's last commands.
     eventually("every store has its usual limit again", || {

@@ -36,7 +36,7 @@ fn start(shape: Shape) -> Option<Ring> {
 
 fn settle(ring: &Ring) {
     ring.leader();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
 }
 
@@ -94,7 +94,7 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
     for prefix in ["both:", "minority:", "deleted:"] {
         write_each_type(&ring, deposed, prefix, 1);
     }
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.isolate(deposed);
     for prefix in ["both:", "minority:", "new:"] {
         write_each_type(&ring, deposed, prefix, 2);
@@ -237,7 +237,7 @@ fn a_renewal_from_the_other_side_of_a_partition_brings_back_no_empty_hash() {
     let deposed = ring.leader();
     let mut client = ring.client(deposed);
     run(&mut client, "HSET session a 1; PEXPIRE session 4000");
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.isolate(deposed);
     wait_for_lifetime(&mut ring.store(deposed), "session", 2900);
     run(&mut client, "PERSIST session");
@@ -258,7 +258,7 @@ fn lifetimes_are_corrected_for_the_followers_clock_and_a_store_on_standby_does_n
         &mut ring.client(0),
         "SET k v EX 300; HSET h a 1; EXPIRE h 300; HSET h b 2",
     );
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     for left in ["k", "h"]
         .map(|key| ring.ask_stores(&["TTL", key]))
         .concat()

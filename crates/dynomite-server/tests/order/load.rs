@@ -28,7 +28,7 @@ fn set_at_once(ring: &Ring, clients: usize, bytes: usize) {
             });
         }
     });
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     for rack in racks {
         let mut store = ring.store(rack);
         for client in 0..clients {
@@ -85,7 +85,7 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
             scope.spawn(move || assert!(client.reply().unwrap() == *value, "a wrong answer"));
         }
     });
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     let peak = ring.peak_mebibytes();
     println!("peak: {peak} MiB");
     assert!(peak < CLIENTS / 2, "an engine had {peak} MiB");
@@ -111,7 +111,7 @@ fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
     assert_eq!(ring.store(away).ask(&["DBSIZE"]), Reply::Number(0));
     let start = std::time::Instant::now();
     ring.mend();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     println!("level after {:?}", start.elapsed());
     assert_eq!(ring.store(away).ask(&["DBSIZE"]), Reply::Number(60_000));
     ring.wait_until_equal();
@@ -133,7 +133,7 @@ fn writes_of_a_partition_that_a_full_leader_refuses_are_counted() {
     let full = ring.store(leader).ask(&["CONFIG", "SET", "maxmemory", "1"]);
     assert_eq!(full, Reply::of("OK"));
     ring.mend();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     assert_eq!(ring.store(leader).ask(&["DBSIZE"]), Reply::Number(0));
     assert_eq!(ring.facts(leader).conflicts, 2);
@@ -167,7 +167,7 @@ fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
                     }
                 }
             }
-            ring.wait_until_level();
+            ring.wait_until_in_sync();
             ring.wait_until_equal();
             assert_eq!(
                 ring.store(0).ask(&["GET", "number"]).text(),
@@ -229,7 +229,7 @@ fn the_order_is_turned_on_and_off_under_load() {
                 wait_for_writes();
             }
         });
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         for (_, key, count) in &writers {
             let count = Reply::Text(count.load(Ordering::Relaxed).to_string());
             let stored = ring.ask_stores(&["GET", key]);

@@ -82,7 +82,7 @@ fn a_request_with_a_marker_gets_no_foreign_answer_and_no_write_counts_twice() {
                 let (key, value) = (format!("key{index}"), value(index, 0));
                 assert_eq!(ring.client(leader).ask(&["SET", &key, &value]).text(), "OK");
             }
-            ring.wait_until_level();
+            ring.wait_until_in_sync();
             spoil_reads(&ring, leader, copies);
             spoil_writes(&ring, leader, copies);
         }

@@ -70,7 +70,7 @@ impl<'a> Race<'a> {
     #[track_caller]
     pub fn assert_fair(&self, steps: &[Step], troubled: &[usize]) {
         let turns = self.play(steps);
-        self.ring.wait_until_level();
+        self.ring.wait_until_in_sync();
         self.ring.wait_until_equal();
         let mut outcome = self.judge(&turns);
         assert_eq!(outcome.faults, BTreeMap::new(), "faults of {}", self.name);

@@ -175,7 +175,7 @@ fn ten_thousand_races_of_plain_sets_leave_no_difference() {
             }
         });
     }
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     assert_eq!(ring.store(1).ask(&["DBSIZE"]).text(), KEYS.to_string());
 }

@@ -83,7 +83,7 @@ fn a_write_survives_the_store_that_never_executed_it() {
     // Another rack would answer only after a second.
     eventually("the follower answers beside its frozen store", || {
         kill_process(store, Signal::CONT).unwrap();
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         write_a_run(&mut client);
         wait_for_file(&ring, follower);
         kill_process(store, Signal::STOP).unwrap();

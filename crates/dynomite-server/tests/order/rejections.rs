@@ -55,7 +55,7 @@ fn a_rejected_effect_costs_only_its_keys() {
             ring.client(leader),
             "SELECT 1; MULTI; RPUSH list x; MOVE list 2; EXEC",
         );
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.wait_until_equal();
         let rack = *followers
             .iter()
@@ -106,7 +106,7 @@ fn an_effect_without_its_key_delays_a_large_ring_by_less_than_a_second() {
     });
     println!("other keys waited {longest:.2?}");
     assert!(longest < Duration::from_secs(1), "{longest:?}");
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     let read = |rack| {
         ring.store(rack)
             .ask_text("HMGET xx f g h; HPEXPIRETIME xx FIELDS 3 f g h; GET other; DBSIZE")
@@ -127,7 +127,7 @@ fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_r
         let ring = start_ring_with(&program, shape);
         ring.client(0).expect("SET text kept; SET n 5", "+OK; +OK");
         ring.set_level("dc_one");
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         let leader = ring.leader();
         let followers = ring.racks_without(leader);
         // Only the leader's store takes the push.
@@ -157,7 +157,7 @@ fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_r
         let mut client = ring.client(followers[0]);
         assert_eq!(client.ask(&["GET", "text"]), Reply::of("kept"));
         assert_eq!(client.ask(&["INCR", "n"]), Reply::Number(7));
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.wait_until_equal();
     }
 }
@@ -211,7 +211,7 @@ fn a_store_that_waits_for_its_repair_serves_only_other_keys_and_does_not_resume(
     let mut client = ring.client(0);
     assert_eq!(client.ask(&["TYPE", "list"]), Reply::of("list"));
     assert_eq!(client.ask(&["GET", "other"]), Reply::of("1"));
-    assert!(!ring.facts(0).position.unwrap().level);
+    assert!(!ring.facts(0).position.unwrap().in_sync);
 
     eventually("the hard state is saved", || {
         ring.facts(0).data_id == Some(0)

@@ -35,7 +35,7 @@ fn write(ring: &Ring, rack: usize, rounds: usize) {
 pub fn resume(ring: &Ring, rack: usize) -> Result<(), String> {
     resume_alone(ring, rack)?;
     ring.leader();
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     Ok(())
 }

@@ -383,7 +383,7 @@ fn corrected_writes_count_once_while_leaders_hand_over() {
             ring.node(leader).get("/state/normal").unwrap();
             ring.leader();
         });
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.wait_until_equal();
     }
 }
@@ -409,7 +409,7 @@ fn acknowledged_fields_and_deliveries_survive_a_killed_leader() {
         ring.leader();
         for rack in ring.racks() {
             ring.client(rack).expect("SET other 1", "+OK");
-            ring.wait_until_level();
+            ring.wait_until_in_sync();
             let answers = r#"*["1" $-1]; *[:1 "1-1" "1-1" *[*["c" "1"]]]"#;
             ring.store(rack)
                 .expect("HMGET h f g; XPENDING s g", answers);

@@ -78,7 +78,7 @@ fn a_roll_to_a_newer_store_under_all_write_commands_loses_nothing() {
             rack,
             write_everything(&ring, &ring.racks(), &format!("back {rack}"), || ()),
         );
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.wait_until_equal();
         assert!(rack == 2 || ring.leader() > rack, "a newer store leads");
     }
@@ -107,7 +107,7 @@ fn an_older_store_leaves_the_order_only_for_a_value_that_it_cannot_hold() {
     // The effect is a command that the older store lacks.
     let sum = write_without_it(&["HINCRBYFLOAT", "h", "f", "2.5"]);
     assert_eq!(sum, Reply::of("2.5"));
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     assert_eq!(ring.store(2).ask(&["HGET", "h", "f"]), sum);
 
     write_without_it(&["HEXPIRE", "h", "900", "FIELDS", "1", "f"]);

@@ -44,7 +44,7 @@ fn threads_share_the_work_and_every_client_gets_its_answers_in_order() {
             });
         }
     });
-    ring.wait_until_level();
+    ring.wait_until_in_sync();
     ring.wait_until_equal();
     if std::env::var_os(THREADS).is_none() {
         let mut used: Vec<f64> = seconds()

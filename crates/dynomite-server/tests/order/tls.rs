@@ -43,7 +43,7 @@ fn links_move_to_tls_without_a_failed_or_repeated_write() {
             ring.secure(&file("optional", &ca, false));
             ring.secure(&file("required", &ca, true));
         });
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         let count = Reply::Text(count.load(Ordering::Relaxed).to_string());
         eventually("every store has every write once", || {
             let stored = ring.ask_stores(&["GET", "count"]);

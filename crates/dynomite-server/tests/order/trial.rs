@@ -186,7 +186,7 @@ impl Trial {
         self.ring.wait_until("all nodes count", |ring| {
             let counts = |node| {
                 ring.serving(node)
-                    .is_some_and(|it| it.is_durable == self.is_durable)
+                    .is_some_and(|it| it.counts_on_disk == self.is_durable)
             };
             ALL.into_iter().all(counts)
         });

@@ -214,7 +214,7 @@ fn a_deposed_leader_gets_its_keys_from_a_newer_leader() {
     for ring in NEWER_AND_OLDER.into_iter().filter_map(start_ring) {
         let (mut client, mut older) = (ring.client(0), ring.store(0));
         let keys = fill_all(&mut client, &[if is_long() { LARGE } else { 200 }]);
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         ring.isolate(0);
         let leader = ring.leader_among(&[1, 2]);
         // The leader's writes win, so only a repair brings the keys back.
@@ -230,7 +230,7 @@ fn a_deposed_leader_gets_its_keys_from_a_newer_leader() {
             ask(&mut ring.client(leader), LIBRARY);
         }
         ring.mend();
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         assert!(calls(&mut older, "restore") >= keys.len());
         assert_alike(&mut ring.store(leader), &mut older);
         if has_functions(&mut older) {
@@ -267,7 +267,7 @@ fn a_value_in_the_log_reaches_an_older_follower_after_its_lifetimes() {
             restored_at.elapsed() > Duration::from_secs(2)
         });
         ring.mend();
-        ring.wait_until_level();
+        ring.wait_until_in_sync();
         assert_eq!(calls(&mut ring.store(0), "restore"), 1);
         assert_alike(&mut ring.store(leader), &mut ring.store(0));
     }

@@ -21,6 +21,6 @@ pub(super) fn convert(ask: &mut CompareAsk, change: fn(&mut Key)) {
         CompareAsk::Keys { .. } => {}
         CompareAsk::Votes { keys, .. } => keys.iter_mut().for_each(change),
         CompareAsk::Leadership { key } | CompareAsk::Value { key, .. } => change(key),
-        CompareAsk::Level { keys } => keys.iter_mut().map(|it| &mut it.0).for_each(change),
+        CompareAsk::Mend { keys } => keys.iter_mut().map(|it| &mut it.0).for_each(change),
     }
 }

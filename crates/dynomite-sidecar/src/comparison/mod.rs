@@ -4,8 +4,8 @@
 //!  leader                                                another replica
 //!  SCAN ─ keys ─▶ own votes                               votes (one short EVAL for each piece)
 //!     └──────── POST /v1/compare: votes? ───────────────▶  ┘
-//!  differs twice ─▶ level: own store ◀── value? ─────────▶ DUMP, if it is unchanged
-//!     └──────── POST /v1/compare: level? ───────────────▶ checks again, repairs its own store
+//!  differs twice ─▶ mend:  own store ◀── value? ─────────▶ DUMP, if it is unchanged
+//!     └──────── POST /v1/compare: mend? ────────────────▶ checks again, repairs its own store
 //! ```
 //!
 //! A node answers and repairs only while it holds the order for the round. It writes only to its
@@ -365,7 +365,7 @@ impl Comparer {
                 self.check_unchanged(&key, &is, question.in_pieces).await?;
                 Ok(CompareReply::Value(watch.dump().await?.into()))
             }
-            CompareAsk::Level { keys } if keys.len() <= COMPARE_REPAIR_MAX && work.order.repair => {
+            CompareAsk::Mend { keys } if keys.len() <= COMPARE_REPAIR_MAX && work.order.repair => {
                 let mut replicas = Replicas::new(self, &work, question.in_pieces);
                 replicas.all_databases = question.all_databases;
                 json(&self.repair_here(&mut replicas, keys).await)

@@ -94,7 +94,7 @@ impl Comparer {
 
     pub(super) async fn leadership(&self, key: &Key) -> Result<Leadership, CompareError> {
         let (facts, has_written) = engine_rest::read_written(self.site.admin(), key).await?;
-        let position = facts.position.filter(|it| it.level && facts.majority);
+        let position = facts.position.filter(|it| it.in_sync && facts.majority);
         Ok(Leadership {
             term: position.map(|it| it.term),
             leads: facts.role == OrderRole::Leader,

@@ -23,7 +23,7 @@ const WEIGHT_PER_SECOND: u64 = 128 << 10;
 
 /// The time for reading values again, before their repair.
 fn work_of(ask: &CompareAsk) -> Duration {
-    let CompareAsk::Level { keys } = ask else {
+    let CompareAsk::Mend { keys } = ask else {
         return Duration::ZERO;
     };
     let weights = keys
@@ -204,6 +204,6 @@ impl<'a> Replicas<'a> {
         at: usize,
         keys: Vec<(Key, Vec<KeyVote>)>,
     ) -> Result<Repairs, Broken> {
-        self.hear(at, CompareAsk::Level { keys }).await
+        self.hear(at, CompareAsk::Mend { keys }).await
     }
 }

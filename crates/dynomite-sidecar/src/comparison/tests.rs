@@ -412,7 +412,7 @@ async fn nobody_is_answered_outside_a_comparison() {
         let keys = || CompareAsk::Keys {
             cursor: "0".to_owned(),
         };
-        let repair = || CompareAsk::Level { keys: Vec::new() };
+        let repair = || CompareAsk::Mend { keys: Vec::new() };
         let many = CompareAsk::Votes {
             keys: vec![Key(b"a".to_vec()); COMPARE_KEYS_MAX + 1],
             resumes: false,

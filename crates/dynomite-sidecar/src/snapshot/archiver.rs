@@ -72,9 +72,9 @@ impl Assignment {
 
     fn has_same_archive(&self, other: &Self) -> bool {
         let (own, others) = (&self.desired, &other.desired);
-        let may_rest = other.order.may_rest;
+        let may_idle = other.order.may_idle;
         ArchiveOrder {
-            may_rest,
+            may_idle,
             ..self.order.clone()
         } == other.order
             && own.cluster.uid == others.cluster.uid
@@ -180,7 +180,7 @@ impl Archiver {
                 same.unwrap_or((head.sealed, head.until, Instant::now()))
             });
             if let Some((head, (_, since, seen))) = head.zip(sealed)
-                && task.order.may_rest
+                && task.order.may_idle
                 && duty.is_idle(seen.elapsed())
             {
                 self.rest(task, &duty, (head, since), pause).await;
@@ -210,7 +210,7 @@ impl Archiver {
         pause: Duration,
     ) {
         let (began, mut head) = (Instant::now(), stored);
-        while duty.may_rest(began.elapsed()) {
+        while duty.may_idle(began.elapsed()) {
             self.backlog.release_buffers();
             let _ = timeout(duty.idle_look(), self.backlog_fills(task)).await;
             let desired = self.view.borrow().desired.clone();

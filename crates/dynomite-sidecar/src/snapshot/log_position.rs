@@ -124,12 +124,12 @@ impl PositionCheck {
             let facts =
                 facts.filter(|it| it.position.is_some_and(|at| at.last >= cursor.entry.number));
             if let Some((time, facts)) = trail.time_of(cursor)?.zip(facts) {
-                let is_whole = facts.data_id == Some(applied_position.data_id)
+                let has_all_confirmed = facts.data_id == Some(applied_position.data_id)
                     && !facts.needs_copy
                     && facts.rejections == self.rejections
                     && !facts.rejections.is_some_and(|it| it.repairing);
                 let group = Token(job.desired.node.token.0);
-                return is_whole
+                return has_all_confirmed
                     .then_some(LogPosition {
                         group,
                         cursor,

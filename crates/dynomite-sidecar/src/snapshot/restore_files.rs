@@ -12,11 +12,11 @@ use super::{SnapshotService, backups_of};
 use crate::copy_stream::Primary;
 use crate::volume::remove_data;
 
-/// An archive lies on the volume as a directory, in place of the RDB file.
+/// A tar stream lies on the volume as a directory, in place of the RDB file.
 pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
     match format {
         SnapshotFormat::Rdb => rdb,
-        SnapshotFormat::Archive => rdb.with_extension("files"),
+        SnapshotFormat::Tar => rdb.with_extension("files"),
     }
 }
 

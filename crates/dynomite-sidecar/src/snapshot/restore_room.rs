@@ -1,7 +1,7 @@
 //! Whether the data volume has room for a restore.
 
 use dynomite_api::contract::{RestoreOrder, RestorePart};
-use dynomite_snapshot::archive;
+use dynomite_snapshot::tar_stream;
 use dynomite_snapshot::token_ranges::Ownership;
 use rustix::fs::statvfs;
 
@@ -30,19 +30,15 @@ pub(super) fn for_restore(
     for_staging(site, staged, needed)
 }
 
-/// Checks that the volume has room for the restore of an archive. The load and the rollback link
+/// Checks that the volume has room for the restore of a tar stream. The load and the rollback link
 /// the tables, so the data needs its room only once.
-pub(super) fn for_archive(
-    site: &Site,
-    store: &dyn StoreBackups,
-    data: u64,
-) -> Result<(), JobFailure> {
+pub(super) fn for_tar(site: &Site, store: &dyn StoreBackups, data: u64) -> Result<(), JobFailure> {
     let volume = statvfs(&site.data_dir).map_err(|error| unwritable(error.into()))?;
     let reserve = store.reserve(volume.f_blocks.saturating_mul(volume.f_frsize));
     for_staging(
         site,
         data,
-        archive::room_to_load(data).saturating_add(reserve),
+        tar_stream::room_to_load(data).saturating_add(reserve),
     )
 }
 

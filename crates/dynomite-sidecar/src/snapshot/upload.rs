@@ -7,7 +7,9 @@ use dynomite_snapshot::contents::{Contents, Extent};
 use dynomite_snapshot::envelope::{self, EncryptionKey, Secret};
 use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
-use dynomite_snapshot::manifest::{Archive, Cipher, Compression, Encryption, Snapshot, SourceNode};
+use dynomite_snapshot::manifest::{
+    Cipher, Compression, Encryption, Snapshot, SourceNode, TarFacts,
+};
 use dynomite_snapshot::transfer::SnapshotEncoder;
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
@@ -95,7 +97,7 @@ impl SnapshotUpload<'_> {
             source: self.source(&sent),
             checksum: rdb.map(|it| it.checksum),
             rdb: rdb.map(|it| it.version),
-            archive: sent.archive,
+            tar: sent.archive,
             functions: rdb.map_or(0, |it| it.functions),
             keys: rdb.map(|it| it.databases.clone()).unwrap_or_default(),
             memory_bytes: self.before.memory,
@@ -129,7 +131,7 @@ impl SnapshotUpload<'_> {
             object.push(pack.push(raw, &mut packed)?).await?;
             (self.progress)(pack.bytes(), object.stored());
         }
-        let (history, archive) = (snapshot.history(), snapshot.archive());
+        let (history, archive) = (snapshot.history(), snapshot.tar());
         // The store need not keep the link while the last parts go up.
         drop(snapshot);
         packed.clear();
@@ -192,7 +194,7 @@ impl SnapshotUpload<'_> {
 struct Sent {
     /// Replication id and offset.
     history: Option<(String, u64)>,
-    archive: Option<Archive>,
+    archive: Option<TarFacts>,
     contents: Contents,
     stored: Extent,
 }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use dynomite_api::contract::{Persistence, SnapshotSource};
 use dynomite_snapshot::contents::SnapshotFormat;
-use dynomite_snapshot::manifest::{Archive, Snapshot};
+use dynomite_snapshot::manifest::{Snapshot, TarFacts};
 use dynomite_snapshot::rdb::Counts;
 
 use crate::copy_stream::Primary;
@@ -89,8 +89,8 @@ pub trait SnapshotBytes: Send {
         None
     }
 
-    /// The manifest's description, if it is an archive.
-    fn archive(&self) -> Option<Archive> {
+    /// The manifest's description, if it is a tar stream.
+    fn tar(&self) -> Option<TarFacts> {
         None
     }
 }

@@ -130,8 +130,8 @@ impl Ring {
             Some(bytes) => checks.reply.extend_from_slice(bytes),
             None => checks.wire = None,
         }
-        let is_whole = bytes.is_none() || checks.reply.ends_with(b"\n");
-        if checks.ping_due.take_if(|_| is_whole).is_none() {
+        let has_all_confirmed = bytes.is_none() || checks.reply.ends_with(b"\n");
+        if checks.ping_due.take_if(|_| has_all_confirmed).is_none() {
             return;
         }
         let reply = String::from_utf8_lossy(&checks.reply);

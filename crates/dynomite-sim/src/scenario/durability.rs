@@ -132,7 +132,8 @@ fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
         // Beside a replica that recovers, the loss of a volume would be a second fault.
         let is_spare = |node: &usize| {
             let mut others = world.own().filter(|it| it != node);
-            others.all(|it| world.ring.nodes[it].facts().is_durable && world.has_whole_files(it))
+            others
+                .all(|it| world.ring.nodes[it].facts().counts_on_disk && world.has_whole_files(it))
         };
         let spare: Vec<usize> = world.own().filter(is_spare).collect();
         let lost = world.random.pick(&spare).copied();
@@ -201,7 +202,9 @@ fn switch(world: &mut World, _: Roles) -> Result<(), String> {
     world.edit(|spec| spec.consistency.durability = None);
     world.steps(1000)?;
     world.settle()?;
-    let syncs = world.nodes().any(|it| it.syncs() || it.facts().is_durable);
+    let syncs = world
+        .nodes()
+        .any(|it| it.syncs() || it.facts().counts_on_disk);
     check(!syncs, || "a store still syncs".to_owned())?;
     let (pods, first) = (world.pod_uids(), world.ring.operations.len());
     world.edit(|spec| spec.consistency.durability = Some(Durability::Disk));
@@ -226,7 +229,7 @@ impl World {
         let applied_position = self.ring.nodes[node]
             .files(self.ring.now)
             .applied_position();
-        applied_position.is_some_and(|it| it.is_whole())
+        applied_position.is_some_and(|it| it.has_all_confirmed())
     }
 
     fn leader_of_majority(&self) -> Option<usize> {
@@ -241,7 +244,7 @@ impl World {
         let holds = |it: &Self| {
             it.all_ready()
                 && it.leader_of_majority().is_some()
-                && it.nodes().all(|it| it.facts().is_durable)
+                && it.nodes().all(|it| it.facts().counts_on_disk)
         };
         self.until("every replica syncs", SETTLES_MS, holds)?;
         self.steps(2000)?;

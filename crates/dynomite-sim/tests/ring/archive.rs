@@ -27,7 +27,7 @@ pub(super) fn order() -> ArchiveOrder {
         interval_seconds: 10,
         compress: false,
         encryption_key: None,
-        may_rest: false,
+        may_idle: false,
     }
 }
 

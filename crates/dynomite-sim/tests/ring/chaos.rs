@@ -234,7 +234,7 @@ impl Chaos {
             let open = world.operations.iter().find(|it| it.reply.is_none());
             format!("no reply: {open:?}")
         })?;
-        check(world.reaches(ms(10_000), Testbed::is_level), || {
+        check(world.reaches(ms(10_000), Testbed::is_in_sync), || {
             "the ring does not recover".to_owned()
         })?;
         self.load.read_all(world)
@@ -382,7 +382,7 @@ fn the_order_begins_and_ends_under_random_faults() {
                 && world.nodes[node].is_primary()
         };
         let is_done = world.reaches(ms(10_000), |world| match world.plan.desired {
-            Some(_) => world.is_level(),
+            Some(_) => world.is_in_sync(),
             None => world.all().all(|node| is_classical(world, node)),
         });
         (!is_done).then(|| format!("seed {seed}: {}", world.report()))

@@ -28,7 +28,7 @@ fn victim(world: &Testbed, leads: bool) -> usize {
 }
 
 #[test]
-fn a_node_cut_off_for_a_minute_is_level_in_two_seconds_without_a_copy() {
+fn a_node_cut_off_for_a_minute_is_in_sync_in_two_seconds_without_a_copy() {
     for leads in [false, true] {
         let mut world = Testbed::new(Plan::racks(3));
         let away = victim(&world, leads);

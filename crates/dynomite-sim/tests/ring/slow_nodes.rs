@@ -21,7 +21,7 @@ fn ring(racks: usize, seed: u64) -> (Testbed, usize) {
         ..Plan::racks(racks)
     });
     world.expect(ms(40_000), "n0 leads", |it| {
-        it.leader(0) == Some(0) && it.is_level()
+        it.leader(0) == Some(0) && it.is_in_sync()
     });
     let client = world.client(racks - 1);
     (world, client)

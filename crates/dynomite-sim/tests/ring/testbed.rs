@@ -154,7 +154,7 @@ impl Testbed {
     pub(super) fn new(plan: Plan) -> Self {
         let mut world = Self::starting(plan);
         if world.plan.desired.is_some() {
-            world.expect(ms(5000), "the order begins", Self::is_level);
+            world.expect(ms(5000), "the order begins", Self::is_in_sync);
         } else {
             world.run(ms(500));
         }
@@ -378,7 +378,7 @@ impl Testbed {
     }
 
     /// Whether every node serves, votes, and has all entries of a leader with a majority.
-    pub(super) fn is_level(&self) -> bool {
+    pub(super) fn is_in_sync(&self) -> bool {
         self.all().all(|node| {
             let Some(leader) = self.leader(node) else {
                 return false;
@@ -402,8 +402,8 @@ impl Testbed {
     /// Waits until all replicas have the same entries and the same data.
     #[track_caller]
     pub(super) fn settle(&mut self, limit: Duration) {
-        self.expect(limit, "the replicas are level and equal", |world| {
-            world.is_level() && world.difference().is_none()
+        self.expect(limit, "the replicas are in sync and equal", |world| {
+            world.is_in_sync() && world.difference().is_none()
         });
         assert_eq!(self.complaints, [""; 0]);
     }

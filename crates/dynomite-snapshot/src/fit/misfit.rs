@@ -17,7 +17,7 @@ pub enum Misfit {
     },
     /// Keys would have to move between tokens. These are the tokens of the data.
     Resharding(Vec<Token>, MissingAbility),
-    /// An archive comes from a later release than a store of the ring.
+    /// A tar stream comes from a later release than a store of the ring.
     Release {
         writer: Release,
         store: Release,

@@ -52,7 +52,7 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
         },
         checksum: Some(Checksum::Right),
         rdb: Some(Version::Redis(10)),
-        archive: None,
+        tar: None,
         log: None,
         keys: BTreeMap::from([(
             0,

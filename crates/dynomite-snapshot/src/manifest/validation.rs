@@ -124,7 +124,7 @@ fn of_snapshot(snapshot: &Snapshot) -> Vec<(&'static str, &'static str)> {
         ("rdb", snapshot.rdb.is_some()),
         ("checksum", snapshot.checksum.is_some()),
     ] {
-        if is_present == snapshot.archive.is_some() {
+        if is_present == snapshot.tar.is_some() {
             flaws.push((
                 field,
                 "must be present for an RDB, and absent for an archive",
@@ -132,12 +132,12 @@ fn of_snapshot(snapshot: &Snapshot) -> Vec<(&'static str, &'static str)> {
         }
     }
     if snapshot
-        .archive
+        .tar
         .is_some_and(|it| it.store_kind != StoreKind::Kvrocks)
     {
         flaws.push(("archive.storeKind", "this kind of store writes no archives"));
     }
-    if snapshot.archive.is_some() && snapshot.log.is_some() {
+    if snapshot.tar.is_some() && snapshot.log.is_some() {
         flaws.push(("log", "only an RDB has a position in the log"));
     }
     if !compressed && !encrypted && snapshot.stored != snapshot.raw {

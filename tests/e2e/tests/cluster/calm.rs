@@ -123,7 +123,7 @@ fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
             namespace.kubectl(&[&["exec", PODS[0], "-c", "store", "--"], &incr[..]].concat())?;
         ensure!(drawn.split_whitespace().eq(["1", "2", "3"]), "{drawn}");
         // At DC_ONE, the answers do not wait for the other rack.
-        data::level(ring)?;
+        data::in_sync(ring)?;
         ensure!(ring.redis_cli(PODS[1], &["GET", "n"])? == "3");
 
         let s3 = json!({"bucket": "backups", "endpoint": "http://127.0.0.1:9"});

@@ -148,7 +148,7 @@ fn redis_cli_pipe(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     ensure!(said.contains(&wanted), "{said}");
     let last = KEYS - 1;
     // At DC_ONE, the answers do not wait for the other racks.
-    data::level_of(ring, &format!("moved:*{last}"))?;
+    data::in_sync_for(ring, &format!("moved:*{last}"))?;
     let asked = format!(
         "GET moved:{last}\nLRANGE moved:list:{last} 0 -1\nSCARD moved:set:{last}\n\
          HGET moved:hash:{last} f\nZSCORE moved:sorted:{last} a\nPEXPIRETIME moved:{last}\n"
@@ -197,7 +197,7 @@ fn redis_rs(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let wrote = Load::run(&["fill", "--target", &targets[0], "--keys", "500"])?;
     // At DC_ONE, the answers do not wait for the other racks.
-    data::level_of(ring, "key:*")?;
+    data::in_sync_for(ring, "key:*")?;
     let read = Load::run(&["verify", "--target", &targets[2], "--keys", "500"])?;
     assert_eq!((wrote.acknowledged, read.right, read.wrong), (500, 500, 0));
     Ok(())

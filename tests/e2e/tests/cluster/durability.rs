@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::crd::ConditionType;
-use dynomite_e2e::data::level;
+use dynomite_e2e::data::in_sync;
 use dynomite_e2e::{Load, TestRing, harm, holds, prepare, wait_for};
 use serde_json::json;
 
@@ -64,7 +64,7 @@ fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> R
 
     let wrote = load.stop()?;
     ensure!(wrote.right > 0 && wrote.lost == 0, "{wrote:?}");
-    level(&ring)?;
+    in_sync(&ring)?;
     let asked = ring.events("Stalled")?;
     ensure!(asked.is_empty(), "a person was asked: {asked:?}");
     Ok(())

@@ -142,7 +142,7 @@ impl World<'_> {
     }
 
     fn held(&self) -> Result<DataDigest> {
-        Ok(data::level(&self.ring)?.into_iter().sum())
+        Ok(data::in_sync(&self.ring)?.into_iter().sum())
     }
 
     fn fill(&self, seed: &str) -> Result<()> {

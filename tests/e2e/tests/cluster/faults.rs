@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::data::level;
+use dynomite_e2e::data::in_sync;
 use dynomite_e2e::harm::{self, Cordon, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::shared_ring::{KEYS, NAMESPACE};
 use dynomite_e2e::{
@@ -106,7 +106,7 @@ fn harmed(
         token,
         "the node keeps its token"
     );
-    level(&ring)?;
+    in_sync(&ring)?;
     println!(
         "{name}: out of the endpoints after {:.1} s, back after {:.1} s, {} writes, {} of them by a second try",
         withdrawn.as_secs_f64(),
@@ -254,7 +254,7 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
     assert_eq!((wrote.lost, wrote.failed), (0, 0), "{:?}", wrote.examples);
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
     // This includes the writes that the zone missed.
-    level(&ring).map(drop)
+    in_sync(&ring).map(drop)
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn lost_packets_cost_time_and_no_write() -> Result<()> {
     let wrote = writer.stop()?;
     assert_eq!((wrote.lost, wrote.failed), (0, 0), "{:?}", wrote.examples);
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
-    level(&ring).map(drop)
+    in_sync(&ring).map(drop)
 }
 
 /// UID of a node's volume claim.
@@ -324,7 +324,7 @@ fn replaced(
         let same = uids.get(&pod) == Some(&uid);
         assert_eq!(same, !victims.contains(&pod.as_str()), "{pod}");
     }
-    level(&ring).map(drop)
+    in_sync(&ring).map(drop)
 }
 
 #[test]
@@ -482,7 +482,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
         let moved = before.get(&pod) != Some(&uid);
         assert!(!moved || pod.contains("dc1-c"), "{pod} was restarted");
     }
-    level(&ring).map(drop)
+    in_sync(&ring).map(drop)
 }
 
 #[test]
@@ -519,7 +519,7 @@ fn ring_lives_without_operator_and_api_server() -> Result<()> {
     ring.patch(&json!({"spec": {"store": {"settings": {"hz": "12"}}}}))?;
     ring.wait_settled(6, SETTLED_WITHIN)?;
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
-    level(&ring).map(drop)
+    in_sync(&ring).map(drop)
 }
 
 #[test]

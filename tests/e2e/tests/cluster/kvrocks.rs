@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::RaceHistory;
-use dynomite_e2e::data::{DataDigest, fill, level_of};
+use dynomite_e2e::data::{DataDigest, fill, in_sync_for};
 use dynomite_e2e::order::{facts, report, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
@@ -100,8 +100,8 @@ impl Scene<'_> {
                 .output()?;
         }
         Ok([
-            level_of(&self.ring, "typed:*")?,
-            level_of(&self.ring, "race:*")?,
+            in_sync_for(&self.ring, "typed:*")?,
+            in_sync_for(&self.ring, "race:*")?,
         ])
     }
 

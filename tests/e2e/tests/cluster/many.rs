@@ -50,7 +50,7 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
         let wrote = load.stop()?;
         ensure!(wrote.acknowledged > 0 && wrote.lost == 0, "{wrote:?}");
     }
-    let held = || rings.iter().map(data::level).collect::<Result<Vec<_>>>();
+    let held = || rings.iter().map(data::in_sync).collect::<Result<Vec<_>>>();
     let written = held()?;
     let applied = come_back("deleted and applied again", &rings, || {
         namespace.kubectl(&["delete", "dyn", "--all", "--timeout=300s"])?;

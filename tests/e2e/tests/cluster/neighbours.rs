@@ -80,7 +80,7 @@ fn a_ring_wakes_beside_busy_neighbours_and_only_a_hung_sidecar_is_killed() -> Re
     let ring = TestRing::manifest(&cluster, &namespace, &readme_ring()?.to_string())?;
     ring.wait_settled(PODS, WITHIN)?;
     data::fill(&cluster, &ring, "ring-dc1-a-0", "neighbours", 4000)?;
-    let written = data::level(&ring)?;
+    let written = data::in_sync(&ring)?;
     ring.patch(&json!({"spec": {"hibernated": true}}))?;
     wait_for("the pods to end", WITHIN, || {
         let pods = ring.pods()?.len();
@@ -93,6 +93,6 @@ fn a_ring_wakes_beside_busy_neighbours_and_only_a_hung_sidecar_is_killed() -> Re
     let woken = wake(&namespace, &ring);
     namespace.kubectl(&["delete", "pod", "-l=app=neighbour"])?;
     woken?;
-    ensure!(data::level(&ring)? == written, "the data has changed");
+    ensure!(data::in_sync(&ring)? == written, "the data has changed");
     Ok(())
 }

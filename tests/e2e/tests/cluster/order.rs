@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::RaceHistory;
-use dynomite_e2e::data::{fill, level};
+use dynomite_e2e::data::{fill, in_sync};
 use dynomite_e2e::harm::{self, ENGINE};
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
@@ -110,12 +110,12 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
     history.judge()?;
     let stall = history.longest_stall();
     assert!(stall < ELECTED_WITHIN, "no rack answered for {stall:?}");
-    let data = level(&ring)?;
+    let data = in_sync(&ring)?;
 
     namespace.kubectl(&["delete", "pod", "ring-a-0", "ring-b-0", "ring-c-0"])?;
     ring.wait_replaced(&uids, SETTLED_WITHIN)?;
     wait_whole(&cluster, &ring, 3)?;
-    assert_eq!(level(&ring)?, data, "the ring returns with all its data");
+    assert_eq!(in_sync(&ring)?, data, "the ring returns with all its data");
 
     under_load(&ring, "off", || {
         ring.patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
@@ -123,7 +123,7 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
         ring.wait_settled(3, SETTLED_WITHIN)
     })?;
     assert_ne!(ring.condition("OneOrder")?.0, "True");
-    assert!(level(&ring)?[0].keys > data[0].keys);
+    assert!(in_sync(&ring)?[0].keys > data[0].keys);
     namespace.delete(Duration::from_mins(2))
 }
 
@@ -148,7 +148,7 @@ fn a_new_ring_in_one_order_is_rolled_and_restored() -> Result<()> {
         ring.wait_replaced(&uids, 2 * SETTLED_WITHIN)?;
         wait_whole(&cluster, &ring, 2)
     })?;
-    let saved = level(&ring)?;
+    let saved = in_sync(&ring)?;
 
     complete(
         &cluster,
@@ -157,15 +157,15 @@ fn a_new_ring_in_one_order_is_rolled_and_restored() -> Result<()> {
         &json!({"cluster": "ring"}),
     )?;
     fill(&cluster, &ring, "ring-b-0", "later", KEYS)?;
-    assert_ne!(level(&ring)?, saved);
+    assert_ne!(in_sync(&ring)?, saved);
     let restore = json!({"cluster": "ring", "from": {"backup": "saved"}});
     complete(&cluster, &ring, "DynomiteRestore", &restore)?;
     wait_whole(&cluster, &ring, 2)?;
-    assert_eq!(level(&ring)?, saved);
+    assert_eq!(in_sync(&ring)?, saved);
     under_load(&ring, "restored", || {
         fill(&cluster, &ring, "ring-b-0", "restored", KEYS)
     })?;
-    assert!(level(&ring)?[0].keys > saved[0].keys);
+    assert!(in_sync(&ring)?[0].keys > saved[0].keys);
     namespace.delete(Duration::from_mins(2))
 }
 

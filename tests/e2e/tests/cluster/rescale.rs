@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::{LIST_LENGTH, RaceHistory};
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::data::{DataDigest, fill, key_names, level, level_of};
+use dynomite_e2e::data::{DataDigest, fill, in_sync, in_sync_for, key_names};
 use dynomite_e2e::harm::{self, ENGINE, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
@@ -92,7 +92,7 @@ impl<'a> Scene<'a> {
             databases::fill(cluster, &ring, "resting")?;
         }
         fill(cluster, &ring, FIRST_POD, "resting", 200)?;
-        let resting = level(&ring)?.into_iter().sum();
+        let resting = in_sync(&ring)?.into_iter().sum();
         Ok(Self {
             cluster,
             namespace,
@@ -183,8 +183,8 @@ impl<'a> Scene<'a> {
 
     /// The replicas are equal, the resting keys are unchanged, and no node holds a foreign key.
     fn check_stores(&self) -> Result<()> {
-        level(&self.ring)?;
-        let resting: DataDigest = level_of(&self.ring, "resting:*")?.into_iter().sum();
+        in_sync(&self.ring)?;
+        let resting: DataDigest = in_sync_for(&self.ring, "resting:*")?.into_iter().sum();
         assert_eq!(resting, self.resting);
         if self.racks > 1 {
             databases::check(self.cluster, &self.ring, "resting")?;
@@ -422,11 +422,11 @@ fn five_nodes_come_and_go_while_pods_are_killed() -> Result<()> {
     ensure!(tally.failed * 10_000 < tally.acknowledged, "{tally:?}");
 
     // All replicas stop at once, and come back from their volumes.
-    let (pods, data) = (scene.ring.pod_uids()?, level(&scene.ring)?);
+    let (pods, data) = (scene.ring.pod_uids()?, in_sync(&scene.ring)?);
     namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
     scene.ring.wait_replaced(&pods, RESCALED_WITHIN)?;
     scene.wait_size(2)?;
-    assert_eq!(level(&scene.ring)?, data);
+    assert_eq!(in_sync(&scene.ring)?, data);
     scene.restore()
 }
 

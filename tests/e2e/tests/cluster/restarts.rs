@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::RaceHistory;
-use dynomite_e2e::data::level;
+use dynomite_e2e::data::in_sync;
 use dynomite_e2e::harm::{self, Off, STORE};
 use dynomite_e2e::order::{facts, wait_ordered};
 use dynomite_e2e::restart::Restart;
@@ -152,7 +152,7 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
             );
             ensure!(waited < ANSWERS_WITHIN, "{restart:?}: {waited:?}");
         }
-        level(ring)?;
+        in_sync(ring)?;
     }
     assert_eq!(ring.events("NodeCopied")?, [""; 0]);
     assert!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
 use dynomite_e2e::canary;
-use dynomite_e2e::data::level;
+use dynomite_e2e::data::in_sync;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::ring::READY_WITHIN;
 use dynomite_e2e::{Load, SharedRing, TestCluster, TestRing, holds, wait_for};
@@ -59,7 +59,7 @@ fn differences_are_told_and_repaired() -> Result<()> {
     let still = ring.redis_cli("ring-dc1-a-0", &["GET", "canary-raced"])?;
     ensure!(still == "canary-first", "it is only told: {still}");
     compare(true)?;
-    wait_for("the replicas to be level", limit, || {
+    wait_for("the replicas to be in sync", limit, || {
         let level = ring.condition("ReplicasLevel")?;
         // Netflix's engine does not number writes, so the status only says that no replicas differ.
         Ok(holds(
@@ -125,7 +125,7 @@ fn check_data(ring: &TestRing) -> Result<()> {
     let written = Load::run(&["fill", "--target", &targets[0], "--keys", &keys])?;
     assert_eq!(written.acknowledged, KEYS);
     // A quorum does not wait for the third rack, whose reads are local.
-    level(ring)?;
+    in_sync(ring)?;
     for target in &targets {
         let read = Load::run(&["verify", "--target", target, "--keys", &keys])?;
         assert_eq!(

@@ -134,7 +134,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     ring.wait_settled(3, WHOLE_WITHIN)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
-    wait_for("the replicas to be level", WHOLE_WITHIN, || {
+    wait_for("the replicas to be in sync", WHOLE_WITHIN, || {
         let mut counts = Vec::new();
         for pod in uids.keys() {
             counts.push(ring.redis_cli(pod, &["dbsize"])?);

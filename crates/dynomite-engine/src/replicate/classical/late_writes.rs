@@ -188,7 +188,7 @@ fn keys_here(cx: &Context<'_>, command: &Command, request: &Request) -> SmallVec
     let topology = cx.ring.topology();
     let here = keys.filter(|key| {
         let segment = topology.segment_of(cx.settings.placement.token(key));
-        topology.segment(segment).home == cx.settings.token
+        topology.segment(segment).group == cx.settings.token
     });
     here.map(KeyDigest::of).collect()
 }

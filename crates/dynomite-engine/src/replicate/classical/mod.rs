@@ -105,22 +105,22 @@ impl Classical {
                     self.ask(cx, replica, leg, Some(tag));
                 }
             }
-            Numbering::Home(token) => self.ask_numbered(cx, replica, id, token),
+            Numbering::Group(token) => self.ask_numbered(cx, replica, id, token),
         }
         self.settle_part(cx, replica, id);
     }
 
-    /// Sends a write with the next number of the token `home` to every node with that token. A node
+    /// Sends a write with the next number of `group` to every replica of that group. A node
     /// that covers for a missing node gets no number. If no node accepts the write, the number is
     /// reused.
-    fn ask_numbered(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId, home: Token) {
+    fn ask_numbered(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId, group: Token) {
         let Some(part) = cx.jobs.part(id) else {
             return;
         };
-        let (tag, mut taken) = (self.numbers.next(home), false);
+        let (tag, mut taken) = (self.numbers.next(group), false);
         for (vote, target) in part.targets.clone().into_iter().enumerate() {
             let leg = Leg::new(id, vote);
-            if cx.links.token_of(target) == Some(home) {
+            if cx.links.token_of(target) == Some(group) {
                 taken |= self.ask(cx, replica, leg, Some(tag));
             } else {
                 self.ask(cx, replica, leg, None);
@@ -128,8 +128,8 @@ impl Classical {
         }
         if taken {
             self.has_distributed = true;
-            self.numbers.use_up(home, tag);
-            if home == cx.settings.token {
+            self.numbers.use_up(group, tag);
+            if group == cx.settings.token {
                 // If the local store refused the write, this node now misses it.
                 self.numbers.passed(tag);
             }

@@ -16,10 +16,10 @@ pub(crate) struct MoveSupport<'a> {
 
 impl MoveSupport<'_> {
     /// Whether the replica leads this term, or has joined its leader and keeps up.
-    pub(crate) fn is_level_in(&self, term: Term) -> bool {
+    pub(crate) fn is_in_sync_during(&self, term: Term) -> bool {
         self.replica
             .position()
-            .is_some_and(|it| it.level && it.term == term)
+            .is_some_and(|it| it.in_sync && it.term == term)
     }
 
     /// Keeps the leader from handing back to the preferred rack, because an election ends a move.

@@ -83,7 +83,7 @@ impl Remote {
 
     /// Sends the copy of a write that has no leader, and so no commit to wait for.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, part: PartId, segment: usize) {
-        let token = cx.ring.topology().segment(segment).home;
+        let token = cx.ring.topology().segment(segment).group;
         if let Some(last) = self.by_token.get(&token).and_then(VecDeque::back) {
             let original = self.original_of(cx, part);
             self.push(cx, token, last.id, Stage::Distributed, original);

@@ -48,7 +48,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn stuck_after_ticks(&self) -> u32;
 
     /// `ticks` counts from the last reset.
-    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_level: bool);
+    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_in_sync: bool);
     fn attach(&mut self, links: &mut StoreLinks, applied: u64);
     fn promote(&mut self, links: &mut StoreLinks);
     fn demote(&mut self, links: &mut StoreLinks);

@@ -64,7 +64,7 @@ impl Store for OwnStore {
         (self.links.awaits_reply() || !self.is_idle()).then_some(self.arrivals)
     }
 
-    fn tick(&mut self, is_level: bool) {
+    fn tick(&mut self, is_in_sync: bool) {
         self.window.tick();
         self.links.tick();
         // A marker between two pieces would put effects into an entry without their request.
@@ -75,7 +75,7 @@ impl Store for OwnStore {
         self.pace
             .tick(changes_role || self.awaited_answer().is_some());
         self.ticks = self.ticks.wrapping_add(1);
-        self.backend.tick(&mut self.links, self.ticks, is_level);
+        self.backend.tick(&mut self.links, self.ticks, is_in_sync);
     }
 
     fn attach(&mut self, LogIndex(applied): LogIndex) {

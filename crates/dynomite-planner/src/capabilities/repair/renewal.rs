@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_behind_copies_and_is_level() {
+    fn a_node_that_is_behind_copies_and_is_in_sync() {
         let mut world = world(3, 2, &[("ring-b-0", (4, 7))]);
         let before = world.uids();
         let plan = world.plan();
@@ -494,7 +494,7 @@ mod tests {
         world.ends_comparison("ring-a-0", CompareTally::default(), None);
         let (order, dropped) = renewed(&mut world);
         assert_eq!(order, ["ring-b-0", "ring-c-0"]);
-        assert!(!dropped, "the keys are level");
+        assert!(!dropped, "the keys are in sync");
     }
 
     #[test]
@@ -601,7 +601,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
         #[test]
-        fn every_ring_ends_level_and_no_token_loses_two(
+        fn every_ring_ends_in_sync_and_no_token_loses_two(
             missing in prop::collection::vec((0..6_usize, 1_u64..18, 0_u64..3), 0..6),
             muted in prop::option::of(0..6_usize),
             failing in 0..6_usize,

@@ -225,7 +225,7 @@ impl Replicas<'_, '_> {
     /// Whether a renewal may start: a comparison completed after the last missed write, or too many
     /// attempts failed.
     fn have_gone_first(&self) -> bool {
-        let last = self.last().filter(|last| is_whole(last));
+        let last = self.last().filter(|last| found_all_equal(last));
         let compared = last.and_then(attempt).map(|(scattered, _)| scattered);
         let level = compared.is_some() && compared == self.scattered.as_deref();
         level || self.attempt() > ATTEMPTS
@@ -353,7 +353,7 @@ fn attempt(round: &CompareRound) -> Option<(&str, u32)> {
 }
 
 /// Whether a round has seen all keys, and left none different.
-fn is_whole(round: &CompareRound) -> bool {
+fn found_all_equal(round: &CompareRound) -> bool {
     let found = &round.found;
     round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
 }
@@ -363,7 +363,7 @@ fn is_whole(round: &CompareRound) -> bool {
 pub(crate) fn has_gone_first(ring: &Ring<'_>, token: Token) -> bool {
     let leader = ring.holders(token).next();
     let last = leader.and_then(ended);
-    let compared = last.filter(|last| is_whole(last)).and_then(attempt);
+    let compared = last.filter(|last| found_all_equal(last)).and_then(attempt);
     compared.is_some_and(|(of, _)| scattered(ring, token).is_none_or(|now| now == of))
 }
 

@@ -17,7 +17,7 @@ use crate::ring::Node;
 use crate::turns::restore_mark::uid;
 
 /// Replicas copy the loaded nodes. The restore is complete when no node has old data.
-pub(super) fn level(
+pub(super) fn synchronize(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,

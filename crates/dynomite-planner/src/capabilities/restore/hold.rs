@@ -130,8 +130,8 @@ fn activity(
         return Some("it has just started, and has not checked its data yet".to_owned());
     }
     // The engine of an unproven node cannot reach its store, in any state.
-    let rests = report.phase == NodePhase::Held && stands_by(report);
-    (node.has_proof() && !rests).then(|| match report.phase {
+    let is_on_standby = report.phase == NodePhase::Held && stands_by(report);
+    (node.has_proof() && !is_on_standby).then(|| match report.phase {
         NodePhase::Held => "its engine is not in standby yet".to_owned(),
         phase => format!("it is {phase:?}"),
     })

@@ -134,7 +134,7 @@ pub(crate) fn advance(
             loading::begin_roll_back(&mut status, reason::ABORTED, why, view.now);
         }
         RestorePhase::Loading => loading::load(view, restore, &mut status),
-        RestorePhase::Leveling => copies::level(view, restore, &mut status),
+        RestorePhase::Leveling => copies::synchronize(view, restore, &mut status),
         RestorePhase::RollingBack => rollback::roll_back(view, restore, &mut status),
         RestorePhase::Completed
         | RestorePhase::Failed

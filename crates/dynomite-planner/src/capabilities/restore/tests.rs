@@ -95,7 +95,7 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
     let held = life.restore.clone();
     let same = held.filter(|held| held.attempt == order.attempt && held.restore == order.restore);
     let state = same.map(|held| held.state);
-    let rests = desired.hold.as_ref().is_some_and(|hold| hold.ring) || !desired.serve;
+    let is_on_standby = desired.hold.as_ref().is_some_and(|hold| hold.ring) || !desired.serve;
     match (order.goal, state) {
         (_, None) => {
             life.restore = report(RestoreState::Downloading);
@@ -116,7 +116,7 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
             });
             false
         }
-        (RestoreGoal::Load, Some(RestoreState::Staged { .. })) if rests => {
+        (RestoreGoal::Load, Some(RestoreState::Staged { .. })) if is_on_standby => {
             if order.save_previous && life.previous.is_none() {
                 life.restore = report(RestoreState::Saving);
                 return life.proof.is_none();
@@ -125,7 +125,7 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
             life.restore = report(RestoreState::Loading);
             true
         }
-        (RestoreGoal::Load, Some(RestoreState::Saving)) if rests => {
+        (RestoreGoal::Load, Some(RestoreState::Saving)) if is_on_standby => {
             life.previous = Some(life.data.clone());
             begin(life);
             life.restore = report(RestoreState::Loading);
@@ -144,7 +144,7 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
             life.restore = report(RestoreState::Loaded { keys: 9 });
             true
         }
-        (RestoreGoal::Revert, Some(state)) if state != RestoreState::Reverted && rests => {
+        (RestoreGoal::Revert, Some(state)) if state != RestoreState::Reverted && is_on_standby => {
             let Some(previous) = life.previous.clone() else {
                 let touched = !has_own_data(life, desired);
                 let state = failed("NothingSaved", "nothing was saved", false, touched);

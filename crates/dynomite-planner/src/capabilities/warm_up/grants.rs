@@ -45,7 +45,7 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     let has_record = tokens::has_record(pass.cluster, pass.observed);
     let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
     // The grant is withdrawn after its use, and before the ring begins without the node.
-    let over = node.poised()
+    let over = node.waits_for_gate()
         || matches!(
             serve_gate::readiness(pass),
             serve_gate::Readiness::WithoutMissing

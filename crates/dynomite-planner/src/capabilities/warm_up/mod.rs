@@ -1,7 +1,7 @@
 //! How a node gets the data that it serves.
 //!
 //! ```text
-//! never served: Bootstrap grants -> every node poised -> served-since in the record -> gate open
+//! never served: Bootstrap grants -> all wait for the gate -> served-since in the record -> gate open
 //! served:       donors; no proven node of a token left -> `recovery`: the freshest -> AcceptLocal
 //! ```
 

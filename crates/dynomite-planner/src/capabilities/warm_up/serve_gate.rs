@@ -1,7 +1,7 @@
 //! The serve gate: when a new ring begins to serve, and which nodes it does not wait for.
 //!
 //! ```text
-//! all poised ----------------------------------------+
+//! all nodes wait for the gate -----------------------+
 //! enough racks complete, the others blocked or late -+
 //!   v
 //! all permissions to begin empty taken back --> served-since in the record --> serve: true
@@ -19,8 +19,8 @@ use crate::ring::Node;
 /// How long complete racks wait for the others before the ring begins without them.
 const GATE_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// Whether a node has restored or accepted data, or a copy of the home, and every token has a poised
-/// node. The other nodes can copy that data only once the ring serves.
+/// Whether a node has restored or accepted data, or a copy of the home, and every token has a node that waits
+/// for the gate. The other nodes can copy that data only once the ring serves.
 fn has_data(pass: &Pass<'_>) -> bool {
     let ring = pass.ring;
     let has = |node: &Node<'_>| match node.report.as_ref().map(|report| report.proof.kind) {
@@ -30,7 +30,8 @@ fn has_data(pass: &Pass<'_>) -> bool {
         _ => false,
     };
     let mut tokens = ring.tokens.by_ordinal.iter();
-    ring.nodes.iter().any(has) && tokens.all(|token| ring.replicas(*token).any(Node::poised))
+    ring.nodes.iter().any(has)
+        && tokens.all(|token| ring.replicas(*token).any(Node::waits_for_gate))
 }
 
 /// Whether a ring that has never served could begin.
@@ -46,7 +47,11 @@ pub(crate) enum Readiness {
 
 pub(crate) fn readiness(pass: &Pass<'_>) -> Readiness {
     let ring = pass.ring;
-    let mut missing = ring.nodes.iter().filter(|node| !node.poised()).peekable();
+    let mut missing = ring
+        .nodes
+        .iter()
+        .filter(|node| !node.waits_for_gate())
+        .peekable();
     if missing.peek().is_none() {
         return Readiness::All;
     }
@@ -60,7 +65,7 @@ pub(crate) fn readiness(pass: &Pass<'_>) -> Readiness {
     let since = complete
         .iter()
         .flat_map(|rack| ring.of_rack(rack))
-        .filter_map(poised_since)
+        .filter_map(at_gate_since)
         .max();
     let open_at = since.and_then(|since| since.checked_add(GATE_GRACE).ok());
     let waited = open_at.is_some_and(|at| at <= pass.now);
@@ -72,11 +77,11 @@ pub(crate) fn readiness(pass: &Pass<'_>) -> Readiness {
 
 fn complete_racks<'r>(pass: &Pass<'r>) -> Vec<&'r str> {
     let racks = pass.cluster.racks.iter().map(|rack| rack.name.as_str());
-    let is_complete = |rack: &&str| pass.ring.of_rack(rack).all(Node::poised);
+    let is_complete = |rack: &&str| pass.ring.of_rack(rack).all(Node::waits_for_gate);
     racks.filter(is_complete).collect()
 }
 
-fn poised_since(node: &Node<'_>) -> Option<Timestamp> {
+fn at_gate_since(node: &Node<'_>) -> Option<Timestamp> {
     let report = node.heard()?;
     Some(report.proof.since.unwrap_or(report.since))
 }
@@ -103,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ring_opens_only_when_all_are_poised() {
+    fn a_new_ring_opens_only_when_all_wait_for_the_gate() {
         let mut world = FakeCluster::new(resource(3, 2));
         world.mute.push("ring-b-1".to_owned());
         for _ in 0..6 {

@@ -46,7 +46,7 @@ pub(crate) fn condition(
     })
 }
 
-/// Why the datacenters are not level, the gravest cause first.
+/// Why the datacenters are not in sync, the gravest cause first.
 fn troubles(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
     if ring.home.desired.is_none() {
         return ring.home.obstacle.iter().cloned().collect();

@@ -284,7 +284,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn somebody_is_never_behind_and_renewal_makes_all_level(sources in sources(), lives in any::<bool>()) {
+    fn somebody_is_never_behind_and_renewal_makes_all_in_sync(sources in sources(), lives in any::<bool>()) {
         let mut world = world(lives.then_some("ring-a-0"), sources.map(Some));
         for _ in 0..8 {
             let found = behind(&world);

@@ -26,7 +26,7 @@ fn sound(node: &str) -> OrderFacts {
         majority: true,
         admitted: true,
         position: Some(OrderPosition {
-            level: true,
+            in_sync: true,
             ..OrderPosition::default()
         }),
         ..OrderFacts::default()

@@ -281,7 +281,7 @@ fn load_changes_no_status_and_a_lasting_lag_is_named() {
     assert_eq!(calm.tokens[0].voters, [A, B, C]);
     for round in 0..20 {
         let position = watch.world.order_of(B).position.get_or_insert_default();
-        (position.last.0, position.level) = (round * 1000, round % 2 == 0);
+        (position.last.0, position.in_sync) = (round * 1000, round % 2 == 0);
         assert_eq!(watch.after(5), calm);
     }
     assert_eq!(watch.after(10).tokens[0].behind, [B]);

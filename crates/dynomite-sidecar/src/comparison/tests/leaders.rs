@@ -41,7 +41,7 @@ impl LedRing {
     fn write(&self, requests: &str) {
         let answers = self.ring.client(0).ask_text(requests);
         assert!(!answers.contains("ERR"), "{answers}");
-        self.ring.wait_until_level();
+        self.ring.wait_until_in_sync();
     }
 
     /// Changes one store of Redis, as a wrong effect has done while that store followed.
@@ -68,7 +68,7 @@ impl LedRing {
         self.ring.isolate(former);
         self.ring.leader_among(&self.ring.racks_without(former));
         self.ring.mend();
-        self.ring.wait_until_level();
+        self.ring.wait_until_in_sync();
         self.ring.leader()
     }
 
@@ -77,7 +77,7 @@ impl LedRing {
     }
 
     fn read(&self, requests: &str) -> [String; 3] {
-        self.ring.wait_until_level();
+        self.ring.wait_until_in_sync();
         [0, 1, 2].map(|at| self.ring.store(at).ask_text(requests))
     }
 
@@ -166,7 +166,7 @@ async fn a_field_returns_that_has_expired_only_at_the_followers() {
         if knows(&Store::start(&server, &[]), "hpexpire")
             && let Some((led, ..)) = compared(&server, prepare).await
         {
-            led.ring.wait_until_level();
+            led.ring.wait_until_in_sync();
             assert_eq!(
                 led.ring.ask_stores(&["HGET", "h", "f"]),
                 ["1"; 3].map(Reply::of),

@@ -43,12 +43,12 @@ impl Paces {
             && life
                 .desired()
                 .is_some_and(|it| it.donors.is_empty() && it.log.home.is_none());
-        let store_rests =
+        let is_store_idle =
             !report.store_process.running || (report.store.is_some() && needs_document);
-        let engine_rests = !report.engine_process.running
+        let is_engine_idle = !report.engine_process.running
             || (report.engine.is_some() && (needs_document || store_copies(report)));
-        for (task, rests) in [(&self.store, store_rests), (&self.engine, engine_rests)] {
-            let pace = pace(life, rests);
+        for (task, is_idle) in [(&self.store, is_store_idle), (&self.engine, is_engine_idle)] {
+            let pace = pace(life, is_idle);
             task.send_if_modified(|shown| std::mem::replace(shown, pace) != pace);
         }
     }
@@ -61,7 +61,7 @@ fn store_copies(report: &NodeReport) -> bool {
     stage == Some(WarmUpStage::Copying) && role == Some(StoreRole::Replica)
 }
 
-fn pace(life: &Lifecycle, rests: bool) -> Pace {
+fn pace(life: &Lifecycle, is_idle: bool) -> Pace {
     let [at_rest, timeout] = life
         .desired()
         .map_or([FIRST_MS; 2], |it| {
@@ -70,7 +70,7 @@ fn pace(life: &Lifecycle, rests: bool) -> Pace {
         .map(|ms| Duration::from_millis(ms.into()));
     let least = life.interval();
     Pace {
-        interval: if rests { at_rest.max(least) } else { least },
+        interval: if is_idle { at_rest.max(least) } else { least },
         timeout,
         client_port: life
             .asks_client_port()

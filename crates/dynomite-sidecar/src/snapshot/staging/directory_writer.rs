@@ -1,9 +1,9 @@
-//! Unpacks an archive into a directory while it is downloaded.
+//! Unpacks a tar stream into a directory while it is downloaded.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use dynomite_snapshot::archive::{ArchiveEvent, ArchiveReader};
+use dynomite_snapshot::tar_stream::{TarEvent, TarReader};
 use dynomite_snapshot::transfer::TransferError;
 use tokio::fs::{self, File};
 
@@ -14,7 +14,7 @@ use crate::volume::remove_data;
 pub(super) struct DirectoryWriter {
     directory: PathBuf,
     filling: Vec<u8>,
-    reader: ArchiveReader,
+    reader: TarReader,
     file: Option<FileWriter>,
     bytes: u64,
 }
@@ -27,7 +27,7 @@ impl DirectoryWriter {
         Ok(Self {
             directory: directory.to_owned(),
             filling: Vec::new(),
-            reader: ArchiveReader::default(),
+            reader: TarReader::default(),
             file: None,
             bytes: 0,
         })
@@ -60,12 +60,12 @@ impl Out for DirectoryWriter {
         let mut rest = &full[..];
         while let Some(event) = self.reader.read(&mut rest).map_err(TransferError::from)? {
             match event {
-                ArchiveEvent::File(name) => {
+                TarEvent::File(name) => {
                     self.close_file().await?;
                     let created = FileWriter::create(&self.directory.join(name)).await;
                     self.file = Some(created.map_err(unwritable)?);
                 }
-                ArchiveEvent::Content(bytes) => {
+                TarEvent::Content(bytes) => {
                     if let Some(file) = &mut self.file {
                         file.buffer().extend_from_slice(bytes);
                         file.pass().await?;

@@ -9,7 +9,7 @@
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`direct_load`]).
 //!
-//! An archive is unpacked into the directory `ID.files` instead ([`directory_writer`]).
+//! A tar stream is unpacked into the directory `ID.files` instead ([`directory_writer`]).
 
 mod direct_load;
 mod directory_writer;
@@ -202,15 +202,11 @@ impl Staging {
         needed: u64,
     ) -> Result<(Written, u64), JobFailure> {
         let (site, part) = (&self.snapshots.site, self.part_file());
-        if let Some(archive) = ready
-            .parts
-            .first()
-            .and_then(|it| it.entry.as_ref()?.archive)
-        {
+        if let Some(tar) = ready.parts.first().and_then(|it| it.entry.as_ref()?.tar) {
             // The files of an earlier attempt must not count as used room.
             remove_data(&self.file()).map_err(unwritable)?;
             let mut out = DirectoryWriter::create(&part).await.map_err(unwritable)?;
-            restore_room::for_archive(site, backups_of(archive.store_kind)?, needed)?;
+            restore_room::for_tar(site, backups_of(tar.store_kind)?, needed)?;
             self.say(RestoreState::Downloading);
             let written = self.write(ready, Duplicates::new(), &mut out).await?;
             return Ok((written, out.close().await?));
@@ -252,7 +248,7 @@ impl Staging {
                            which keys are this node's";
             return Err(JobFailure::permanent("Invalid", message));
         }
-        if self.format() == SnapshotFormat::Archive && self.keep().is_some() {
+        if self.format() == SnapshotFormat::Tar && self.keep().is_some() {
             let message = "the keys in a store's files cannot be filtered or changed";
             return Err(JobFailure::permanent("Invalid", message));
         }

@@ -70,7 +70,7 @@ fn assign(view: &mut SidecarView, server: &S3, role: OrderRole, interval_seconds
         interval_seconds,
         compress: true,
         encryption_key: Some("2026".to_owned()),
-        may_rest: true,
+        may_idle: true,
     });
     view.report.engine.as_mut().expect("an engine").order = Some(OrderFacts {
         role,

@@ -335,7 +335,7 @@ fn live(seed: u64, setup: &Setup) -> Run {
 const NEWCOMER: usize = PER_RACK;
 
 #[test]
-fn a_newcomer_ends_level_with_its_donor_or_says_what_it_lacks() {
+fn a_newcomer_ends_in_sync_with_its_donor_or_says_what_it_lacks() {
     let (mut applied, mut dropped, mut attempts) = (0, 0, 0);
     let mut count = 0;
     for seed in seeds(0..30) {

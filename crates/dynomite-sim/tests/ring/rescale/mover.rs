@@ -286,7 +286,7 @@ impl Mover {
                 world.sent("").find(|it| it.reply.is_none())
             )
         })?;
-        check(world.reaches(ms(10_000), Testbed::is_level), || {
+        check(world.reaches(ms(10_000), Testbed::is_in_sync), || {
             "the ring does not recover".to_owned()
         })?;
         self.load.read_all(world)

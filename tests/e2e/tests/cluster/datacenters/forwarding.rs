@@ -32,7 +32,7 @@ fn write(ring: &TestRing, word: &str) -> Result<u64> {
     Ok(tally.acknowledged)
 }
 
-fn wait_level(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize> {
+fn wait_in_sync(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize> {
     wait_for(
         &format!("{to} to have what {from} has of {word}"),
         REPLICATED_WITHIN,
@@ -95,10 +95,10 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
         );
     }
     write(&near, "out")?;
-    wait_level(&near, "near-dc1-a-0", FAR, "out")?;
+    wait_in_sync(&near, "near-dc1-a-0", FAR, "out")?;
     write(&far, "back")?;
     for node in ["near-dc1-a-0", "near-dc1-b-0"] {
-        wait_level(&near, FAR, node, "back")?;
+        wait_in_sync(&near, FAR, node, "back")?;
     }
 
     {
@@ -178,5 +178,5 @@ fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> 
     wait_followed(near, &both, "False")?;
     assert_eq!(near.condition("Ready")?.0, "True");
     write(near, "unanswered")?;
-    wait_level(near, "near-dc1-a-0", FAR, "unanswered").map(drop)
+    wait_in_sync(near, "near-dc1-a-0", FAR, "unanswered").map(drop)
 }

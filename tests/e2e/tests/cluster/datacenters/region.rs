@@ -183,8 +183,8 @@ impl<'a> Region<'a> {
         })
     }
 
-    pub fn wait_level(&self) -> Result<()> {
-        self.wait_home("the regions to be level", |home| {
+    pub fn wait_in_sync(&self) -> Result<()> {
+        self.wait_home("the regions to be in sync", |home| {
             home["remotes"][0]["reachable"] == true && home["remotes"][0]["lagSeconds"] == 0
         })?;
         dynomite_e2e::order::wait_ordered(self.cluster, &self.ring, LIMIT)?;

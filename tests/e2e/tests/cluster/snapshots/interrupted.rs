@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::data::level;
+use dynomite_e2e::data::in_sync;
 use dynomite_e2e::{Operator, TestRing, harm, wait_for};
 use serde_json::json;
 
@@ -57,11 +57,11 @@ fn a_restore_survives_killed_processes_with_all_of_the_backup() -> Result<()> {
     let operator = Operator::ensure(&fixture.cluster)?;
     let ring = fixture.ring("ring", &json!({"backup": {"stores": stores()}}))?;
     fixture.fill(&ring, "kept")?;
-    let before = level(&ring)?;
+    let before = in_sync(&ring)?;
     fixture.backup("kept")?;
     for (part, phase) in STRIKES {
         fixture.fill(&ring, "dropped")?;
-        ensure!(level(&ring)? != before, "the ring has changed");
+        ensure!(in_sync(&ring)? != before, "the ring has changed");
         let name = format!("in-{}", phase.to_lowercase());
         fixture.begin_restore(&name, &json!({"backup": "kept"}), &json!({}))?;
         let place = |phase: &str| PHASES.iter().position(|known| *known == phase);
@@ -77,7 +77,7 @@ fn a_restore_survives_killed_processes_with_all_of_the_backup() -> Result<()> {
         fixture.completed("dynr", &name)?;
         ring.wait_ready()?;
         ensure!(
-            level(&ring)? == before,
+            in_sync(&ring)? == before,
             "{part:?}: the ring has what was backed up"
         );
     }

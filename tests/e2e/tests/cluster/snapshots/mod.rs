@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::canary;
-use dynomite_e2e::data::{DataDigest, level};
+use dynomite_e2e::data::{DataDigest, in_sync};
 use dynomite_e2e::shared_ring::NAMESPACE;
 use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
@@ -150,7 +150,7 @@ impl Fixture {
 
 /// The digest of the whole ring's data, once all racks are equal.
 fn whole(ring: &TestRing<'_>) -> Result<DataDigest> {
-    Ok(level(ring)?.into_iter().sum())
+    Ok(in_sync(ring)?.into_iter().sum())
 }
 
 /// The time, as a person would write it.
@@ -406,7 +406,7 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     ring.wait_endpoint(pod, true, back)?;
     let status = rest_status(fixture, pod)?;
     ensure!(status["warmup"]["status"] == "completed", "{status}");
-    level(&ring)?;
+    in_sync(&ring)?;
 
     ok("stop")?;
     ring.wait_endpoint(pod, false, back)?;
@@ -433,7 +433,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "good")?;
-    let before = level(&ring)?;
+    let before = in_sync(&ring)?;
     let good = fixture.backup("in-place")?;
     // Times have whole seconds: one in which it ended could be before its end.
     let ended = text(&good, "/status/completedAt").to_owned();
@@ -442,7 +442,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
         Ok(if now > ended { Ok(now) } else { Err(now) })
     })?;
     fixture.fill(&ring, "wrong")?;
-    ensure!(level(&ring)? != before, "the ring has changed");
+    ensure!(in_sync(&ring)? != before, "the ring has changed");
     fixture.backup("too-late")?;
     let failures_before = ring.events("NodeFailed")?;
     let request = format!("dynomite.io/restore={then}");
@@ -455,14 +455,17 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     })?;
     fixture.completed("dynr", &name)?;
     ring.wait_ready()?;
-    ensure!(level(&ring)? == before, "the ring holds what it held then");
+    ensure!(
+        in_sync(&ring)? == before,
+        "the ring holds what it held then"
+    );
     let failures = ring.events("NodeFailed")?;
     ensure!(
         failures.len() <= failures_before.len(),
         "a successful restore reported failed nodes: {failures:?}"
     );
     fixture.fill(&ring, "after")?;
-    ensure!(level(&ring)? != before, "the ring takes writes again");
+    ensure!(in_sync(&ring)? != before, "the ring takes writes again");
     Ok(())
 }
 
@@ -473,7 +476,7 @@ fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "replicated")?;
-    let before = level(&ring)?;
+    let before = in_sync(&ring)?;
     fixture.backup("replicated")?;
     let pods = ring.pod_uids()?;
     let lost: Vec<&String> = pods.keys().filter(|pod| pod.ends_with("-1")).collect();
@@ -487,7 +490,7 @@ fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     let nodes = json!({"nodes": [lost[0]]});
     fixture.restore_some("lost-token", &json!({"backup": "replicated"}), &nodes)?;
     ring.wait_ready()?;
-    let after = level(&ring)?;
+    let after = in_sync(&ring)?;
     ensure!(after == before, "{before:?} was there, {after:?} came back");
     Ok(())
 }
@@ -582,7 +585,7 @@ fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     storage.write("moved/dump.rdb", &file)?;
     storage.write("backup/us-east-1/us-east-1c/7/1795132800000", &file)?;
     fixture.restore("move-in", &json!({"file": "moved/dump.rdb"}))?;
-    let moved = level(&ring)?;
+    let moved = in_sync(&ring)?;
     let keys: u64 = moved.iter().map(|held| held.keys).sum();
     ensure!(keys > KEYS as u64, "{moved:?}");
     fixture.backup("moved")?;
@@ -611,7 +614,7 @@ fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     let then = now()?;
     fixture.fill(&ring, "wrong")?;
     fixture.backup("wrong")?;
-    let wrong = level(&ring)?;
+    let wrong = in_sync(&ring)?;
     ensure!(
         wrong[0] != moved[0] && wrong[1] != moved[1],
         "both tokens have changed"
@@ -632,7 +635,7 @@ fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     );
     ring.wait_ready()?;
     ensure!(
-        level(&ring)? == [wrong[0], moved[1]],
+        in_sync(&ring)? == [wrong[0], moved[1]],
         "only that token went back"
     );
     let tokens = ring.tokens()?;
@@ -643,14 +646,14 @@ fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
         &json!({"tokens": [token]}),
     )?;
     ring.wait_ready()?;
-    ensure!(level(&ring)? == moved, "the other token went back too");
+    ensure!(in_sync(&ring)? == moved, "the other token went back too");
 
     fixture.fill(&ring, "wrong")?;
     let manager = json!({"manager": {"datacenter": "us-east-1", "date": "2026-11-20"}});
     fixture.restore("old-manager", &manager)?;
     ring.wait_ready()?;
     ensure!(
-        level(&ring)? == moved,
+        in_sync(&ring)? == moved,
         "the old ring's only file is on both tokens"
     );
     Ok(())

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::data::{ask_engine, level_of};
+use dynomite_e2e::data::{ask_engine, in_sync_for};
 use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::{TestRing, canary, databases, harm, holds, wait_for};
 use jiff::Timestamp;
@@ -86,7 +86,7 @@ fn the_archive_of_a_restored_ring_outlives_all_its_volumes() -> Result<()> {
     let spec = json!({"backup": backup(), "nodesPerRack": 1, "bootstrap": bootstrap});
     let ring = fixture.ring("past", &spec)?;
     check_loss(fixture, &ring, &rounds)?;
-    ensure!(level_of(&ring, "canary*")? == [data_then]);
+    ensure!(in_sync_for(&ring, "canary*")? == [data_then]);
     databases::check(&fixture.cluster, &ring, "then")?;
     fixture.kubectl(&["delete", "dyn", "past", "--wait=false"])?;
     Ok(())

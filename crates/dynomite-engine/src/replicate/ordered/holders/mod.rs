@@ -85,7 +85,7 @@ impl Holders {
         if let Some(job) = cx.jobs.get(id.job)
             && let Some(part) = job.parts().get(id.index)
             && part.question.access == Access::Write
-            && part.home.is_some()
+            && part.group.is_some()
             && let Some(writes) = self.by_client.get_mut(job.session())
         {
             writes.give_up(Uncounted::Untraced);

@@ -96,7 +96,7 @@ impl Writes {
         if !self.by_token.is_empty() && self.epoch != ring.changed_at() {
             self.epoch = ring.changed_at();
             for segment in 0..ring.topology().segments() {
-                self.of(ring.topology().segment(segment).home).needs_end = true;
+                self.of(ring.topology().segment(segment).group).needs_end = true;
             }
         }
         self.by_token.retain(|(token, of)| {

@@ -123,8 +123,8 @@ impl LastCompaction {
 pub(super) struct Lag(Option<u32>);
 
 impl Lag {
-    pub(super) fn tick(&mut self, is_level: bool) {
-        self.0 = if is_level {
+    pub(super) fn tick(&mut self, is_in_sync: bool) {
+        self.0 = if is_in_sync {
             Some(0)
         } else {
             self.0.map(|it| it.saturating_add(1))

@@ -120,8 +120,8 @@ impl Backend for Kvrocks {
         3 * SECOND
     }
 
-    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_level: bool) {
-        self.lag.tick(is_level);
+    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_in_sync: bool) {
+        self.lag.tick(is_in_sync);
         if ticks.is_multiple_of(SECOND)
             && matches!(self.phase, StorePhase::Following | StorePhase::Leading)
             && !self.expected.iter().any(|it| matches!(it, Expected::Hold))

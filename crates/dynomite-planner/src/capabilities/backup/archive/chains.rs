@@ -33,7 +33,7 @@ pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrd
         interval_seconds: backup.log.as_ref()?.interval_seconds,
         compress: backup.compression == BackupCompression::Zstd,
         encryption_key: backup.encryption.as_ref().map(|it| it.key_id.clone()),
-        may_rest: node.heard()?.has_feature(ArchiveOrder::FEATURE_REST) && !awaits_heads(view),
+        may_idle: node.heard()?.has_feature(ArchiveOrder::FEATURE_REST) && !awaits_heads(view),
     })
 }
 

@@ -360,7 +360,7 @@ fn the_last_window_ends_at_a_hibernation_without_an_alarm() {
 #[test]
 fn a_time_after_the_heads_of_an_idle_ring_can_be_restored() {
     let mut world = archiving(2);
-    world.archive.rests = true;
+    world.archive.idles = true;
     let objects = world.storage.objects.clone();
     run(&mut world, 50);
     assert_eq!(world.storage.objects, objects);

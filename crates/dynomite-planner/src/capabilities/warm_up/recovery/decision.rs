@@ -347,7 +347,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
             let has_data = if pass.cluster.is_durable() {
                 // These files go on with their history, so the engines decide whose votes count.
                 volume.zip(own).is_some_and(|(it, best)| {
-                    (best.is_whole() || it.is_whole()) && it.is_ranked_with(best)
+                    (best.has_all_confirmed() || it.has_all_confirmed()) && it.is_ranked_with(best)
                 })
             } else {
                 report.proof.before && volume.is_some()

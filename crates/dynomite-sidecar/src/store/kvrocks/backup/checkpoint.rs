@@ -10,8 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::store::{Info, StoreKind};
-use dynomite_snapshot::archive;
-use dynomite_snapshot::manifest::Archive;
+use dynomite_snapshot::manifest::TarFacts;
+use dynomite_snapshot::tar_stream;
 use jiff::Timestamp;
 use tokio::fs::{self, File};
 use tokio::io::AsyncReadExt as _;
@@ -41,7 +41,7 @@ pub(super) struct Checkpoint {
     /// It has at least the writes up to this number.
     sequence: u64,
     is_empty: bool,
-    /// The unread files; `None` after the archive's end.
+    /// The unread files; `None` after the tar stream's end.
     names: Option<std::vec::IntoIter<String>>,
     /// The file that is being read, and its size.
     open: Option<(File, u64)>,
@@ -118,13 +118,16 @@ impl Checkpoint {
         if let Some((file, bytes)) = &mut self.open {
             let mut piece = BytesMut::with_capacity(PIECE);
             if file.read_buf(&mut piece).await? == 0 {
-                piece.extend_from_slice(archive::padding(*bytes));
+                piece.extend_from_slice(tar_stream::padding(*bytes));
                 self.open = None;
             }
             return Ok(Some(piece.freeze()));
         }
         let Some(name) = self.names.as_mut().and_then(Iterator::next) else {
-            return Ok(self.names.take().map(|_| Bytes::from_static(archive::END)));
+            return Ok(self
+                .names
+                .take()
+                .map(|_| Bytes::from_static(tar_stream::END)));
         };
         let path = self.directory.join(&name);
         let file = File::open(&path).await?;
@@ -132,7 +135,7 @@ impl Checkpoint {
         fs::remove_file(path).await?;
         let bytes = file.metadata().await?.len();
         self.open = Some((file, bytes));
-        let header = archive::header(&name, bytes).map_err(io::Error::other)?;
+        let header = tar_stream::header(&name, bytes).map_err(io::Error::other)?;
         Ok(Some(Bytes::copy_from_slice(&header)))
     }
 }
@@ -147,8 +150,8 @@ impl SnapshotBytes for Checkpoint {
         Some((HISTORY.to_owned(), self.sequence))
     }
 
-    fn archive(&self) -> Option<Archive> {
-        Some(Archive {
+    fn tar(&self) -> Option<TarFacts> {
+        Some(TarFacts {
             store_kind: StoreKind::Kvrocks,
             empty: self.is_empty,
         })

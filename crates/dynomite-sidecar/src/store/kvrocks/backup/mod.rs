@@ -42,7 +42,7 @@ const SCAN_PATIENCE: Duration = Duration::from_hours(1);
 #[async_trait]
 impl StoreBackups for Kvrocks {
     fn format(&self) -> SnapshotFormat {
-        SnapshotFormat::Archive
+        SnapshotFormat::Tar
     }
 
     fn reserve(&self, capacity: u64) -> u64 {

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
-use dynomite_snapshot::archive::CURRENT;
+use dynomite_snapshot::tar_stream::CURRENT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;

@@ -58,7 +58,7 @@ impl Regions<'_> {
         let loads = self.share("local-killed")?;
         drop(partition);
         self.kill_leaders()?;
-        self.wait_level()?;
+        self.wait_in_sync()?;
         self.switch_local_writes(false)?;
         self.count(loads)?;
         self.check_delivery()?;
@@ -172,6 +172,6 @@ impl Regions<'_> {
         wait_for("equal regions with every INCR", LIMIT, || {
             self.check().map(Ok)
         })?;
-        self.wait_level()
+        self.wait_in_sync()
     }
 }

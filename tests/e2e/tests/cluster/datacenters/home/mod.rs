@@ -92,7 +92,7 @@ impl Regions<'_> {
             self.far.start_counting(name)?,
         ];
         fault(self)
-            .and_then(|()| self.wait_level())
+            .and_then(|()| self.wait_in_sync())
             .context(name.to_owned())?;
         let clients = self.count(loads).context(name.to_owned())?;
         self.check().context(name.to_owned())?;
@@ -137,13 +137,16 @@ impl Regions<'_> {
             .sum()
     }
 
-    fn wait_level(&self) -> Result<()> {
-        self.both().into_iter().try_for_each(Region::wait_level)
+    fn wait_in_sync(&self) -> Result<()> {
+        self.both().into_iter().try_for_each(Region::wait_in_sync)
     }
 
     fn check(&self) -> Result<()> {
         wait_for("equal digests", LIMIT, || {
-            let (near, far) = (data::level(&self.near.ring)?, data::level(&self.far.ring)?);
+            let (near, far) = (
+                data::in_sync(&self.near.ring)?,
+                data::in_sync(&self.far.ring)?,
+            );
             Ok((near == far)
                 .then_some(())
                 .ok_or(format!("{near:?} and {far:?}")))
@@ -164,14 +167,14 @@ impl Regions<'_> {
             region.ring.wait_settled(3 * tokens(), LIMIT)?;
         }
         data::fill(cluster, &self.near.ring, "ring-a-0", "before", 200)?;
-        let data = data::level(&self.near.ring)?;
+        let data = data::in_sync(&self.near.ring)?;
         let pods = [self.near.ring.pod_uids()?, self.far.ring.pod_uids()?];
         self.far.plugin(&format!(
             "join --to ring --to-namespace {} --yes --timeout 2m",
             self.near.namespace.name
         ))?;
-        self.wait_level()?;
-        ensure!(data::level(&self.far.ring)? == data, "the copy differs");
+        self.wait_in_sync()?;
+        ensure!(data::in_sync(&self.far.ring)? == data, "the copy differs");
         ensure!(
             pods == [self.near.ring.pod_uids()?, self.far.ring.pod_uids()?],
             "a pod was replaced"
@@ -201,7 +204,7 @@ impl Regions<'_> {
                 home["role"] == "Following"
             })?;
             ensure!(home["undeliveredWrites"] == 0, "{home}");
-            self.wait_level()?;
+            self.wait_in_sync()?;
         }
         Ok(())
     }
@@ -228,7 +231,7 @@ impl Regions<'_> {
             home["remotes"][0]["backlogPercent"].as_u64() > Some(100)
         })?;
         drop(partition);
-        self.wait_level()?;
+        self.wait_in_sync()?;
         ensure!(self.far.copies()? != copies, "the backlog has sufficed");
         Ok(())
     }
@@ -270,7 +273,7 @@ impl Regions<'_> {
         drop(partition);
         self.near
             .wait_home("the old home to follow", |home| home["role"] == "Following")?;
-        self.wait_level()?;
+        self.wait_in_sync()?;
         self.near.wait_home("the exact count", |home| {
             home["undeliveredWrites"] == UNDELIVERED
         })?;

@@ -698,7 +698,7 @@ fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
         let mut found = AppliedPosition {
             claim: is_durable.then_some(Claim {
                 bound,
-                is_whole: true,
+                has_all_confirmed: true,
             }),
             ..AppliedPosition::default()
         };

@@ -22,7 +22,7 @@ pub const END: &[u8] = &[0; 2 * BLOCK];
 pub const CURRENT: &str = "CURRENT";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ArchiveError {
+pub enum TarError {
     #[error("{0:?} is not the name of a checkpoint's file")]
     Name(String),
     #[error("the archive has a damaged header, or an entry that is not a regular file")]
@@ -39,7 +39,7 @@ pub enum ArchiveError {
     Trailing,
 }
 
-fn check_name(name: &str) -> Result<(), ArchiveError> {
+fn check_name(name: &str) -> Result<(), TarError> {
     let number = match (name.split_once('-'), name.split_once('.')) {
         (Some(("MANIFEST" | "OPTIONS", number)), _)
         | (_, Some((number, "sst" | "blob" | "log"))) => number,
@@ -49,15 +49,15 @@ fn check_name(name: &str) -> Result<(), ArchiveError> {
     if is_numbered || name == CURRENT {
         return Ok(());
     }
-    Err(ArchiveError::Name(name.to_owned()))
+    Err(TarError::Name(name.to_owned()))
 }
 
 /// The bytes before a file's content.
-pub fn header(name: &str, bytes: u64) -> Result<[u8; BLOCK], ArchiveError> {
+pub fn header(name: &str, bytes: u64) -> Result<[u8; BLOCK], TarError> {
     check_name(name)?;
     let mut header = Header::new_gnu();
     let named = header.set_path(name);
-    named.map_err(|_| ArchiveError::Name(name.to_owned()))?;
+    named.map_err(|_| TarError::Name(name.to_owned()))?;
     header.set_entry_type(EntryType::Regular);
     header.set_size(bytes);
     header.set_mode(0o644);
@@ -71,23 +71,23 @@ pub fn padding(bytes: u64) -> &'static [u8] {
     &END[..usize::try_from(length).unwrap_or_default()]
 }
 
-/// The room on a volume that an archive of this size needs until a store has opened it. The store
+/// The room on a volume that a tar stream of this size needs until a store has opened it. The store
 /// shares the unpacked tables. It needs a copy of the logs, and writes them into new tables.
 pub fn room_to_load(bytes: u64) -> u64 {
     bytes.saturating_add(2 * bytes.min(LOGS))
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum ArchiveEvent<'a> {
+pub enum TarEvent<'a> {
     /// A file begins. Its name is safe to join to a directory.
     File(String),
     /// The next bytes of that file.
     Content(&'a [u8]),
 }
 
-/// Reads an archive in whatever pieces it comes.
+/// Reads a tar stream in whatever pieces it comes.
 #[derive(Debug, Default)]
-pub struct ArchiveReader {
+pub struct TarReader {
     block: Vec<u8>,
     name: String,
     content_left: u64,
@@ -98,20 +98,17 @@ pub struct ArchiveReader {
     end: usize,
 }
 
-impl ArchiveReader {
+impl TarReader {
     /// Consumes `input` up to the next event. `None` means that it needs more input.
-    pub fn read<'a>(
-        &mut self,
-        input: &mut &'a [u8],
-    ) -> Result<Option<ArchiveEvent<'a>>, ArchiveError> {
+    pub fn read<'a>(&mut self, input: &mut &'a [u8]) -> Result<Option<TarEvent<'a>>, TarError> {
         while !input.is_empty() {
             if self.content_left > 0 {
                 let content = take(input, self.content_left.try_into().unwrap_or(usize::MAX));
                 self.content_left -= content.len() as u64;
-                return Ok(Some(ArchiveEvent::Content(content)));
+                return Ok(Some(TarEvent::Content(content)));
             }
             if self.end == END.len() {
-                return Err(ArchiveError::Trailing);
+                return Err(TarError::Trailing);
             }
             self.padding_left -= take(input, self.padding_left).len();
             let missing = BLOCK - self.block.len();
@@ -127,37 +124,35 @@ impl ArchiveReader {
         Ok(None)
     }
 
-    fn begin(&mut self, header: &Header) -> Result<ArchiveEvent<'static>, ArchiveError> {
+    fn begin(&mut self, header: &Header) -> Result<TarEvent<'static>, TarError> {
         let mut summed = header.clone();
         summed.set_cksum();
         let is_intact = self.end == 0 && header.cksum().ok() == summed.cksum().ok();
         if !is_intact || !header.entry_type().is_file() {
-            return Err(ArchiveError::Header);
+            return Err(TarError::Header);
         }
         let name = String::from_utf8_lossy(&header.path_bytes()).into_owned();
         check_name(&name)?;
         if name <= self.name {
-            return Err(ArchiveError::Order(name));
+            return Err(TarError::Order(name));
         }
         if self.files == MAX_FILES {
-            return Err(ArchiveError::TooManyFiles);
+            return Err(TarError::TooManyFiles);
         }
         self.files += 1;
         self.has_current |= name == CURRENT;
-        self.content_left = header.entry_size().map_err(|_| ArchiveError::Header)?;
+        self.content_left = header.entry_size().map_err(|_| TarError::Header)?;
         self.padding_left = padding(self.content_left).len();
         self.name.clone_from(&name);
-        Ok(ArchiveEvent::File(name))
+        Ok(TarEvent::File(name))
     }
 
-    /// Checks after the last byte that the archive was complete.
-    pub fn finish(&self) -> Result<(), ArchiveError> {
+    /// Checks after the last byte that the tar stream was complete.
+    pub fn finish(&self) -> Result<(), TarError> {
         if self.end < END.len() {
-            return Err(ArchiveError::Truncated);
+            return Err(TarError::Truncated);
         }
-        self.has_current
-            .then_some(())
-            .ok_or(ArchiveError::NoDatabase)
+        self.has_current.then_some(()).ok_or(TarError::NoDatabase)
     }
 }
 
@@ -167,27 +162,27 @@ fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
     taken
 }
 
-/// Checks and digests an archive while it passes.
+/// Checks and digests a tar stream while it passes.
 #[derive(Default)]
-pub(crate) struct ArchiveVerifier {
-    reader: ArchiveReader,
+pub(crate) struct TarVerifier {
+    reader: TarReader,
     sha256: sha2::Sha256,
     bytes: u64,
 }
 
-impl ArchiveVerifier {
+impl TarVerifier {
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(crate) fn update(&mut self, mut bytes: &[u8]) -> Result<(), ArchiveError> {
+    pub(crate) fn update(&mut self, mut bytes: &[u8]) -> Result<(), TarError> {
         self.sha256.update(bytes);
         self.bytes += bytes.len() as u64;
         while self.reader.read(&mut bytes)?.is_some() {}
         Ok(())
     }
 
-    pub(crate) fn finish(self) -> Result<Extent, ArchiveError> {
+    pub(crate) fn finish(self) -> Result<Extent, TarError> {
         self.reader.finish()?;
         Ok(Extent {
             bytes: self.bytes,

@@ -17,44 +17,44 @@ fn files() -> Files {
 }
 
 fn write(files: &Files) -> Vec<u8> {
-    let mut archive = Vec::new();
+    let mut stream = Vec::new();
     for (name, content) in files {
         let bytes = content.len() as u64;
-        archive.extend([&header(name, bytes).unwrap(), &content[..], padding(bytes)].concat());
+        stream.extend([&header(name, bytes).unwrap(), &content[..], padding(bytes)].concat());
     }
-    [&archive, END].concat()
+    [&stream, END].concat()
 }
 
-fn read(archive: &[u8], piece: usize) -> Result<Files, ArchiveError> {
-    let (mut reader, mut files) = (ArchiveReader::default(), Files::new());
-    for mut piece in archive.chunks(piece) {
+fn read(stream: &[u8], piece: usize) -> Result<Files, TarError> {
+    let (mut reader, mut files) = (TarReader::default(), Files::new());
+    for mut piece in stream.chunks(piece) {
         while let Some(event) = reader.read(&mut piece)? {
             match event {
-                ArchiveEvent::File(name) => files.push((name, Vec::new())),
-                ArchiveEvent::Content(bytes) => files.last_mut().unwrap().1.extend(bytes),
+                TarEvent::File(name) => files.push((name, Vec::new())),
+                TarEvent::Content(bytes) => files.last_mut().unwrap().1.extend(bytes),
             }
         }
     }
     reader.finish().map(|()| files)
 }
 
-/// An archive whose first header is changed, and has a right checksum.
+/// A stream whose first header is changed, and has a right checksum.
 fn with_header(change: impl FnOnce(&mut Header)) -> Vec<u8> {
-    let mut archive = write(&files());
-    let mut header = Header::from_byte_slice(&archive[..BLOCK]).clone();
+    let mut stream = write(&files());
+    let mut header = Header::from_byte_slice(&stream[..BLOCK]).clone();
     change(&mut header);
     header.set_cksum();
-    archive[..BLOCK].copy_from_slice(header.as_bytes());
-    archive
+    stream[..BLOCK].copy_from_slice(header.as_bytes());
+    stream
 }
 
 #[test]
-fn an_archive_is_read_in_any_pieces_and_by_tar() {
-    let archive = write(&files());
-    for piece in [1, 7, BLOCK - 1, BLOCK, BLOCK + 1, archive.len()] {
-        assert_eq!(read(&archive, piece), Ok(files()), "{piece}");
+fn a_tar_stream_is_read_in_any_pieces_and_by_tar() {
+    let stream = write(&files());
+    for piece in [1, 7, BLOCK - 1, BLOCK, BLOCK + 1, stream.len()] {
+        assert_eq!(read(&stream, piece), Ok(files()), "{piece}");
     }
-    let mut tar = tar::Archive::new(&archive[..]);
+    let mut tar = tar::Archive::new(&stream[..]);
     let entries = tar.entries().unwrap().map(|entry| {
         let (mut entry, mut content) = (entry.unwrap(), Vec::new());
         entry.read_to_end(&mut content).unwrap();
@@ -65,7 +65,7 @@ fn an_archive_is_read_in_any_pieces_and_by_tar() {
 
 #[test]
 fn a_file_may_have_a_terabyte() {
-    let mut reader = ArchiveReader::default();
+    let mut reader = TarReader::default();
     reader
         .read(&mut &header("1.sst", 1 << 40).unwrap()[..])
         .unwrap();
@@ -85,15 +85,12 @@ fn no_name_or_link_leaves_the_directory() {
         "OPTIONS-1/../../x",
         "1.sst\r\n",
     ] {
-        let archive = with_header(|header| {
+        let stream = with_header(|header| {
             let field = &mut header.as_old_mut().name;
             field.fill(0);
             field[..name.len()].copy_from_slice(name.as_bytes());
         });
-        assert_eq!(
-            read(&archive, BLOCK),
-            Err(ArchiveError::Name(name.to_owned()))
-        );
+        assert_eq!(read(&stream, BLOCK), Err(TarError::Name(name.to_owned())));
     }
     for kind in [
         EntryType::Symlink,
@@ -102,8 +99,8 @@ fn no_name_or_link_leaves_the_directory() {
         EntryType::GNULongName,
         EntryType::XHeader,
     ] {
-        let archive = with_header(|header| header.set_entry_type(kind));
-        assert_eq!(read(&archive, BLOCK), Err(ArchiveError::Header), "{kind:?}");
+        let stream = with_header(|header| header.set_entry_type(kind));
+        assert_eq!(read(&stream, BLOCK), Err(TarError::Header), "{kind:?}");
     }
 }
 
@@ -111,23 +108,23 @@ fn no_name_or_link_leaves_the_directory() {
 fn a_damaged_archive_is_refused() {
     let (files, whole) = (files(), write(&files()));
     for length in 0..whole.len() {
-        assert_eq!(read(&whole[..length], 4096), Err(ArchiveError::Truncated));
+        assert_eq!(read(&whole[..length], 4096), Err(TarError::Truncated));
     }
     let mut renamed = whole.clone();
     renamed[5] ^= 1;
-    for (archive, error) in [
-        (renamed, ArchiveError::Header),
-        ([&whole[..], &[0]].concat(), ArchiveError::Trailing),
-        (write(&files[..2].to_vec()), ArchiveError::NoDatabase),
+    for (stream, error) in [
+        (renamed, TarError::Header),
+        ([&whole[..], &[0]].concat(), TarError::Trailing),
+        (write(&files[..2].to_vec()), TarError::NoDatabase),
         (
             write(&vec![files[2].clone(); 2]),
-            ArchiveError::Order(CURRENT.to_owned()),
+            TarError::Order(CURRENT.to_owned()),
         ),
         (
             with_header(|header| header.set_size(u64::MAX)),
-            ArchiveError::Truncated,
+            TarError::Truncated,
         ),
     ] {
-        assert_eq!(read(&archive, BLOCK), Err(error));
+        assert_eq!(read(&stream, BLOCK), Err(error));
     }
 }
