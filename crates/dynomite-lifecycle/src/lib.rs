@@ -30,6 +30,7 @@
 //!
 //! Lifecycle::step ─ pass_to_warm_up     3. WarmUp
 //! ├ WarmUp::advance
+//! │ ├ handle_donor                      Command::ReadDonor, and if the donor will do, Command::CopyDonor
 //! │ ├ watch_copy, follow                the store loads the donor's snapshot, and follows its stream
 //! │ └ advance_cut                       the engine holds writes, and the store leaves the donor
 //! └ WarmUps::handle_outcome

@@ -26,7 +26,7 @@ pub enum ApplyError {
     /// Another object already has the name.
     #[error("{0}")]
     Taken(String),
-    /// The object changed since it was observed. The next reconcile plans again.
+    /// The object changed since it was observed, or a disruption budget holds it. The next reconcile plans again.
     #[error("it has changed meanwhile")]
     Outdated,
 }

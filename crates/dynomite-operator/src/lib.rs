@@ -26,7 +26,9 @@
 //! Secrets are not watched, because the operator may not list them. A deleted certificate wakes its
 //! cluster through a `ConfigMap` that it owns ([`certificates::cache`]). An edited Secret wakes nothing: a
 //! later reconcile reads it again, after a time that [`certificates::cache`], [`access`] and
-//! [`backup::credentials`] each set for their Secrets.
+//! [`backup::credentials`] each set for their Secrets. The last does so only while a backup or a restore needs them.
+//!
+//! The node itself decides to begin a warm-up. The `lib.rs` of `dynomite_sidecar` continues from the document.
 //!
 //! # Why not `Controller` and reflector
 //!

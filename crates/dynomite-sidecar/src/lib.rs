@@ -16,7 +16,8 @@
 //!
 //! 1. The operator lists donors in the desired document.
 //! 2. The lifecycle's `warm_up` chooses a donor, and `run::donor_task` asks that node's sidecar.
-//! 3. `run::store_task` sends `REPLICAOF` (`SLAVEOF`), which names the loopback port of `tunnel`.
+//! 3. For `Command::CopyDonor`, the `copy_donor` of the store's client, such as `store::redis::client`, sends
+//!    `REPLICAOF`, today's name of `SLAVEOF`. It names the loopback port of `tunnel`. memcached is filled key by key.
 //! 4. The tunnel joins the store to the donor's `secure_port::copies`, until the lifecycle cuts the stream.
 //!
 //! # Layers

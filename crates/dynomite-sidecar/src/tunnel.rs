@@ -1,6 +1,6 @@
 //! The loopback port at which the local store finds its donor during a warm-up.
 //!
-//! The store only ever gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects it to its donor,
+//! To copy, the store always gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects it to its donor,
 //! and cuts the stream when the warm-up ends or the donor changes. During a
 //! restore, the tunnel itself acts as the donor ([`Primary`]).
 //!

@@ -46,7 +46,7 @@ const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
 /// A donor reports its position about so often.
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a former leader waits for that election. Then its own files go on, and the others must copy them.
+/// How long a former leader waits for its followers to elect. Then its own files go on, and the others must copy them.
 const ELECTION_LIMIT: Duration = Duration::from_secs(10);
 
 /// What an event means for an attempt.

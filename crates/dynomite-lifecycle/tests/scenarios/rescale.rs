@@ -97,7 +97,7 @@ fn an_engine_without_ring_maps_does_not_serve_a_rescaled_ring() {
     let mut world = serving(Persistence::Aof);
     world.order_facts = None;
     world.desire(|desired| {
-        desired.rescale = Some(desired_rescale(&RingMap::first(owners(1)), None))
+        desired.rescale = Some(desired_rescale(&RingMap::first(owners(1)), None));
     });
     world.until("out of service", |world| !world.life.is_ready());
     assert!(world.outline().message.contains("spec.dynomite.image"));

@@ -119,7 +119,7 @@ fn note(
             return;
         }
         Err(ApplyError::Outdated | ApplyError::Refused(_)) => {
-            tracing::debug!(%namespace, cluster = %name, step, object = %target, "skipped an action: the object changed meanwhile");
+            tracing::debug!(%namespace, cluster = %name, step, object = %target, "skipped an action: the object changed meanwhile, or must wait");
             return;
         }
         Err(ApplyError::Api(error)) => {

@@ -15,6 +15,8 @@ use crate::memory::Memory;
 
 /// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
 /// planner waits.
+///
+/// An operator whose Role lacks `pods/eviction` deletes the pod instead.
 pub async fn evict(
     ctx: &Context,
     memory: &mut Memory,

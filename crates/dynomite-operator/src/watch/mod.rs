@@ -50,7 +50,7 @@ pub struct Watches {
     pub clusters: Index<DynomiteCluster>,
     pub stateful_sets: Index<StatefulSet>,
     pub services: Index<Service>,
-    /// Token records.
+    /// Token records, and the `ConfigMap` that changes when a certificate's Secret is deleted.
     pub config_maps: Index<ConfigMap>,
     pub budgets: Index<PodDisruptionBudget>,
     pub claims: Index<PersistentVolumeClaim>,

@@ -397,6 +397,7 @@ impl Action {
         }
     }
 
+    /// Turns an eviction into a deletion, which no disruption budget can refuse.
     #[must_use]
     pub fn without_budgets(self) -> Self {
         match self {

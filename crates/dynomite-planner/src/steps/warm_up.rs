@@ -1,4 +1,6 @@
 //! The warm-up step: says what each node waits for, and opens the serve gate of a new ring.
+//!
+//! It starts no copy. `node_documents::desired` gives each node its donors and its turn, and the node begins.
 
 use dynomite_api::contract::NodePhase;
 

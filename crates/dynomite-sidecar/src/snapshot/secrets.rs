@@ -108,6 +108,7 @@ impl SnapshotService {
 impl JobFailure {
     /// A download is retried when the bucket refuses it. The operator has read the manifest with
     /// the same credentials, so they were rotated since, and the new ones will arrive.
+    #[must_use]
     pub fn retry_if_refused(mut self) -> Self {
         self.retry |= BUCKET_REFUSALS.contains(&self.reason);
         self

@@ -33,7 +33,7 @@ const ALLOWED: [&str; 6] = [
     "engine/replicate/ordered/channels.rs order/local/rescued_writes.rs protocol/replication.rs \
      server/netflix_cipher/shared_key.rs server/seeds_provider.rs sidecar/certificates.rs \
      sidecar/engine_rest.rs sidecar/plain_port/forwarded_metrics.rs sidecar/run/engine_task.rs \
-     snapshot/archive.rs",
+     snapshot/tar_stream.rs",
     // A store's text, for its gist.
     "protocol/hidden/ sidecar/launch/exit.rs",
 ];

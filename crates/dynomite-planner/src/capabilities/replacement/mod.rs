@@ -141,7 +141,7 @@ fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
         return None;
     }
     if goes_for_another(node, cause) {
-        return Some(eviction::eviction(node));
+        return Some(eviction::evict_or_delete(node));
     }
     delete_seen(ObjectKind::Pod, &pod.metadata, true)
 }

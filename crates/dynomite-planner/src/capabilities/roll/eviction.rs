@@ -1,4 +1,5 @@
 //! Decides whether a pod that goes is evicted, as its disruption budget allows, or deleted outright.
+//! The roll and `replacement` both remove pods this way.
 
 use jiff::SignedDuration;
 
@@ -13,7 +14,7 @@ const BUDGET: SignedDuration = SignedDuration::from_secs(2);
 /// The eviction of a node's pod, exactly as it was seen. A pod that is not ready is deleted: the
 /// budget of a memory-only ring protects such a pod from drains, and must not block its repair.
 /// So is a pod without a vote in one order, for which the budget is closed.
-pub(crate) fn eviction(node: &Node<'_>) -> Action {
+pub(crate) fn evict_or_delete(node: &Node<'_>) -> Action {
     let metadata = node.pod.map(|pod| &pod.metadata);
     let eviction = Action::Evict {
         name: node.name.clone(),

@@ -23,7 +23,7 @@ use crate::spec::{Cluster, ObjectKind, settings};
 use crate::turns::racks;
 use crate::wait::{LeaveRefusal, Wait};
 use crate::{reason, safety};
-use eviction::{budgets_allow_attempt, eviction};
+use eviction::{budgets_allow_attempt, evict_or_delete};
 use pod_resources::{Fit, revision};
 
 /// Replaces at most one pod in a pass.
@@ -107,7 +107,7 @@ fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
 /// same moment.
 fn evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>, why: &str) {
     if budgets_allow_attempt(pass, step, node) {
-        step.act(eviction(node), why);
+        step.act(evict_or_delete(node), why);
         tell(step, node, why);
     }
 }

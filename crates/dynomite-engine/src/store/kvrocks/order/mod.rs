@@ -191,7 +191,7 @@ impl Backend for Kvrocks {
     }
 
     fn read_position(&mut self, links: &mut StoreLinks) {
-        self.ask_for_library(links, POSITION_KEY, Expected::StoredPosition);
+        self.ask_for_library(links, POSITION_KEY, Expected::AppliedPosition);
     }
 
     fn rewind_to(&mut self, number: u64) {

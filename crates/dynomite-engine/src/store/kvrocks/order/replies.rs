@@ -20,7 +20,7 @@ const IO_ERROR: &[u8] = b"-ERR IO error";
 #[derive(Debug)]
 pub(super) enum Expected {
     Info(Occasion),
-    StoredPosition,
+    AppliedPosition,
     LastCompaction,
     /// The value of the setting that holds compactions.
     Hold,
@@ -67,8 +67,8 @@ impl Kvrocks {
                 self.answered_dumps.push_back((ticket, is_one));
                 self.report_dumps(links);
             }
-            Expected::StoredPosition => {
-                links.report(StoreEvent::AppliedPosition(library_text(answer)))
+            Expected::AppliedPosition => {
+                links.report(StoreEvent::AppliedPosition(library_text(answer)));
             }
             Expected::Applied(_) if self.failure.is_some() || answer.starts_with(IO_ERROR) => {
                 return self.take_failed_batch(answer);

@@ -81,6 +81,6 @@ impl Redis {
         ask_to_follow(links);
         self.ask(links, &["INFO", "stats"], Expected::EarlierRejections);
         links.demand(&["SELECT", &StoreDatabase::RECORDS.to_string()]);
-        self.ask(links, &["GET", POSITION_KEY], Expected::StoredPosition);
+        self.ask(links, &["GET", POSITION_KEY], Expected::AppliedPosition);
     }
 }

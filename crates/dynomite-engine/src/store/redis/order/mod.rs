@@ -134,7 +134,7 @@ impl Backend for Redis {
     }
 
     fn is_idle(&self) -> bool {
-        self.feed.is_idle() && !matches!(self.expected.front(), Some(Expected::StoredPosition))
+        self.feed.is_idle() && !matches!(self.expected.front(), Some(Expected::AppliedPosition))
     }
 
     fn applied(&self) -> u64 {

@@ -25,7 +25,7 @@ pub(super) enum Expected {
     Released,
     /// `INFO` before the applied position.
     EarlierRejections,
-    StoredPosition,
+    AppliedPosition,
     Check {
         leads: bool,
     },
@@ -79,7 +79,7 @@ impl Redis {
             Expected::EarlierRejections => {
                 self.rejected_effects = rejected_effects(&Info::parse(&text()));
             }
-            Expected::StoredPosition => {
+            Expected::AppliedPosition => {
                 // An earlier engine may have ended before it saw that the store had rejected an effect.
                 // The count also has the commands that failed while the store loaded its files.
                 let applied_position = reply::string(answer).filter(|_| self.rejected_effects == 0);

@@ -716,7 +716,7 @@ fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
         match files {
             Files::Follower(last) => life.applied_position = applied_position(last, Bound::Exact),
             Files::Flushed(last) => {
-                (life.keys, life.applied_position) = (0, applied_position(last, Bound::Exact))
+                (life.keys, life.applied_position) = (0, applied_position(last, Bound::Exact));
             }
             Files::Leader => life.applied_position = applied_position(1, Bound::Term),
             Files::HalfCopied => life.before = false,
