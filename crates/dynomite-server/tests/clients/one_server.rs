@@ -5,6 +5,8 @@ use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores, strings};
 use crate::clients::grid::Grid;
 use crate::engine;
 
+use std::net::Shutdown;
+
 fn number_of(client: &mut Connection) -> String {
     client.ask_text("CLIENT ID").split_off(1)
 }
@@ -129,7 +131,9 @@ fn invalidations_reach_a_client_of_another_node_until_it_is_gone() {
             let message = listener.answer();
             assert!(message.ends_with("invalidate\" *[\"page\"]]"), "{message}");
 
-            listener.leave();
+            // A late write of the last round may cause a second message.
+            listener.socket().shutdown(Shutdown::Write).unwrap();
+            while listener.answer() != "closed" {}
             let broken = format!(">[\"tracking-redir-broken\" :{number}]");
             eventually("the client learns that its target is gone", || {
                 writer.expect("SET page 2", "+OK");

@@ -159,6 +159,10 @@ fn the_engine_answers_and_refuses_in_the_words_of_its_store() {
         let grid = Grid::start(&program, (1, 1));
         grid.set_order(true);
         let (store, mut bare) = grid.bare_store(&program, "bare");
+        // On a busy machine, any command may be slow.
+        grid.configure_stores("slowlog-log-slower-than", "-1");
+        bare.ask_text("CONFIG SET slowlog-log-slower-than -1; SLOWLOG RESET");
+        grid.ask_stores(&["SLOWLOG", "RESET"]);
         let mut requests: Vec<String> = FURTHER.iter().map(|it| (*it).to_owned()).collect();
         for description in bare.ask(&["COMMAND"]).list() {
             requests_for(description, &mut requests);
