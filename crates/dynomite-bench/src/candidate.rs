@@ -17,7 +17,7 @@ use workshop::process::BackgroundProcess;
 
 use crate::applied::Replicas;
 use crate::credentials::Credentials;
-use crate::machine::seconds;
+use crate::machine::{received_bytes, seconds};
 use crate::programs::Nutcracker;
 use crate::uniform_load::Protocol;
 
@@ -41,6 +41,8 @@ pub struct Candidate {
     pub address: SocketAddr,
     /// Further nodes, which share the connections of a uniform load with `address`.
     pub further_addresses: Vec<SocketAddr>,
+    /// The ports whose traffic is counted as that between racks.
+    peer_addresses: Vec<SocketAddr>,
     pub protocol: Protocol,
     /// The processes between clients and stores. The process at `address` comes first.
     pub proxies: Vec<Pid>,
@@ -70,6 +72,10 @@ pub struct Cost {
     pub proxies: f64,
     pub stores: f64,
     pub client: f64,
+    /// The process with the most time. It limits the rate where each process has a processor of its own.
+    pub busiest: f64,
+    /// Bytes between racks for each request.
+    pub bytes: f64,
 }
 
 impl Cost {
@@ -132,6 +138,7 @@ impl Candidate {
             name: PRIMARY,
             address: addresses[0],
             further_addresses: Vec::new(),
+            peer_addresses: Vec::new(),
             protocol: Protocol::RedisWithWait,
             proxies: Vec::new(),
             stores: stores.iter().map(|(store, _)| store.pid()).collect(),
@@ -181,6 +188,14 @@ impl Candidate {
         }
     }
 
+    /// The same for a ring with one node in each rack, whose traffic between racks is counted.
+    pub fn at_all_racks(name: &'static str, ring: &Rc<Ring>) -> Self {
+        Self {
+            peer_addresses: ring.nodes().iter().map(|it| ring.node(*it).peers).collect(),
+            ..Self::at_all_nodes(name, ring)
+        }
+    }
+
     /// Clients connect to the first of the nodes.
     fn of_nodes(name: &'static str, ring: &Rc<Ring>, nodes: &[usize]) -> Self {
         let shared = Rc::clone(ring);
@@ -195,6 +210,7 @@ impl Candidate {
             name,
             address: ring.node(nodes[0]).clients,
             further_addresses: Vec::new(),
+            peer_addresses: Vec::new(),
             protocol: Protocol::Redis,
             proxies: nodes.iter().map(|it| ring.node(*it).pid()).collect(),
             stores: nodes.iter().map(|it| ring.store_pid(*it)).collect(),
@@ -258,6 +274,7 @@ impl Candidate {
             name,
             address,
             further_addresses: Vec::new(),
+            peer_addresses: Vec::new(),
             protocol: Protocol::Redis,
             proxies: proxy.into_iter().collect(),
             stores: vec![store.pid()],
@@ -315,12 +332,25 @@ impl Candidate {
     }
 
     pub fn cost_of(&self, load: impl FnOnce() -> Served) -> Cost {
-        let (before, served, after) = (self.seconds(), load(), self.seconds());
+        let processes = [&self.proxies[..], &self.stores].concat();
+        let times = || {
+            processes
+                .iter()
+                .map(|it| seconds(&[*it]))
+                .collect::<Vec<_>>()
+        };
+        let bytes_before = received_bytes(&self.peer_addresses);
+        let (before, served, after) = (times(), load(), times());
         let each = |seconds: f64| seconds * 1e6 / f64::from(served.requests);
+        let used: Vec<f64> = after.iter().zip(before).map(|(a, b)| each(a - b)).collect();
+        let (proxies, stores) = used.split_at(self.proxies.len());
         Cost {
             rate: served.rate / 1e3,
-            proxies: each(after[0] - before[0]),
-            stores: each(after[1] - before[1]),
+            proxies: proxies.iter().sum(),
+            stores: stores.iter().sum(),
+            busiest: used.iter().copied().fold(0.0, f64::max),
+            bytes: (received_bytes(&self.peer_addresses) - bytes_before)
+                / f64::from(served.requests),
             client: each(served.client),
         }
     }

@@ -1,6 +1,8 @@
 //! The processors of this machine, and their load.
 
 use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
 
 use rustix::io::Errno;
 use rustix::process::Pid;
@@ -63,4 +65,24 @@ pub fn seconds(processes: &[Pid]) -> f64 {
         .copied()
         .map(usage::processor_seconds)
         .sum()
+}
+
+/// The payload that both ends of the open connections to these addresses have received, by the kernel's count.
+pub fn received_bytes(addresses: &[SocketAddr]) -> f64 {
+    if addresses.is_empty() {
+        return 0.0;
+    }
+    let ends: Vec<_> = addresses
+        .iter()
+        .map(|it| format!("src {it} or dst {it}"))
+        .collect();
+    let output = Command::new("ss")
+        .args(["-tiHn", &ends.join(" or ")])
+        .output();
+    let output = output.expect("`ss` runs: install iproute2");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let counts = text
+        .split_whitespace()
+        .filter_map(|it| it.strip_prefix("bytes_received:"));
+    counts.filter_map(|it| it.parse::<f64>().ok()).sum()
 }

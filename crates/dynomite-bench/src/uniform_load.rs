@@ -19,6 +19,12 @@ pub const CONNECTIONS: u32 = 48;
 /// The command of a load whose clients write a key, wait for the reply, and then read the new value.
 pub const SET_THEN_GET: &str = "SET, GET";
 
+/// The command of a load that reads keys which do not exist.
+pub const MISS: &str = "GET, missing";
+
+/// The command of a load whose clients send nine reads for each write.
+pub const MOSTLY_GET: &str = "9 GET, SET";
+
 /// In a ring of many nodes, a client takes so many sets of keys in turn, which belong to different nodes.
 const KEY_SETS: u32 = 16;
 
@@ -86,6 +92,10 @@ impl Protocol {
                 format!("*2\r\n$4\r\nINCR\r\n$18\r\nn:{key}\r\n"),
                 String::new(),
             ),
+            (Self::Redis | Self::RedisWithWait, MISS) => (
+                format!("*2\r\n$3\r\nGET\r\n$18\r\nx:{key}\r\n"),
+                "$-1\r\n".to_owned(),
+            ),
             (Self::Redis | Self::RedisWithWait, _) => (
                 format!("*2\r\n$3\r\nGET\r\n$16\r\n{key}\r\n"),
                 format!("${bytes}\r\n{value}\r\n"),
@@ -110,6 +120,10 @@ impl Protocol {
     }
 }
 
+fn is_read(command: &str) -> bool {
+    ["GET", MISS].contains(&command)
+}
+
 struct Pipeline {
     requests: String,
     replies: String,
@@ -120,7 +134,7 @@ struct Pipeline {
 impl Pipeline {
     fn new(protocol: Protocol, command: &str, keys: Range<u32>, value: &str) -> Self {
         let counters = if command == "INCR" { keys.len() } else { 0 };
-        let waits = protocol == Protocol::RedisWithWait && command != "GET";
+        let waits = protocol == Protocol::RedisWithWait && !is_read(command);
         let (requests, replies): (String, String) = keys
             .map(|key| protocol.exchange_of(command, key, value))
             .unzip();
@@ -205,7 +219,7 @@ impl UniformLoad {
         wait_until_applied(&mut client, &mut replicas);
         let cost = candidate.cost_of(|| {
             let (began, served) = (Instant::now(), load.run(time));
-            if workload.command != "GET" {
+            if !is_read(workload.command) {
                 wait_until_applied(&mut client, &mut replicas);
             }
             let rate = f64::from(served.requests) / began.elapsed().as_secs_f64();
@@ -226,7 +240,7 @@ impl UniformLoad {
         time: Duration,
         pool: &mut Vec<Connection>,
     ) -> Self {
-        if workload.command == "GET" {
+        if ["GET", MOSTLY_GET].contains(&workload.command) {
             let of_keys = Workload {
                 command: "SET",
                 ..workload
@@ -264,6 +278,7 @@ impl UniformLoad {
         let steps: &[_] = match command {
             // The value changes, so that a stale read fails.
             SET_THEN_GET => &[("SET", "x"), ("GET", "x"), ("SET", "y"), ("GET", "y")],
+            MOSTLY_GET => &[&[("GET", "x"); 9][..], &[("SET", "x")]].concat(),
             _ => &[(command, "x")],
         };
         let key_sets = if candidate.further_addresses.is_empty() {
@@ -281,6 +296,10 @@ impl UniformLoad {
                     let keys = set * pipeline..(set + 1) * pipeline;
                     Pipeline::new(candidate.protocol, command, keys, &letter.repeat(bytes))
                 }));
+            }
+            // Otherwise all clients would write at the same moment.
+            if command == MOSTLY_GET {
+                pipelines.rotate_left(client as usize % steps.len());
             }
             Client::new(stream, pipelines)
         };

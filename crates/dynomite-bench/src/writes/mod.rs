@@ -1,9 +1,10 @@
 //! What a quorum write costs, beside a primary with two replicas and `WAIT 1`, and beside earlier engines.
 //!
-//! - `requests`, `latency`, `failover`, `widths`: the parts
+//! - `requests`, `capacity`, `latency`, `failover`, `widths`: the parts
 //! - `servers`: starts the rings and the primary
 //! - `comparison`: the table of all engines
 
+mod capacity;
 mod comparison;
 pub mod failover;
 mod latency;
@@ -38,6 +39,8 @@ enum Part {
     Bare,
     /// The same for README's ring.
     Requests,
+    /// The busiest process and the bytes between racks, with clients in all racks.
+    Capacity,
     /// The latency of README's ring at a steady rate.
     Latency,
     /// The pause after a leader is frozen or killed.
@@ -129,6 +132,7 @@ pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
         match part {
             Part::Bare => requests::run(bench, &Settings::Bare)?,
             Part::Requests => requests::run(bench, &Settings::of_readme())?,
+            Part::Capacity => capacity::run(bench)?,
             Part::Latency => latency::run(bench)?,
             Part::Failover => failover::run(bench)?,
             Part::Wide => widths::run_writes(bench)?,

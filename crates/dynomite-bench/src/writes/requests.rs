@@ -46,7 +46,7 @@ const SET: Workload = Workload::new("SET", 100, 1);
 const GET: Workload = Workload::new("GET", 100, 1);
 const PAIR: Workload = Workload::new(SET_THEN_GET, 100, 1);
 
-pub(super) const LOADS: [Load; 11] = [
+pub(super) const LOADS: [Load; 12] = [
     Load::new("lone", "SET, one client", SET.over(1)),
     Load::new("set", "SET", SET),
     Load::new("piped", "SET, pipelined", Workload::new("SET", 100, 16)),
@@ -59,6 +59,7 @@ pub(super) const LOADS: [Load; 11] = [
     Load::new("incr", "INCR", Workload::new("INCR", 0, 1)),
     Load::new("get", "GET", GET),
     Load::new("get-one", "GET at DC_ONE", GET).reading_at_one(),
+    Load::new("lone-get", "GET, one client", GET.over(1)),
     Load::new("pair", "SET, then GET", PAIR),
     Load::new("pair-one", "SET, then GET at DC_ONE", PAIR).reading_at_one(),
     Load::new(
