@@ -23,6 +23,7 @@
 //! | when a replica votes, and wins | | `rules/election.rs` |
 //! | `AppendEntries`, its reply | `Join` and `Welcome` once, then `Append` and `Confirm` | `message/` |
 //! | `nextIndex`, `matchIndex` | `sent`, and `confirmed`: what the follower's store has executed, or is sure to execute | `leader/progress.rs` |
+//! | `ReadIndex` | the leader's last entry, or a new entry in a large group | `request/rack_reads.rs` |
 //! | when an entry commits, and a client is answered | | `request/verdict.rs` |
 //! | persistent state | `HardState`, `AppliedPosition`, the backlog | `volume/` |
 //! | learner | a member that is no voter, or a *reader* in another datacenter | `group/`, `remote/` |
@@ -125,8 +126,8 @@ pub use output::{Output, VolumeCondition, VolumeEvent, VolumeJob};
 pub use replica::Replica;
 pub use request::{Ancestry, Holding, TermStart};
 pub use store::{
-    Dialect, EffectFormat, Failure, Marking, Outcome, Outcomes, Requester, Store, StoreCut,
-    StoreEvent, StoreHealth, StorePhase, Syncing, Ticket, Unit,
+    Dialect, EffectFormat, Failure, Marking, Outcome, Outcomes, ReadTicket, Requester, Store,
+    StoreCut, StoreEvent, StoreHealth, StorePhase, Syncing, Ticket, Unit,
 };
 
 #[cfg(test)]

@@ -102,3 +102,8 @@ pub(crate) const DELIVERED_KEPT_SECONDS: usize = 60;
 pub(crate) const UNSAVED_SECONDS: usize = 5;
 /// How long before its old expiry time a key with a pending extension is rescued.
 pub(crate) const RESCUE_AHEAD_MS: u64 = 1000;
+
+/// A follower whose clock is further behind its leader's sends all reads to the leader.
+pub(crate) const LATE_CLOCK_MS: i64 = 20;
+/// For this time, and up to twice as long, the reads of a key that was written go to the leader.
+pub(crate) const RECENT_WRITE: Duration = Duration::from_millis(5);

@@ -32,6 +32,8 @@ pub struct Report<'a> {
     pub slow_handovers: u64,
     /// Entries that this replica has confirmed before its store had executed them.
     pub confirmed_on_receipt: u64,
+    /// Quorum reads that this replica has answered from its own store, as a follower.
+    pub rack_reads: u64,
 
     pub timeout_factor: u32,
     pub clients: usize,
@@ -79,6 +81,7 @@ impl Engine {
             bottleneck: order.bottleneck(),
             slow_handovers: order.slow_handovers(),
             confirmed_on_receipt: order.confirmed_on_receipt(),
+            rack_reads: order.rack_reads(),
 
             timeout_factor: self.timeout_factor,
             clients: self.sessions.clients(),

@@ -54,12 +54,10 @@ const INSPECTIONS: &[&str] =
 
 /// `None` if the use of keys does not decide what the store evicts.
 fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
-    let (_, basis) = info.text("maxmemory_policy").split_once('-')?;
-    match (info.number("maxmemory"), basis) {
-        (1.., "lru") => Some(EvictionBasis::Recency),
-        (1.., "lfu") => Some(EvictionBasis::Frequency),
-        _ => None,
-    }
+    Some(match info.eviction_basis()? {
+        "lru" => EvictionBasis::Recency,
+        _ => EvictionBasis::Frequency,
+    })
 }
 
 /// The own token's leader in another datacenter, whose store evicts.

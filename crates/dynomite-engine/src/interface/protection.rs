@@ -26,6 +26,8 @@ pub enum Protection {
     Ticket,
     /// A leader executes the writes of a move only in their epoch and term.
     MoveFence,
+    /// An answer that an expiry could have shortened comes from the leader.
+    LeadersMisses,
     /// An engine that starts during a handover holds the range.
     HoldAtStart,
     /// An engine that has missed a handover gets no answers.

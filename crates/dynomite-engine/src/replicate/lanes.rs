@@ -4,7 +4,7 @@
 //! behind a write follows it through the leader, and a write behind a read waits for its answer.
 //!
 //! A new leader executes a read again, because its answer is not in the log. The read must not see a
-//! later write of its own connection, so that write waits too. A connection that mixes reads and writes
+//! later write of its own connection, so that write waits too, as does a transaction. A connection that mixes reads and writes
 //! in its pipelines waits only once: its next reads are logged like writes.
 //!
 //! With local writes, each change between the local way and the home waits for a round trip. A connection that
@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use slotmap::SecondaryMap;
 
+use crate::answer::Merge;
 use crate::command::Access;
 use crate::interface::SessionId;
 use crate::job::JobPlan;
@@ -50,6 +51,8 @@ struct Lane {
     plain: usize,
     /// Of the last open read through a leader: whether it may be executed again.
     repeatable_read: Option<bool>,
+    /// Whether a write has started since no job was open.
+    has_write: bool,
     /// How many more reads are logged.
     logged_reads: u16,
     /// Jobs that wait for the open jobs.
@@ -58,11 +61,16 @@ struct Lane {
 }
 
 impl Lane {
-    fn may_start(&self, access: Access, way: Way) -> bool {
-        let overtakes = access == Access::Write && self.repeatable_read == Some(true);
+    fn may_start(&self, plan: &JobPlan, way: Way) -> bool {
+        let overtakes = self.repeatable_read == Some(true) && runs_once(plan);
         // A peer's connection carries the requests of many clients.
         self.open == 0 || self.way == way && !overtakes || !self.is_client
     }
+}
+
+/// Whether a job cannot be repeated together with an earlier read.
+fn runs_once(plan: &JobPlan) -> bool {
+    plan.access == Access::Write || matches!(plan.merge, Merge::Transaction(_))
 }
 
 #[derive(Debug, Default)]
@@ -105,6 +113,13 @@ impl Lanes {
             .is_some_and(|lane| lane.way == Way::Leader && lane.open > lane.plain)
     }
 
+    /// Whether the open jobs of a client are all reads.
+    pub(super) fn only_reads(&self, id: SessionId) -> bool {
+        self.by_session
+            .get(id)
+            .is_some_and(|lane| lane.is_client && !lane.has_write)
+    }
+
     pub(super) fn waiting_bytes(&self, id: SessionId) -> usize {
         self.by_session.get(id).map_or(0, |lane| lane.waiting_bytes)
     }
@@ -120,12 +135,10 @@ impl Lanes {
         let Some(lane) = self.by_session.get_mut(id) else {
             return Some(plan);
         };
-        if plan.access == Access::Write
-            && (lane.repeatable_read.is_some() || !lane.waiting.is_empty())
-        {
+        if runs_once(&plan) && (lane.repeatable_read.is_some() || !lane.waiting.is_empty()) {
             lane.logged_reads = LOGGED_READS;
         }
-        if lane.waiting.is_empty() && lane.may_start(plan.access, way) {
+        if lane.waiting.is_empty() && lane.may_start(&plan, way) {
             return Some(plan);
         }
         lane.waiting_bytes += plan.bytes();
@@ -165,11 +178,10 @@ impl Lanes {
 
     /// The first waiting job, if it may start now on this way.
     pub(super) fn take_first(&mut self, id: SessionId, way: Way) -> Option<(u64, JobPlan)> {
-        let access = self.first_waiting(id)?.access;
-        let lane = self
-            .by_session
-            .get_mut(id)
-            .filter(|lane| lane.may_start(access, way))?;
+        let lane = self.by_session.get_mut(id)?;
+        if !lane.may_start(&lane.waiting.front()?.plan, way) {
+            return None;
+        }
         let Waiting { sequence, plan, .. } = lane.waiting.pop_front()?;
         lane.waiting_bytes -= plan.bytes();
         Some((sequence, plan))
@@ -180,6 +192,7 @@ impl Lanes {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;
         };
+        lane.has_write = lane.has_write && lane.open > 0 || plan.access == Access::Write;
         lane.open += 1;
         lane.way = way;
         lane.plain = if plan.may_be_local {

@@ -3,7 +3,7 @@
 //!
 //! | way | for | folder |
 //! |---|---|---|
-//! | through the token's leader | writes and quorum reads, by default | `ordered/` |
+//! | through the token's order | writes and quorum reads, by default | `ordered/` |
 //! | to the replica in the own rack | plain requests of a following datacenter with local writes | `ordered/` |
 //! | straight to the stores | reads at `DC_ONE`, and all requests of a classical ring | `classical/` |
 //! | one copy to each other datacenter | writes of a ring without a home, in addition | `remote/` |
@@ -140,6 +140,8 @@ impl Replication {
         let handling = Handling {
             is_repeatable: self.lanes.enter(id, way, &plan),
             is_local: way == Way::Local,
+            // A follower would hardly have the connection's open writes, and a watch has seen the leader's clock.
+            is_in_rack: self.lanes.only_reads(id) && !cx.sessions.is_in(id, Mode::Watch),
         };
         let from_client = cx.sessions.client(id).is_some();
         let job = cx

@@ -87,9 +87,17 @@ impl Follower {
         matches!(self.stage, Stage::Joined { .. })
     }
 
+    /// The attempt with which it has joined.
+    pub(crate) fn attempt(&self) -> Option<Attempt> {
+        match self.stage {
+            Stage::Joined { attempt, .. } => Some(attempt),
+            Stage::Preparing | Stage::Joining { .. } => None,
+        }
+    }
+
     /// Whether it takes the entries and answers of a message with this attempt.
     pub(crate) fn accepts(&self, named: Attempt) -> bool {
-        matches!(self.stage, Stage::Joined { attempt, .. } if attempt == named)
+        self.attempt() == Some(named)
     }
 
     pub(crate) fn join(&mut self, now: Now, join: Join, out: &mut Outbox) {

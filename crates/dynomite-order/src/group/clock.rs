@@ -1,7 +1,7 @@
 //! Clock offsets from round trips, as in Cristian's algorithm. They shift expiry times, and never decide what commits.
 
 use crate::interface::{Now, millis};
-use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::limits::{CLOCK_TOLERANCE_MS, LATE_CLOCK_MS};
 use crate::message::Status;
 
 /// A round trip of this many milliseconds measures a clock well enough.
@@ -23,6 +23,11 @@ impl Skew {
         known
             .filter(|it| round_trip > it.round_trip.max(GOOD_ROUND_TRIP))
             .unwrap_or(Self { ahead, round_trip })
+    }
+
+    /// Whether expiry times are not shifted, and our clock is hardly behind.
+    pub(super) fn is_small(self) -> bool {
+        self.shift() == 0 && self.ahead >= -LATE_CLOCK_MS
     }
 
     pub(super) fn shift(self) -> i64 {

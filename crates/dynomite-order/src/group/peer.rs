@@ -190,6 +190,10 @@ impl Peer {
         self.skew.map(Skew::shift)
     }
 
+    pub(crate) fn has_same_time(&self) -> bool {
+        self.skew.is_some_and(Skew::is_small)
+    }
+
     pub(super) fn round_trips(&self) -> RoundTrips {
         self.round_trips
     }

@@ -24,6 +24,9 @@ pub struct Operation {
     /// A following datacenter answers it without the home. Such a write has no guard against duplicates, so
     /// it goes to another replica only after [`Reply::NOT_EXECUTED`].
     pub local: bool,
+    /// A repeatable quorum read that a follower may answer from its own store. Only its coordinator's replica
+    /// sees this.
+    pub in_rack: bool,
 }
 
 /// Where the replies to a coordinator go.

@@ -43,6 +43,10 @@ pub enum Protection {
     WholeFiles,
     /// A hard state has the serials of the peers, so that an old volume is exposed after a total outage.
     SavedSerials,
+    /// A follower's answer to a read counts only if no entry up to the read index has written its keys.
+    ReadConflict,
+    /// The reads behind such a read are repeated with it.
+    ReadOrder,
     /// A replica of the heir campaigns only if it has the former home's last entry.
     Seal,
     /// Every leader after a seal names the same heir.

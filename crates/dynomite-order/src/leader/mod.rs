@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dynomite_protocol::order::{LogIndex, Term};
 use smallvec::SmallVec;
 
@@ -22,9 +23,9 @@ use crate::interface::{
 };
 use crate::limits::{ALONE, LARGE_BYTES, WINDOW_BYTES};
 use crate::log::Log;
-use crate::message::RepairRequest;
+use crate::message::{Body, DirectAnswer, RepairRequest};
 use crate::output::Outbox;
-use crate::store::Store;
+use crate::store::{Requester, Store};
 
 /// An operation that waits for the store.
 #[derive(Debug, Clone)]
@@ -48,6 +49,8 @@ pub(crate) struct Leader {
     founders: Vec<NodeId>,
     followers: Vec<Progress>,
     queue: VecDeque<Queued>,
+    /// The requests that only need the next entry, as their read index.
+    index_requests: Vec<Requester>,
     repairs: VecDeque<Repair>,
     repair_requests: RepairRequests,
     /// The last entry with large effects or answers.
@@ -62,6 +65,14 @@ pub(crate) struct Leader {
     favourite: Option<NodeId>,
     /// The entry that must commit before a new list of racks is safe.
     racks_changed_at: LogIndex,
+}
+
+/// With two or three voters, a follower that counts and has an entry knows it to be committed.
+fn commits_alone(group: &Group, peer: &Peer) -> bool {
+    group.majority() <= 2
+        && group.votes()
+        && peer.votes()
+        && peer.status().is_some_and(|it| it.state.admitted)
 }
 
 impl Leader {
@@ -295,8 +306,47 @@ impl Leader {
                 .prepare_for(self.queue.front().map(|it| &it.operation))
             && let Some(next) = self.queue.pop_front_if(may_go)
         {
-            driver.execute_once(&next.operation, next.from, log, protections);
+            if next.operation.payload.is_empty() {
+                self.index_requests
+                    .push(Requester::new(&next.operation, next.from));
+            } else {
+                driver.execute_once(&next.operation, next.from, log, protections);
+            }
         }
+    }
+
+    /// Gives the last entry as the read index to each follower that is a majority with this leader. No later
+    /// leader can have been elected while both are in this term. Returns whether others need a new entry.
+    pub(crate) fn give_last_entry(
+        &mut self,
+        group: &Group,
+        last: LogIndex,
+        out: &mut Outbox,
+    ) -> bool {
+        self.index_requests.retain(|request| {
+            let mut followers = self.followers.iter_mut();
+            let Some(follower) = followers.find(|it| Some(it.attempt()) == request.attempt())
+            else {
+                return false;
+            };
+            let is_majority = |it: &Peer| it.id() == follower.peer() && commits_alone(group, it);
+            if !group.peers().any(is_majority) {
+                return true;
+            }
+            let (origin, id, reply) = (request.origin, request.id, Bytes::new());
+            let answers = vec![DirectAnswer { origin, id, reply }];
+            follower.note_awaited(last);
+            out.send(
+                follower.peer(),
+                Body::Direct(follower.attempt(), last, answers),
+            );
+            false
+        });
+        !self.index_requests.is_empty()
+    }
+
+    pub(crate) fn take_index_requests(&mut self) -> impl Iterator<Item = Requester> {
+        self.index_requests.drain(..)
     }
 
     /// Records who waits for an entry: the attempt of a follower, or `None` for this replica.
@@ -331,19 +381,17 @@ impl Leader {
         may_lag: bool,
         out: &mut Outbox,
     ) {
-        // With two or three voters, a follower that counts and has an entry knows it to be committed.
-        let two_suffice = group.majority() <= 2 && group.votes();
-        let commits_alone = |peer: &Peer| {
-            two_suffice && peer.votes() && peer.status().is_some_and(|it| it.state.admitted)
-        };
         // Its clients then need neither the third replica nor another word from the leader.
-        let is_unawaited = self.forwarded.contains(&log.last()) && group.peers().all(commits_alone);
+        let is_unawaited = self.forwarded.contains(&log.last())
+            && group.peers().all(|it| commits_alone(group, it));
         let awaited = if is_unawaited {
             self.forwarded.start.back(1)
         } else {
             LogIndex::MAX
         };
-        for peer in group.peers_mut() {
+        for index in 0..group.peers().len() {
+            let tells_commits = !commits_alone(group, &group[index]);
+            let peer = &mut group[index];
             let Some(follower) = self.progress_mut(peer.id()) else {
                 continue;
             };
@@ -352,7 +400,7 @@ impl Leader {
                 peer.owe_status();
             } else {
                 let delivery = Delivery {
-                    tells_commits: !commits_alone(peer),
+                    tells_commits,
                     awaited,
                     may_lag,
                 };

@@ -12,7 +12,7 @@ use crate::interface::{Delays, Operation};
 use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Operation { origin id quorum write payload } (apart repeatable local)
+    Operation { origin id quorum write payload } (apart repeatable local in_rack)
     DirectAnswer { origin id reply }
     Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks]
     Welcome { attempt history too_large origins entries values } [later earlier]
@@ -113,7 +113,7 @@ impl Field for Status {
             ))
             .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
-            .field(&state.wanted_leader);
+            .field(&(state.wanted_leader, self.gives_read_index));
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -157,7 +157,7 @@ impl Field for Status {
         let first_group: Option<u64> = later(from);
         layout.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
-        state.wanted_leader = later(from);
+        (state.wanted_leader, status.gives_read_index) = (later(from), later(from));
         Some(status)
     }
 }
@@ -170,14 +170,25 @@ impl Operation {
         let to = operations
             .iter()
             .fold(to, |to, it| to.field(&it.repeatable));
-        // Missing flags count as false, so other rings send none.
-        let flagged = operations
+        // Missing flags count as false, so a list mostly ends here.
+        let flagged = |is_set: fn(&Self) -> bool| {
+            operations
+                .iter()
+                .rposition(is_set)
+                .map_or(0, |last| last + 1)
+        };
+        let in_rack = flagged(|it| it.in_rack);
+        let local = if in_rack > 0 {
+            operations.len()
+        } else {
+            flagged(|it| it.local)
+        };
+        let to = operations[..local]
             .iter()
-            .rposition(|it| it.local)
-            .map_or(0, |last| last + 1);
-        operations[..flagged]
+            .fold(to, |to, it| to.field(&it.local));
+        operations[..in_rack]
             .iter()
-            .fold(to, |to, it| to.field(&it.local))
+            .fold(to, |to, it| to.field(&it.in_rack))
     }
 
     /// Decodes what [`write_list`](Self::write_list) has encoded.
@@ -188,6 +199,9 @@ impl Operation {
         }
         for operation in &mut operations {
             operation.local = later(from);
+        }
+        for operation in &mut operations {
+            operation.in_rack = later(from);
         }
         Some(operations)
     }
@@ -247,6 +261,7 @@ mod tests {
         };
         let operation = |repeatable| Operation {
             local: false,
+            in_rack: false,
             origin: 1,
             id: 2,
             quorum: true,

@@ -80,6 +80,8 @@ pub(crate) struct Status {
     /// False for engines that take each [`Body::Confirm`] for the progress of a store.
     pub knows_receipts: bool,
     pub layout: LayoutNote,
+    /// False for engines that would give a request without a payload to their store.
+    pub gives_read_index: bool,
 }
 
 /// What a heartbeat carries for the [host](crate::layout). The operators of linked rings learn from it when to

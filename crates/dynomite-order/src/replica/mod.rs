@@ -202,6 +202,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.confirm();
         self.commit();
         self.notify(Event::Turn(self.driver.feed_state(self.life.last())));
+        // The entries must have been examined before an answer of the own store is trusted.
+        self.review_rack_reads();
         self.answer_pending();
 
         // 5. Start new work. Step 4 has found the answers of retries in the log, so those are not forwarded.
@@ -367,6 +369,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 joined: follower.map_or(Attempt::NONE, Progress::attempt),
                 admits: follower.is_some_and(|it| it.application() == Application::Granted),
                 takes_direct_answers: true,
+                gives_read_index: true,
                 unapplied: log.map_or(0, |it| it.committed().since(self.driver.applied())),
                 delays,
                 layout: layout::note(&self.config),
@@ -402,6 +405,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn handle_store_event(&mut self, event: StoreEvent) {
         match event {
             StoreEvent::Executed(effects, answers) => self.log_batch(effects, answers),
+            StoreEvent::Read(ticket, reply) => self.pending.note_own_answer(ticket, reply),
             StoreEvent::Attached { keys } => self.note_attached(keys),
             StoreEvent::Dumped(ticket, values) => self.handle_dump(ticket, values),
             StoreEvent::Transacted(ticket, outcomes) => {
@@ -467,6 +471,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Role::Leader(leader) = &mut self.role {
             leader.tick(now, &self.group, self.life.last(), timed_out, is_busy);
         }
+        self.pending.reads_mut().tick();
         self.pending.expire(timed_out);
         if self.source.age(now.since_start, timeout) {
             self.pending.give_up_unrepeatable::<S::Dialect>();

@@ -141,6 +141,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.driver.confirmed_on_receipt()
     }
 
+    /// How many quorum reads it has answered from its own store, as a follower.
+    pub fn rack_reads(&self) -> u64 {
+        self.pending.reads().answered()
+    }
+
     /// When the store's next batch needs a turn, as a time since the start.
     pub fn collects_until(&self) -> Option<Duration> {
         self.driver.collects_until()

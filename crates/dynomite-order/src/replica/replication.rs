@@ -13,7 +13,7 @@ use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
 use crate::log::Entry;
 use crate::request::{Situation, Submission, answers};
-use crate::rules::{admission, durability, epoch, handover, receipts};
+use crate::rules::{admission, durability, epoch, handover, rack_reads, receipts};
 use crate::state::Role;
 use crate::store::{Requester, Store, StorePhase};
 use crate::volume::Volume;
@@ -43,17 +43,42 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
+    /// Decides whether the own store answers reads now, and learns which keys the new entries have written.
+    pub(super) fn review_rack_reads(&mut self) {
+        if !self.pending.has_rack_reads() {
+            return;
+        }
+        // While a range moves, only the leader knows which keys belong to this group.
+        let attempt = rack_reads::attempt(&self.view()).filter(|_| !self.layout.keys_may_move());
+        self.pending.allow_rack_reads(attempt, self.protections);
+        if let Some(log) = self.life.log().filter(|_| attempt.is_some()) {
+            let format = self.driver.store().effect_format();
+            self.pending
+                .examine(self.now, log, self.driver.applied(), format);
+        }
+    }
+
     pub(super) fn forward_pending(&mut self) {
         if self.pending.is_empty() {
             return;
         }
         let has_quorum = self.view().has_quorum();
+        self.pending
+            .read_in_rack(self.driver.applied(), self.driver.store_mut());
         match &mut self.role {
             Role::Leader(leader) => {
                 leader.enqueue(self.now, None, self.pending.take_unsent(has_quorum));
             }
             Role::Follower(follower) if follower.has_joined() => {
-                follower.forward(self.pending.take_unsent(has_quorum), &mut self.out);
+                let mut operations = self.pending.take_unsent(has_quorum);
+                let reads = self.pending.reads_mut();
+                let request = reads.take_request(
+                    follower.attempt(),
+                    !operations.is_empty(),
+                    self.driver.store_mut(),
+                );
+                operations.extend(request);
+                follower.forward(operations, &mut self.out);
             }
             Role::Reader(reader) if has_quorum => {
                 reader.forward(self.pending.take_unsent(true), &mut self.out);
@@ -108,6 +133,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             }
             self.driver.end_batch();
             if may_execute {
+                self.give_read_index();
                 self.stamp_idle_log();
             }
         } else if driver.store().is_idle() {
@@ -119,13 +145,25 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
+    /// In a large group, the read index is the next entry. An idle store would cause none.
+    fn give_read_index(&mut self) {
+        let (Role::Leader(leader), last) = (&mut self.role, self.life.last()) else {
+            return;
+        };
+        let is_asked = leader.give_last_entry(&self.group, last, &mut self.out);
+        if is_asked && self.store().is_idle() && !self.store().has_events() {
+            self.log_batch(Bytes::new(), Vec::new());
+        }
+    }
+
     /// Makes an entry of a batch that the own store has executed.
-    pub(super) fn log_batch(&mut self, effects: Bytes, answers: Vec<(Requester, Bytes)>) {
+    pub(super) fn log_batch(&mut self, effects: Bytes, mut answers: Vec<(Requester, Bytes)>) {
         let merged = self.driver.finish_merge();
         let request_keys = self.driver.take_request_keys(&answers);
         let mut writes = answers.iter().filter(|(it, _)| it.writes()).count();
         let Some(log) = self.life.log() else { return };
         if let Role::Leader(leader) = &mut self.role {
+            answers.extend(leader.take_index_requests().map(|it| (it, Bytes::new())));
             leader.note_requests(log.last() + 1, answers.iter().map(|(it, _)| it.attempt()));
         }
         let (answers, direct_bytes) = answers::distribute::<S::Dialect>(
@@ -356,8 +394,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if !self.pending.is_empty() {
             let situation = Situation::of(&self.view(), &self.observations);
             let log = self.life.answering_log();
-            self.pending
-                .answer::<S::Dialect>(self.now, &situation, log, &mut self.out);
+            self.pending.answer::<S::Dialect>(
+                self.now,
+                &situation,
+                log,
+                &mut self.out,
+                self.protections,
+            );
         }
     }
 

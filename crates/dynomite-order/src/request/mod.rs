@@ -4,6 +4,8 @@
 pub(crate) mod answers;
 mod holding;
 mod pending;
+mod rack_reads;
+mod recent_writes;
 mod verdict;
 
 pub use self::holding::{Ancestry, Holding, TermStart};

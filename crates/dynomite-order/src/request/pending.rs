@@ -6,14 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
+use super::rack_reads::{Offer, OwnAnswer, READ_INDEX, RackReads};
 use super::verdict::{Situation, Verdict};
 use super::{Sender, Submission};
-use crate::interface::{Now, Operation, Reply};
+use crate::interface::{Attempt, Now, Operation, Protection, Protections, Reply};
 use crate::log::{Entry, Log, answers_in};
 use crate::message::{Body, DirectAnswer};
 use crate::output::{Outbox, Output};
 use crate::state::Life;
-use crate::store::{Dialect, Failure};
+use crate::store::{Dialect, EffectFormat, Failure, ReadTicket, Store};
 
 #[derive(Debug, Clone)]
 struct Waiting {
@@ -21,6 +22,23 @@ struct Waiting {
     since: Duration,
     /// The number of its entry, and the answer in it.
     outcome: Option<(LogIndex, Bytes)>,
+    /// Present while the own store has the read, or has answered it. The entry is then its read index.
+    own: Option<OwnRead>,
+    /// So many answers of the leader are on their way, and would overtake an earlier read.
+    outdated_answers: u32,
+}
+
+#[derive(Debug, Clone)]
+enum OwnRead {
+    Open,
+    Answered(OwnAnswer),
+}
+
+impl Waiting {
+    /// Whether it is still unknown if the leader must get this read.
+    fn awaits_own_store(&self) -> bool {
+        self.operation.in_rack && !matches!(self.own, Some(OwnRead::Answered(_)))
+    }
 }
 
 /// The requests of one coordinator, by id.
@@ -52,7 +70,45 @@ impl Queue {
 
     fn note_answer(&mut self, id: u64, number: LogIndex, reply: Bytes) {
         if let Ok(at) = self.find(id) {
-            self.requests[at].outcome.get_or_insert((number, reply));
+            let request = &mut self.requests[at];
+            if request.outdated_answers > 0 {
+                request.outdated_answers -= 1;
+            } else if request.own.is_none() {
+                request.operation.in_rack = false;
+                request.outcome.get_or_insert((number, reply));
+            }
+        }
+    }
+
+    fn unsent(&mut self) -> impl Iterator<Item = &mut Waiting> {
+        let next = self
+            .requests
+            .partition_point(|it| it.operation.id <= self.forwarded);
+        self.requests
+            .range_mut(next..)
+            .filter(|it| it.outcome.is_none())
+    }
+
+    /// Sends the read at `first` to the leader after all. The reads behind it go there again, or a
+    /// connection could see a new value and then an old one.
+    fn redirect(&mut self, first: usize, protections: Protections) {
+        let forwarded = self.forwarded;
+        self.forwarded = forwarded.min(self.requests[first].operation.id.saturating_sub(1));
+        let count = if protections.has(Protection::ReadOrder) {
+            usize::MAX
+        } else {
+            1
+        };
+        let reads = self
+            .requests
+            .range_mut(first..)
+            .filter(|it| it.operation.repeatable);
+        for read in reads.take(count) {
+            let is_at_leader = read.own.take().is_none() && read.operation.id <= forwarded;
+            read.outdated_answers += u32::from(is_at_leader && read.outcome.is_none());
+            // A request that was given up has entry 0, and stays so.
+            read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
+            read.operation.in_rack = false;
         }
     }
 
@@ -61,11 +117,25 @@ impl Queue {
         situation: &Situation,
         last_id: u64,
         mut log: Option<&mut Log>,
+        (reads, protections): (&mut RackReads, Protections),
     ) -> Vec<(u64, Bytes)> {
         let (mut answers, mut at) = (Vec::new(), 0);
         while let Some(request) = self.requests.get(at) {
             let operation = &request.operation;
-            let answer = match situation.verdict(operation, request.outcome.as_ref(), last_id) {
+            let verdict = situation.verdict(operation, request.outcome.as_ref(), last_id);
+            if let Some(own) = &request.own {
+                // Later reads wait in any case, because this read may still go to the leader.
+                let (OwnRead::Answered(own), Verdict::Final(_)) = (own, &verdict) else {
+                    break;
+                };
+                if !reads.still_holds(own, || D::keys(&operation.payload))
+                    && protections.has(Protection::ReadConflict)
+                {
+                    self.redirect(at, protections);
+                    break;
+                }
+            }
+            let answer = match verdict {
                 Verdict::Final(reply) => reply.clone(),
                 Verdict::Tentative(number, reply) => {
                     if operation.write
@@ -107,6 +177,7 @@ impl Queue {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pending {
     by_origin: BTreeMap<u64, Queue>,
+    reads: RackReads,
 }
 
 impl Pending {
@@ -131,8 +202,92 @@ impl Pending {
 
     /// The first answer stays, so a direct answer replaces the error that stands for it in the log.
     pub(crate) fn note_answer(&mut self, number: LogIndex, answer: DirectAnswer) {
-        if let Some(queue) = self.by_origin.get_mut(&answer.origin) {
+        if answer.origin == READ_INDEX {
+            self.note_read_index(answer.id, number);
+        } else if let Some(queue) = self.by_origin.get_mut(&answer.origin) {
             queue.note_answer(answer.id, number, answer.reply);
+        }
+    }
+
+    fn note_read_index(&mut self, request: u64, index: LogIndex) {
+        self.reads.note_index(request);
+        for read in self.requests().filter(|it| it.outcome.is_none()) {
+            if let Some(OwnRead::Answered(own)) = &read.own
+                && own.request <= request
+            {
+                read.outcome = Some((index, own.reply.clone()));
+            }
+        }
+    }
+
+    pub(crate) fn reads(&self) -> &RackReads {
+        &self.reads
+    }
+
+    pub(crate) fn reads_mut(&mut self) -> &mut RackReads {
+        &mut self.reads
+    }
+
+    /// Whether a read may need the own store, or has used it.
+    pub(crate) fn has_rack_reads(&self) -> bool {
+        let mut requests = self.by_origin.values().flat_map(|it| &it.requests);
+        requests.any(|it| it.operation.in_rack)
+    }
+
+    /// Gives the own store the new reads that it can answer.
+    pub(crate) fn read_in_rack(&mut self, applied: LogIndex, store: &mut impl Store) {
+        for queue in self.by_origin.values_mut() {
+            for read in queue
+                .unsent()
+                .filter(|it| it.operation.in_rack && it.own.is_none())
+            {
+                match self.reads.offer(&read.operation, applied, store) {
+                    Offer::Taken => read.own = Some(OwnRead::Open),
+                    Offer::ForLeader => read.operation.in_rack = false,
+                    Offer::Later => return,
+                }
+            }
+        }
+    }
+
+    pub(crate) fn note_own_answer(&mut self, ticket: ReadTicket, reply: Option<Bytes>) {
+        if let Some(queue) = self.by_origin.get_mut(&ticket.origin)
+            && let Ok(at) = queue.find(ticket.id)
+            && let read @ Waiting {
+                own: Some(OwnRead::Open),
+                ..
+            } = &mut queue.requests[at]
+            && self.reads.expects(ticket)
+        {
+            read.own = self.reads.take_answer(ticket, reply).map(OwnRead::Answered);
+            read.operation.in_rack = read.own.is_some();
+        }
+    }
+
+    /// Sends all reads to the leader without an `attempt`, and those of another attempt too.
+    pub(crate) fn allow_rack_reads(&mut self, attempt: Option<Attempt>, protections: Protections) {
+        if self.reads.set_attempt(attempt) {
+            for queue in self.by_origin.values_mut() {
+                while let Some(first) = queue.requests.iter().position(|it| it.own.is_some()) {
+                    queue.redirect(first, protections);
+                }
+            }
+        }
+    }
+
+    /// Learns which keys the new entries write. It must precede each use of the own store and of its answers.
+    pub(crate) fn examine(
+        &mut self,
+        now: Now,
+        log: &Log,
+        applied: LogIndex,
+        format: &dyn EffectFormat,
+    ) {
+        let is_open = self.requests().any(|it| it.own.is_some());
+        if is_open || self.reads.is_useful() {
+            self.reads
+                .writes_mut()
+                .examine(now, log, applied, is_open, format);
         }
     }
 
@@ -169,6 +324,9 @@ impl Pending {
     pub(crate) fn forward_again(&mut self) {
         for queue in self.by_origin.values_mut() {
             queue.forwarded = 0;
+            for request in &mut queue.requests {
+                request.outdated_answers = 0;
+            }
             let requests = queue.requests.iter_mut();
             let behind = requests.skip_while(|it| it.operation.repeatable || it.outcome.is_some());
             for read in behind.filter(|it| it.operation.repeatable) {
@@ -224,6 +382,8 @@ impl Pending {
             operation,
             since: now.since_start,
             outcome: None,
+            own: None,
+            outdated_answers: 0,
         };
         queue.requests.insert(at, request);
     }
@@ -240,18 +400,15 @@ impl Pending {
     pub(crate) fn take_unsent(&mut self, has_quorum: bool) -> Vec<Operation> {
         let mut operations = Vec::new();
         for queue in self.by_origin.values_mut() {
-            let next = queue
-                .requests
-                .partition_point(|it| it.operation.id <= queue.forwarded);
-            // Later requests wait behind a request that needs a majority, to keep their order.
-            let ready = queue
-                .requests
-                .range(next..)
-                .filter(|it| it.outcome.is_none());
-            for request in ready.take_while(|it| has_quorum || !it.operation.quorum) {
-                queue.forwarded = request.operation.id;
-                operations.push(request.operation.clone());
+            // Later requests wait behind a request that needs a majority or the own store, to keep their order.
+            let is_ready =
+                |it: &&mut Waiting| (has_quorum || !it.operation.quorum) && !it.awaits_own_store();
+            let mut last = queue.forwarded;
+            for request in queue.unsent().take_while(is_ready) {
+                last = request.operation.id;
+                operations.extend(request.own.is_none().then(|| request.operation.clone()));
             }
+            queue.forwarded = last;
         }
         operations
     }
@@ -263,6 +420,7 @@ impl Pending {
         situation: &Situation,
         mut log: Option<&mut Log>,
         out: &mut Outbox,
+        protections: Protections,
     ) {
         self.by_origin.retain(|&origin, queue| {
             if let Some(log) = &log
@@ -271,7 +429,12 @@ impl Pending {
                 queue.search(origin, log);
             }
             let last_id = log.as_ref().map_or(0, |log| log.last_id(origin));
-            let answers = queue.take_answers::<D>(situation, last_id, log.as_deref_mut());
+            let answers = queue.take_answers::<D>(
+                situation,
+                last_id,
+                log.as_deref_mut(),
+                (&mut self.reads, protections),
+            );
             match queue.sender {
                 _ if answers.is_empty() => {}
                 Sender::Coordinator(waiter) => {

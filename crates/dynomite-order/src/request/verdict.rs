@@ -16,7 +16,8 @@
 //! For example, A leads B and C, and a quorum `SET` arrives at B. A executes it as entry 42. B answers as soon as
 //! it has confirmed 42, because A and B are a majority. With five voters, B waits for A's commit.
 //!
-//! A read waits for the entry of its batch in the same way, in place of Raft's read index.
+//! A read waits for the entry of its batch in the same way, in place of Raft's read index. A follower
+//! [may answer it](super::rack_reads) from its own store.
 //!
 //! Local writes never come here. They wait for no commit, and `local/queues.rs` answers them.
 
@@ -232,6 +233,7 @@ mod tests {
             let verdicts = [true, false].map(|quorum| {
                 let operation = Operation {
                     local: false,
+                    in_rack: false,
                     origin: 1,
                     id: 1,
                     quorum,

@@ -23,6 +23,7 @@ pub(crate) mod epoch;
 pub(crate) mod following;
 pub(crate) mod handover;
 pub(crate) mod merging;
+pub(crate) mod rack_reads;
 pub(crate) mod reading;
 pub(crate) mod receipts;
 pub(crate) mod resume;

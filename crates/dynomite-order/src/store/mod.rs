@@ -75,6 +75,16 @@ pub trait Store {
     /// While it follows: the entries after `number` were given up, and no longer count as applied.
     fn rewind_to(&mut self, number: LogIndex);
 
+    /// Whether a following store can answer this quorum read in the leader's place.
+    fn may_read(&self, payload: &[u8]) -> bool;
+
+    /// While it follows: executes such a read, for [`StoreEvent::Read`]. Returns false if it has no room for it now.
+    fn read(&mut self, ticket: ReadTicket, payload: &Bytes) -> bool;
+
+    /// A read that tells the leader's store which keys were read here since the last call. It is empty unless
+    /// that store evicts keys by their use.
+    fn take_uses(&mut self) -> Bytes;
+
     /// Whether it leads and takes another operation now.
     fn has_room(&self) -> bool;
 
@@ -220,6 +230,16 @@ impl Requester {
     }
 }
 
+/// Names a read of a following store. The store hands it back with the answer.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadTicket {
+    pub origin: u64,
+    pub id: u64,
+    /// The last entry that the store was known to have before the read.
+    pub applied: LogIndex,
+    pub period: u64,
+}
+
 /// The point in a store's own replication stream at which it has exactly the entries of `position`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreCut {
@@ -241,6 +261,9 @@ pub enum StoreEvent {
     PositionErased,
     /// The effects and answers of one batch.
     Executed(Bytes, Vec<(Requester, Bytes)>),
+    /// A following store's answer to a read; `None` if the leader must answer. A following store hides keys by
+    /// its own clock, so that holds for every answer that an expiry could have shortened.
+    Read(ReadTicket, Option<Bytes>),
     /// The ticket of a dump, and the effects that restore its keys; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
     /// The end of a transaction. The replica passes it on to its extension, in order with the batches.

@@ -76,6 +76,12 @@ impl<'a> Info<'a> {
         self.all_keys() <= count_in(records, "keys").min(1)
     }
 
+    /// `lru` or `lfu`, if the use of keys decides what the store evicts.
+    pub fn eviction_basis(&self) -> Option<&'a str> {
+        let (_, basis) = self.text("maxmemory_policy").split_once('-')?;
+        (self.number("maxmemory") > 0 && matches!(basis, "lru" | "lfu")).then_some(basis)
+    }
+
     pub fn vendor(&self) -> Vendor {
         match self.text("valkey_version") {
             "" if !self.text("kvrocks_version").is_empty() => Vendor::Kvrocks,

@@ -290,6 +290,11 @@ impl Page {
             "Entries that this replica confirmed before its store had executed them.",
             report.confirmed_on_receipt,
         );
+        self.counter(
+            "order_rack_reads_total",
+            "Quorum reads that this follower answered from its own store.",
+            report.rack_reads,
+        );
     }
 
     /// A node that moved briefly has two links; their values are summed.

@@ -19,6 +19,7 @@ mod load;
 mod local_writes;
 mod out_of_step;
 mod races;
+mod rack_reads;
 mod receipts;
 mod rejections;
 mod rescale;

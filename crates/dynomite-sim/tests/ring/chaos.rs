@@ -352,6 +352,31 @@ fn random_faults_lose_no_write_that_was_confirmed_on_receipt() {
     assert!(with_receipts > 0, "no follower has confirmed on receipt");
 }
 
+#[test]
+fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
+    let mut checker = Checker::from_environment();
+    let (mut failures, mut in_racks) = (Vec::new(), 0);
+    for seed in seeds(1000..1024) {
+        let mut chaos = Chaos::new(seed, None);
+        // These differences are too small for a shift of expiry times.
+        for node in chaos.world.all() {
+            let offset = chaos.world.random.choose(&[-15, 0, 15, 400]);
+            chaos.world.nodes[node].clock_ms += offset;
+        }
+        chaos.world.plan.skew = chaos.world.plan.skew.max(ms(1));
+        if let Err(fault) = chaos.run() {
+            failures.push(format!("seed {seed}: {fault}\n{}", chaos.world.report()));
+        }
+        in_racks += chaos.world.rack_reads();
+        if let Some(checker) = &mut checker {
+            checker.add(seed, &chaos.world);
+        }
+    }
+    failures.extend(checker.iter_mut().flat_map(Checker::check));
+    expect_none(failures);
+    assert!(in_racks > 0, "no follower has answered a read");
+}
+
 /// Distributed writes promise no equal stores under faults, so only the roles are judged.
 #[test]
 fn the_order_begins_and_ends_under_random_faults() {

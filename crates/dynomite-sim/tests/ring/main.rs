@@ -21,6 +21,7 @@ mod heavy_requests;
 mod idle;
 mod load;
 mod races;
+mod rack_reads;
 mod receipts;
 mod rejections;
 mod renewal;

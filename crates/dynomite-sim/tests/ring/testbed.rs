@@ -408,6 +408,11 @@ impl Testbed {
         assert_eq!(self.complaints, [""; 0]);
     }
 
+    pub(super) fn rack_reads(&self) -> u64 {
+        let engines = self.nodes.iter().filter_map(Node::engine);
+        engines.map(|it| it.report().rack_reads).sum()
+    }
+
     pub(super) fn confirmed_on_receipt(&self) -> u64 {
         let engines = self.nodes.iter().filter_map(Node::engine);
         engines.map(|it| it.report().confirmed_on_receipt).sum()

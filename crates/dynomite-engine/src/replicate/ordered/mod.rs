@@ -422,6 +422,7 @@ impl Ordered {
     pub(super) fn take_out(&mut self, protection: Protection) {
         match protection {
             Protection::Order(rule) => self.replica.take_out(rule),
+            Protection::LeadersMisses => self.replica.store_mut().trust_misses(),
             Protection::MoveFence => self.replica.store_mut().moves_mut().ignore_stamps(),
             _ => {}
         }

@@ -31,11 +31,12 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// How long a replica is not asked after it has refused.
 const REFUSAL_HOLDS: Duration = Duration::from_millis(250);
 
-/// See [`Operation::repeatable`] and [`Operation::local`].
+/// See [`Operation::repeatable`], [`Operation::local`] and [`Operation::in_rack`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Handling {
     pub is_repeatable: bool,
     pub is_local: bool,
+    pub is_in_rack: bool,
 }
 
 #[derive(Debug)]
@@ -128,14 +129,19 @@ impl Routes {
             return;
         };
         self.last_id += 1;
+        // A watch has a state at its store.
+        let repeatable = handling.is_repeatable && !is_block(split_database(&found.payload).1);
         let operation = Operation {
             origin,
             id: self.last_id,
             quorum: found.needs_quorum(),
             write: found.question.access == Access::Write,
             local: handling.is_local,
-            // A watch has a state at its store.
-            repeatable: handling.is_repeatable && !is_block(split_database(&found.payload).1),
+            repeatable,
+            in_rack: repeatable
+                && handling.is_in_rack
+                && found.needs_quorum()
+                && !found.needs_decider,
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {

@@ -32,6 +32,10 @@ impl<'a> OrderView<'a> {
         self.0.replica.collects_until()
     }
 
+    pub(crate) fn rack_reads(self) -> u64 {
+        self.0.replica.rack_reads()
+    }
+
     pub(crate) fn confirmed_on_receipt(self) -> u64 {
         self.0.replica.confirmed_on_receipt()
     }

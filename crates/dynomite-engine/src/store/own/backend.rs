@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase, Syncing};
 use dynomite_protocol::order::OrderPosition;
 
-use super::{ChangedKeys, StoreLinks, WrittenKeys};
+use super::{ChangedKeys, ReadingRules, StoreLinks, WrittenKeys};
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
 
@@ -70,6 +70,11 @@ pub(in crate::store) trait Backend: Debug + Send {
     /// Whether the store says that its volume is nearly full.
     fn is_nearly_full(&self) -> bool {
         false
+    }
+    /// `None` if only the leader answers quorum reads. A follower may do so only if a leader that finds a key
+    /// expired also deletes it, or the key could come back in another rack.
+    fn reading_rules(&self) -> Option<ReadingRules> {
+        None
     }
     /// Whether a batch of reads may have effects, as when a read deletes an expired key.
     fn reads_have_effects(&self) -> bool;

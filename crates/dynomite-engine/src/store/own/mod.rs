@@ -15,6 +15,7 @@ mod links;
 mod local_writes;
 mod moves;
 mod pace;
+mod rack_reads;
 mod replies;
 mod request_window;
 mod restatement;
@@ -48,6 +49,7 @@ pub(super) use self::backend::{Backend, Strays};
 pub(crate) use self::changed_keys::ChangedKeys;
 pub(crate) use self::dialect::{commands, is_any};
 pub(super) use self::links::StoreLinks;
+pub(super) use self::rack_reads::ReadingRules;
 pub(super) use self::replies::{has_settings, refusal};
 pub(super) use self::written_keys::WrittenKeys;
 
@@ -77,6 +79,10 @@ pub(crate) struct OwnStore {
     databases: Databases,
     /// See [`restatement`].
     is_restating: bool,
+    /// The keys that this following store has read, until the leader is told.
+    used_keys: Vec<QualifiedKey>,
+    /// Only tests set this.
+    trusts_misses: bool,
 }
 
 impl OwnStore {
@@ -98,6 +104,8 @@ impl OwnStore {
             moves: Moves::default(),
             databases: Databases::default(),
             is_restating: false,
+            used_keys: Vec::new(),
+            trusts_misses: false,
         }
     }
 

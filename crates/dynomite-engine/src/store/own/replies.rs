@@ -1,7 +1,7 @@
 //! The store's replies on the connection for commands, each by what was asked.
 
 use bytes::Bytes;
-use dynomite_order::{Requester, Store as _, StoreEvent, StorePhase, Ticket};
+use dynomite_order::{ReadTicket, Requester, Store as _, StoreEvent, StorePhase, Ticket};
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::reply;
 
@@ -19,6 +19,8 @@ pub(super) enum Expected {
     /// The answer to a client's request.
     Answer(Requester),
     AnswerWithEffects(Requester),
+    /// A following store's answer to a quorum read.
+    Read(ReadTicket, Option<Bytes>),
     Deletion(Requester, Deletion),
     Transaction(Ticket, Box<Commands>),
     Databases,
@@ -45,6 +47,7 @@ impl Expected {
             | Self::AnswerWithEffects(requester)
             | Self::Deletion(requester, _)
             | Self::Piece(requester) => Some(requester.writes()),
+            Self::Read(..) => Some(false),
             Self::Transaction(..) => Some(true),
             _ => None,
         }
@@ -83,6 +86,7 @@ impl OwnStore {
                 }
                 Expected::Answer(requester) => self.take_answer(requester, answer, false),
                 Expected::AnswerWithEffects(requester) => self.take_answer(requester, answer, true),
+                Expected::Read(ticket, counted) => self.finish_read(ticket, counted, answer),
                 Expected::Deletion(requester, deletion) => {
                     self.batches.add_effect(deletion.trace(&answer));
                     self.take_answer(requester, answer, false);

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use dynomite_order::{
-    CutId, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, Requester, Store,
-    StoreEvent, StoreHealth, StorePhase, Ticket, Transaction,
+    CutId, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, ReadTicket, Requester,
+    Store, StoreEvent, StoreHealth, StorePhase, Ticket, Transaction,
 };
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
@@ -141,6 +141,20 @@ impl Store for OwnStore {
     fn rewind_to(&mut self, LogIndex(number): LogIndex) {
         self.rewinds += 1;
         self.backend.rewind_to(number);
+    }
+
+    fn may_read(&self, payload: &[u8]) -> bool {
+        self.backend
+            .reading_rules()
+            .is_some_and(|it| it.allow(payload))
+    }
+
+    fn read(&mut self, ticket: ReadTicket, payload: &Bytes) -> bool {
+        self.begin_read(ticket, payload)
+    }
+
+    fn take_uses(&mut self) -> Bytes {
+        self.touch_of_used_keys()
     }
 
     fn has_room(&self) -> bool {

@@ -1,6 +1,7 @@
 //! An exhaustive model of the order. `docs/internals/consensus.md` says what it leaves out.
 
 mod durability;
+mod rack_reads;
 mod receipts;
 mod restart;
 mod state;
@@ -10,7 +11,7 @@ use std::collections::{HashSet, VecDeque};
 
 use self::durability::Found;
 use self::restart::Restart;
-use self::state::Request::{Read, Write, WriteAtOne};
+use self::state::Request::{Read, ReadInRack, Write, WriteAtOne};
 use self::state::{Bounds, Memory, Request, Rule, State, Violation};
 use self::step::Step;
 
@@ -142,6 +143,57 @@ fn each_rule_of_the_model_is_needed() {
             without: Some(rule),
         };
         assert_eq!(search::<3>(&bounds), Some(harm), "without {rule:?}");
+    }
+}
+
+const WRITE_AND_RACK_READ: &[Request] = &[Write(0), ReadInRack(0)];
+
+fn rack_read(memory: Memory, terms: u8, without: Option<Rule>) -> Bounds {
+    Bounds {
+        requests: WRITE_AND_RACK_READ,
+        ..one_write(memory, terms, 0, without)
+    }
+}
+
+#[test]
+fn no_read_of_a_followers_own_store_is_stale() {
+    expect_safe::<2>(WRITE_AND_RACK_READ, 2, 1);
+    expect_safe::<5>(WRITE_AND_RACK_READ, 1, 0);
+    expect_safe::<3>(WRITE_AND_RACK_READ, 2, 1);
+    assert_eq!(search::<3>(&rack_read(Memory::Receipts, 2, None)), None);
+    if test_tier::is_long() {
+        expect_safe::<4>(WRITE_AND_RACK_READ, 2, 0);
+    }
+}
+
+#[test]
+fn each_rule_for_reads_at_a_follower_is_needed() {
+    use Step::{AnswerOwn, Execute, GiveIndex, ReadOwn, Stand, Vote, Win};
+    let stale = Some(Violation::NotLinearizable);
+    for rule in [Rule::ReadIndex, Rule::ReadConflict] {
+        let bounds = rack_read(Memory::Nothing, 1, Some(rule));
+        assert_eq!(search::<3>(&bounds), stale, "without {rule:?}");
+    }
+    // The other harms take five replicas: a deposed leader and one follower are no majority.
+    let take = |term, length| Step::Take { term, length };
+    #[rustfmt::skip]
+    let way = [
+        (2, Stand(2)), (3, Vote(2)), (4, Vote(2)), (2, Win), (2, Execute(0)), (3, take(2, 3)), (4, take(2, 3)),
+        (1, ReadOwn(1)), (0, GiveIndex(1)),
+    ];
+    let walk = |without, end: &[_]| {
+        walk::<5>(
+            &rack_read(Memory::Nothing, 2, without),
+            &[&way, end].concat(),
+        )
+    };
+    let (at_once, with_entry) = ([(1, AnswerOwn)], [(1, take(1, 2)), (1, AnswerOwn)]);
+    for (rule, end) in [
+        (Rule::IndexMajority, &at_once[..]),
+        (Rule::ReadCommit, &with_entry),
+    ] {
+        assert_eq!(walk(None, end), Err(AnswerOwn));
+        assert_eq!(walk(Some(rule), end), Ok(stale), "without {rule:?}");
     }
 }
 

@@ -3,6 +3,8 @@
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
+use super::rack_reads::RackRead;
+
 pub(super) const KEYS: usize = 2;
 const TERMS: usize = 5;
 const REQUESTS: usize = 4;
@@ -30,6 +32,14 @@ pub(super) enum Rule {
     Admission,
     /// A read is answered only when a later entry commits.
     ReadEntry,
+    /// A follower's read index is the leader's last entry, and not its commit index.
+    ReadIndex,
+    /// It is a new entry, unless the leader and that follower are a majority.
+    IndexMajority,
+    /// A follower answers from its own store only when that entry is committed.
+    ReadCommit,
+    /// It does so only if no entry since its read has written the key.
+    ReadConflict,
     /// A leader looks in its log for a write that is sent again.
     Duplicates,
     /// A promise is on the volume before it takes effect.
@@ -94,6 +104,8 @@ pub(super) enum Request {
     Write(usize),
     WriteAtOne(usize),
     Read(usize),
+    /// A read that a follower may answer too.
+    ReadInRack(usize),
 }
 
 /// How far a run goes.
@@ -120,8 +132,10 @@ impl Bounds {
     }
 
     pub(super) fn key(&self, id: u8) -> usize {
-        let (Request::Write(key) | Request::WriteAtOne(key) | Request::Read(key)) =
-            self.request(id);
+        let (Request::Write(key)
+        | Request::WriteAtOne(key)
+        | Request::Read(key)
+        | Request::ReadInRack(key)) = self.request(id);
         key
     }
 
@@ -264,6 +278,7 @@ pub(super) struct Replica {
     pub(super) applied_position: StoredPosition,
     /// The writes in its files, while its last copy is only in memory.
     pub(super) before_copy: Option<List<u8>>,
+    pub(super) rack_read: Option<RackRead>,
 }
 
 impl Replica {

@@ -27,6 +27,11 @@ pub(super) enum Step {
         term: u8,
         length: u8,
     },
+    /// Reads its own store, as a follower.
+    ReadOwn(u8),
+    /// Gives this follower a read index.
+    GiveIndex(usize),
+    AnswerOwn,
     /// Confirms the next entry of its leader on receipt.
     Receive,
     /// Its store executes the next of those entries.
@@ -67,6 +72,7 @@ impl<const N: usize> State<N> {
         if own.applied.is_some() {
             offer(Step::Apply);
         }
+        self.rack_read_steps(bounds, own, &mut offer);
         self.usual_steps(bounds, index, |step| {
             if !own.awaits_store(bounds, step) {
                 offer(step);
@@ -219,6 +225,9 @@ impl<const N: usize> State<N> {
             Step::Execute(id) => next.execute(bounds, index, id),
             Step::Take { term, length } => next.take(bounds, index, term, length),
             Step::Backfill { term, length } => next.backfill(bounds, index, term, length),
+            Step::ReadOwn(id) => next.read_own(bounds, index, id),
+            Step::GiveIndex(other) => next.give_index(bounds, index, other),
+            Step::AnswerOwn => next.answer_own(index),
             Step::Receive => next.receive(bounds, index),
             Step::Apply => own.apply_next(bounds),
             Step::FollowUnelected(other) | Step::Copy(other) => {
@@ -274,6 +283,7 @@ impl<const N: usize> State<N> {
             }
             Step::Restart(restart) => {
                 *own = self.restarted(bounds, own, restart);
+                own.rack_read = None;
                 next.restarts += 1;
             }
             Step::PowerCut(found) => *own = self.resumed(bounds, own, found),
@@ -318,7 +328,7 @@ impl<const N: usize> State<N> {
         let (content, answers_at_once) = match bounds.request(id) {
             Request::Write(_) => (Content::Write(id), !bounds.has(Rule::Majority)),
             Request::WriteAtOne(_) => (Content::Write(id), false),
-            Request::Read(_) => (
+            Request::Read(_) | Request::ReadInRack(_) => (
                 Content::Read(id),
                 !bounds.has(Rule::ReadEntry) && self.is_committed(promised, log.length()),
             ),
@@ -332,7 +342,7 @@ impl<const N: usize> State<N> {
         call.answer = answers_at_once.then_some(self.replicas[index].store[bounds.key(id)]);
     }
 
-    fn append(&mut self, bounds: &Bounds, index: usize, content: Content) {
+    pub(super) fn append(&mut self, bounds: &Bounds, index: usize, content: Content) {
         let own = &mut self.replicas[index];
         let term = if own.role == Role::Leader {
             own.promised

@@ -104,6 +104,7 @@ impl Judge {
             payload,
             local: false,
             repeatable: !write,
+            in_rack: quorum && !write,
         }
     }
 

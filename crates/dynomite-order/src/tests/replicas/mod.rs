@@ -5,6 +5,7 @@ mod disk;
 mod extension;
 mod judge;
 mod merging;
+mod rack_reads;
 mod receipts;
 mod rejections;
 mod slowness;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use crate::{
-    CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, Requester, Store, StoreEvent,
-    StoreHealth, StorePhase, Unit,
+    CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, ReadTicket, Requester, Store,
+    StoreEvent, StoreHealth, StorePhase, Unit,
 };
 
 pub(super) type Lists = [Vec<u8>; 2];
@@ -80,6 +80,7 @@ enum Job {
     Feed(Vec<u8>, LogIndex, Marking),
     Batch(Vec<(Bytes, Option<Requester>)>),
     Dump(u64, Vec<Bytes>),
+    Read(ReadTicket, u8),
 }
 
 #[derive(Clone, Default)]
@@ -189,6 +190,11 @@ impl ListStore {
                     self.events
                         .push_back(StoreEvent::Executed(effects.into(), answers));
                 }
+                Job::Read(ticket, key) => {
+                    let list = self.lists[usize::from(key)].clone();
+                    let answer = (!list.is_empty()).then(|| list.into());
+                    self.events.push_back(StoreEvent::Read(ticket, answer));
+                }
                 Job::Dump(ticket, keys) => {
                     let values = keys.iter().filter(|key| key[0] < LOST).flat_map(|key| {
                         [0].iter()
@@ -282,6 +288,19 @@ impl Store for ListStore {
 
     fn rewind_to(&mut self, number: LogIndex) {
         self.applied = self.applied.min(number);
+    }
+
+    fn may_read(&self, _: &[u8]) -> bool {
+        true
+    }
+
+    fn read(&mut self, ticket: ReadTicket, payload: &Bytes) -> bool {
+        self.jobs.push(Job::Read(ticket, payload[0]));
+        true
+    }
+
+    fn take_uses(&mut self) -> Bytes {
+        Bytes::new()
     }
 
     fn has_room(&self) -> bool {

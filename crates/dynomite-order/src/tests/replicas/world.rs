@@ -421,7 +421,7 @@ impl World {
     pub(super) fn submit(&mut self, index: usize, write: bool, quorum: bool) -> u64 {
         // Each level has its own coordinator, so that neither waits behind the other.
         let operation = self.judge.operation(
-            self.first_id + 2 * index as u64 + u64::from(quorum),
+            self.first_id + 1 + 2 * index as u64 + u64::from(quorum),
             write,
             quorum,
         );

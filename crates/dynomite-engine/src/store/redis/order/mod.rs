@@ -27,6 +27,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StoreEvent, StorePhase, Syncing};
 use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::store::Format;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
 use self::applied_position::marked;
@@ -40,7 +41,7 @@ use crate::error_text;
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
 use crate::store::own::limits::{SECOND, STORE_BYTES};
-use crate::store::own::{Backend, StoreLinks, Strays, WrittenKeys};
+use crate::store::own::{Backend, ReadingRules, StoreLinks, Strays, WrittenKeys};
 
 /// The sections that a check reads.
 const CHECK: &[&str] = &["INFO", "memory", "persistence", "replication", "keyspace"];
@@ -78,6 +79,8 @@ struct Redis {
     /// From the store's last `INFO`.
     rejected_effects: u64,
     largest_write: Option<u64>,
+    evicts_by_use: bool,
+    format: Option<Format>,
     rank: u32,
     is_before_redis_7: bool,
     is_copied: bool,
@@ -288,6 +291,11 @@ impl Backend for Redis {
         let bytes = write.len();
         (bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it))
             .then_some(error_text::NO_ROOM)
+    }
+
+    fn reading_rules(&self) -> Option<ReadingRules> {
+        let has_field_lifetimes = self.format?.has_field_lifetimes();
+        Some(ReadingRules::new(has_field_lifetimes, self.evicts_by_use))
     }
 
     fn reads_have_effects(&self) -> bool {

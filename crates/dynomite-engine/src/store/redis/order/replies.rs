@@ -151,6 +151,8 @@ impl Redis {
         self.largest_write = largest_write(info);
         self.syncs.note_info(info);
         self.recipient = Recipient::new(info.release());
+        self.evicts_by_use = info.eviction_basis().is_some();
+        self.format = info.release().map(Release::format);
         self.rank = info.release().map_or(0, Release::rank);
         self.is_before_redis_7 = info.text("redis_version").starts_with("6.");
         let id = Bytes::from(self.replication_id.clone());
@@ -172,6 +174,7 @@ impl Redis {
         self.suspect_strays(info);
         self.is_copied = info.number("connected_slaves") > u64::from(leads);
         self.largest_write = largest_write(info);
+        self.evicts_by_use = info.eviction_basis().is_some();
         Ok(())
     }
 }
