@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use dynomite_rig::{Connection, DiskFault, NodeProcess, Reply, stores};
+use dynomite_rig::{Connection, DiskFault, NodeProcess, Reply, SmallVolume, stores};
 
 use super::trial::{ALL, Random, Trial, try_ask};
 
@@ -245,15 +245,16 @@ fn volumes_that_another_program_fills_are_still_read_as_root() {
     for (mut trial, _) in on_small_volumes(false) {
         trial.begin_load();
         trial.ask(0, &["SET", "key", "value"]);
+        trial.ring.wait_until("each volume has its ballast", |ring| {
+            let ballast = |it: &SmallVolume| fs::metadata(it.path().join(".dynomite/ballast"));
+            let mut all = ring.volumes().iter().map(ballast);
+            all.all(|it| it.is_ok_and(|it| it.len() > 0))
+        });
         trial.ring.volumes().iter().for_each(|it| it.fill(0));
         trial.wait_for_finding(&ALL, "VolumeFull");
         assert_eq!(trial.ask(0, &["GET", "key"]), Reply::of("value"));
         trial.ask(0, &["DEL", "key"]);
-        trial
-            .ring
-            .volumes()
-            .iter()
-            .for_each(dynomite_rig::SmallVolume::free);
+        trial.ring.volumes().iter().for_each(SmallVolume::free);
         trial.recovers_with(&ALL);
         trial.wait_until_healthy();
         trial.stop();

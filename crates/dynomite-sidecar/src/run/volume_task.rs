@@ -71,12 +71,14 @@ impl Writes {
 /// Reports on the volume until the driver ends.
 pub async fn attend(
     site: Arc<Site>,
-    view: watch::Receiver<SidecarView>,
+    mut view: watch::Receiver<SidecarView>,
     writes: Arc<Writes>,
     events: mpsc::Sender<Event>,
 ) {
     // The loops end if the driver is gone.
     let measure = async {
+        // The first look comes with the document, so that the ballast is there before the node serves.
+        let _ = view.wait_for(|it| it.desired.is_some()).await;
         let mut last = None;
         while !events.is_closed() {
             let (site, store, saves) = {
