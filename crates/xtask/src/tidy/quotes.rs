@@ -7,8 +7,8 @@ use super::rust_source::Source;
 const CONVERSIONS: [&str; 2] = ["from_utf8_lossy", "escape_ascii"];
 
 /// The crates that see users' data, and write logs or reports.
-const CRATES: [&str; 6] = [
-    "engine", "order", "protocol", "server", "sidecar", "snapshot",
+const CRATES: [&str; 7] = [
+    "engine", "order", "protocol", "recovery", "server", "sidecar", "snapshot",
 ];
 
 /// By what they convert, the files or folders as `crate/path below src`.
@@ -22,7 +22,7 @@ const ALLOWED: [&str; 6] = [
     // A request, for a monitor whose user may read all keys.
     "engine/feature/pubsub/monitor.rs",
     // Keys, for the person who has asked for them through `kubectl exec`.
-    "sidecar/snapshot/key_tools/",
+    "recovery/key_tools/",
     // A store's statistics and settings, and numbers in its answers.
     "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
      engine/store/kvrocks/order/replies.rs engine/store/redis/order/replica_buffer.rs \
