@@ -2983,6 +2983,37 @@ spec:
                     maximum: 90.0
                     minimum: 10.0
                     type: integer
+                  modules:
+                    description: |-
+                      The modules that the stores load. A change restarts the nodes one by one. A module that keys
+                      still need stays loaded.
+                    items:
+                      description: A module that all stores load.
+                      properties:
+                        name:
+                          description: JSON, Bloom or TimeSeries.
+                          maxLength: 32
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'a ring has no search, because an index spans the keys of all nodes: keep an index in sorted sets, or use a server outside the ring'
+                            rule: '!(self.lowerAscii() == ''search'')'
+                          - message: name the module JSON, Bloom or TimeSeries
+                            rule: self.lowerAscii() == 'search' || self in ["JSON", "Bloom", "TimeSeries"]
+                        path:
+                          description: 'Its file in the store''s image. Absent: where the images redis and valkey/valkey-bundle have it.'
+                          maxLength: 256
+                          type: string
+                          x-kubernetes-validations:
+                          - message: path is a file in the store's image, such as /usr/lib/valkey/libjson.so
+                            rule: self.matches(r'^/[-+./\w]+$')
+                      required:
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-validations:
+                    - message: name each module once
+                      rule: self.all(m, self.exists_one(o, o.name == m.name))
                   persistence:
                     description: How much data survives the loss of all replicas.
                     enum:
@@ -3102,7 +3133,7 @@ spec:
                   rule: '![''enable-protected-configs'', ''ENABLE-PROTECTED-CONFIGS''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: include (every setting stands in the resource)'
                   rule: '![''include'', ''INCLUDE''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: loadmodule (it lets clients run code in the store or switch its safeguards off)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: loadmodule (spec.store.modules decides it)'
                   rule: '![''loadmodule'', ''LOADMODULE''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: logfile (the log goes to the container''s output)'
                   rule: '![''logfile'', ''LOGFILE''].exists(key, dyn(self).?settings[?key].hasValue())'
@@ -3156,6 +3187,8 @@ spec:
                   rule: '![''supervised'', ''SUPERVISED''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: syslog-enabled (the log goes to the container''s output)'
                   rule: '![''syslog-enabled'', ''SYSLOG-ENABLED''].exists(key, dyn(self).?settings[?key].hasValue())'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: ts-compaction-policy (a ring cannot repair or move the rules of time series)'
+                  rule: '![''ts-compaction-policy'', ''TS-COMPACTION-POLICY''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: unixsocket (the store listens on a Unix socket inside the pod and nowhere else)'
                   rule: '![''unixsocket'', ''UNIXSOCKET''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: unixsocketperm (the store listens on a Unix socket inside the pod and nowhere else)'
@@ -3373,6 +3406,12 @@ spec:
               rule: '!has(self.home) || !has(self.consistency.order) || self.consistency.order == ''One'''
             - message: 'remoteDatacenters must not name this cluster''s own datacenter: give each datacenter a name of its own'
               rule: self.remoteDatacenters.all(d, d.name != self.datacenter)
+            - message: 'store.modules: modules need one order, or replicas would differ: set consistency.order to One'
+              rule: '!(has(self.store.modules) && size(self.store.modules) > 0 && has(self.consistency.order) && self.consistency.order == ''Classical'')'
+            - message: 'store.modules: modules need one order in all datacenters: link them, and name their home'
+              rule: '!(has(self.store.modules) && size(self.store.modules) > 0 && size(self.remoteDatacenters) > 0 && !has(self.home))'
+            - message: 'store.modules: modules exclude home.localWrites, which knows only Redis'' own types: remove one of the two'
+              rule: '!(has(self.store.modules) && size(self.store.modules) > 0 && has(self.home) && has(self.home.localWrites) && self.home.localWrites)'
             - message: 'consistency.order: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.consistency.order) && self.consistency.order == 'Classical')
             - message: 'storage.medium: a store of kind kvrocks lacks the ability "data in memory only", because Kvrocks keeps its data in files: remove this field'
@@ -3381,6 +3420,8 @@ spec:
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'none')
             - message: 'store.persistence: a store of kind kvrocks lacks the ability "periodic saves", because Kvrocks logs every write: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
+            - message: 'store.modules: a store of kind kvrocks lacks the ability "modules", because Kvrocks has its own JSON and Bloom filters: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.store.modules) && size(self.store.modules) > 0)
             - message: 'backup.log: a store of kind kvrocks lacks the ability "Redis'' replication protocol", because Kvrocks has a protocol of its own: remove this field, because the archive is replayed through that protocol'
               rule: self.store.kind != 'kvrocks' || !(has(self.backup) && has(self.backup.log))
             - message: 'home.localWrites: a store of kind kvrocks lacks the ability "local writes", because Kvrocks has only one database: remove this field'
@@ -3405,6 +3446,8 @@ spec:
               rule: self.store.kind != 'memcached' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
             - message: 'store.persistence: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.store.persistence) && self.store.persistence == 'aof')
+            - message: 'store.modules: a store of kind memcached lacks the ability "modules", because memcached has one type of value: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.store.modules) && size(self.store.modules) > 0)
             - message: 'hibernated: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: delete the ring, and create it again when you need it'
               rule: self.store.kind != 'memcached' || !(has(self.hibernated) && self.hibernated)
             - message: 'backup: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'

@@ -37,6 +37,7 @@ pub fn of_node(common: &Common) -> Result<Programs> {
         sidecar: common.sidecar.clone().map_or_else(built, Ok)?,
         engine: engine_program(common)?,
         store: default_store()?,
+        modules: [].into(),
     })
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     CutPoint, EngineFacts, NodeDesired, OrderFacts, StoreFacts, StoredPosition,
 };
+use dynomite_protocol::store::Modules;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -407,6 +408,11 @@ pub enum Event {
     FilesChecked(Option<Unmended>),
     /// Sent before the store starts, and repeated every second.
     Flaw(Option<FileFlaw>),
+    /// The sidecar has looked through all keys for the types of these modules.
+    ModulesSearched {
+        sought: Modules,
+        found: Modules,
+    },
     VolumeUsed(VolumeUse),
     /// The outcome of the sidecar's last writes to the volume. A lack of room is no error here.
     VolumeWritten(Result<(), String>),

@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use dynomite_api::contract::StoreKind;
 use dynomite_local::{Layout, NodeDir, Output, Ports, Programs, Supervisor, kind_of};
+use dynomite_protocol::store::ModuleFile;
 
 /// Each node is six processes, so a larger ring only slows a laptop down.
 const MOST_NODES_PER_RACK: i64 = 8;
@@ -73,6 +74,8 @@ enum Command {
         /// The store's program, if the usual one is not on the PATH.
         #[arg(long, value_name = "PROGRAM")]
         store: Option<PathBuf>,
+        #[command(flatten)]
+        modules: Modules,
     },
     /// Lets a running node serve while no replica does, if it has the freshest data.
     Serve {
@@ -89,6 +92,14 @@ struct Ring {
     /// The ring's directory, which has all its data.
     #[arg(long, env = "DYNOMITE_LOCAL_DIR", default_value = "dynomite-data")]
     dir: PathBuf,
+}
+
+#[derive(Args)]
+struct Modules {
+    /// Adds the module `JSON`, `Bloom` or `TimeSeries` to the stores, which then keep it. Without a file,
+    /// it is taken from where the vendors' images have it. The option can be repeated.
+    #[arg(long, value_name = "NAME[=FILE]")]
+    module: Vec<ModuleFile>,
 }
 
 #[derive(Args)]
@@ -111,6 +122,8 @@ struct Start {
     /// store, or valkey-server or redis-server on the PATH.
     #[arg(long, value_name = "PROGRAM")]
     store: Option<PathBuf>,
+    #[command(flatten)]
+    modules: Modules,
     /// How many nodes share the keys of a rack in a new ring. The default is 1.
     #[arg(long, value_parser = value_parser!(u8).range(1..=MOST_NODES_PER_RACK))]
     nodes_per_rack: Option<u8>,
@@ -178,9 +191,13 @@ fn run(command: Command) -> Result<()> {
             }
             Ok(())
         }
-        Command::Node { dir, store } => foreground::run(|| {
+        Command::Node {
+            dir,
+            store,
+            modules,
+        } => foreground::run(|| {
             let node = NodeDir::open(&dir)?;
-            let programs = Programs::find(store.as_deref(), Some(&node))?;
+            let programs = Programs::find(store.as_deref(), &modules.module, Some(&node))?;
             Supervisor::start(vec![node], programs, Output::Inherited)
         }),
         Command::Serve { dir, accept_loss } => control::serve(&NodeDir::open(&dir)?, accept_loss),
@@ -192,7 +209,7 @@ fn start(arguments: &Start) -> Result<Supervisor> {
     let (dir, store) = (&arguments.ring.dir, arguments.store.as_deref());
     let ports = arguments.port.map(Ports::beginning_at);
     let mut nodes = NodeDir::all_in(dir)?;
-    let programs = Programs::find(store, nodes.first())?;
+    let programs = Programs::find(store, &arguments.modules.module, nodes.first())?;
     let kind = kind_of(&programs.store);
     let is_durable = arguments
         .durability

@@ -137,6 +137,9 @@ fn remove_left_run_dir(dir: &NodeDir) -> Option<()> {
 
 fn command(process: NodeProcess, dir: &NodeDir, run_dir: &Path, programs: &Programs) -> Command {
     let mut command = Launcher::command(&programs.sidecar, process.name(), run_dir);
+    if let NodeProcess::Store = process {
+        command.args(programs.module_options());
+    }
     command
         .args(["--end-with-parent", "--grace", GRACE, "--"])
         .current_dir(dir.path());

@@ -5,6 +5,7 @@
 //! tls/              the certificates for copies between nodes
 //! data/             what a pod has on its volume
 //! store, run        links to the store's program, and to the directory of the sockets
+//! module-*          links to the store's modules
 //! *.lock            held by the supervisor, and by the node's processes
 //! served            exists once the node has served
 //! off, kill-store   requests to the supervisor
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{Distrust, Grant, NodeDesired};
 use dynomite_protocol::hidden::without_value;
-use dynomite_protocol::store::Ability;
+use dynomite_protocol::store::{Ability, Module};
 use dynomite_protocol::token::Token;
 
 use crate::{Ports, Site};
@@ -37,6 +38,7 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(90);
 #[derive(Clone, Copy)]
 pub(crate) enum Link {
     Store,
+    Module(Module),
     RunDir,
 }
 
@@ -285,8 +287,9 @@ impl NodeDir {
 
     fn file_of_link(&self, link: Link) -> PathBuf {
         self.path.join(match link {
-            Link::Store => "store",
-            Link::RunDir => "run",
+            Link::Store => "store".to_owned(),
+            Link::Module(module) => format!("module-{module}"),
+            Link::RunDir => "run".to_owned(),
         })
     }
 

@@ -1,11 +1,13 @@
 //! The three programs of a node.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::StoreKind;
+use dynomite_protocol::store::{Ability, Module, ModuleFile};
 
 use crate::NodeDir;
 use crate::node_dir::Link;
@@ -15,12 +17,18 @@ pub struct Programs {
     pub sidecar: PathBuf,
     pub engine: PathBuf,
     pub store: PathBuf,
+    /// The files of the store's modules.
+    pub modules: BTreeMap<Module, PathBuf>,
 }
 
 impl Programs {
     /// Finds our programs beside this program or on the `PATH`. Without a `named` store, an existing
     /// `node` keeps its store, because another product or an older release may not read its files.
-    pub fn find(named: Option<&Path>, node: Option<&NodeDir>) -> Result<Self> {
+    pub fn find(
+        named: Option<&Path>,
+        modules: &[ModuleFile],
+        node: Option<&NodeDir>,
+    ) -> Result<Self> {
         let kind = node.map(|it| it.desired().store.kind);
         let store = match (named, node.and_then(|it| it.linked(Link::Store))) {
             (Some(named), _) => named_store(named, kind.unwrap_or(kind_of(named)))?,
@@ -35,9 +43,46 @@ impl Programs {
         Ok(Self {
             sidecar: ours("dynomite-sidecar")?,
             engine: ours("dynomite")?,
+            modules: module_files(modules, kind_of(&store), node)?,
             store,
         })
     }
+
+    /// The options for the store's launcher.
+    pub fn module_options(&self) -> impl Iterator<Item = String> {
+        let option = |(module, file): (_, &PathBuf)| {
+            format!("{}={module}={}", ModuleFile::OPTION, file.display())
+        };
+        self.modules.iter().map(option)
+    }
+}
+
+/// A node keeps its modules, because its files may need them.
+fn module_files(
+    named: &[ModuleFile],
+    kind: StoreKind,
+    node: Option<&NodeDir>,
+) -> Result<BTreeMap<Module, PathBuf>> {
+    let mut files = BTreeMap::new();
+    for module in Module::ALL {
+        let paths: Vec<PathBuf> = match named.iter().rfind(|it| it.module == module) {
+            Some(file) => file.paths().into_iter().map(PathBuf::from).collect(),
+            None => node
+                .and_then(|it| it.linked(Link::Module(module)))
+                .into_iter()
+                .collect(),
+        };
+        let Some(first) = paths.first() else { continue };
+        kind.require(Ability::Modules)?;
+        let found = paths.iter().find(|it| is_program(it)).with_context(|| {
+            format!(
+                "{} is missing, or not executable: give --module {module}=FILE",
+                first.display()
+            )
+        })?;
+        files.insert(module, std::path::absolute(found)?);
+    }
+    Ok(files)
 }
 
 /// The kind of store, by the name of its program.

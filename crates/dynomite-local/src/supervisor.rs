@@ -75,7 +75,7 @@ impl Supervisor {
             node.tend(&self.programs, self.output)?;
         }
         for node in &mut self.nodes {
-            node.listen(&self.programs.store)?;
+            node.listen(&self.programs)?;
             node.renew()?;
         }
         let mut waits = Vec::new();
@@ -193,7 +193,7 @@ impl Supervised {
     }
 
     /// Fetches the report, and withdraws a grant that can have no further effect.
-    fn listen(&mut self, store: &Path) -> Result<()> {
+    fn listen(&mut self, programs: &Programs) -> Result<()> {
         self.report = self.running.as_ref().and_then(|_| report::of(&self.dir));
         let Some(report) = &self.report else {
             return Ok(());
@@ -201,8 +201,14 @@ impl Supervised {
         if report.ready {
             self.dir.note_served()?;
             // A store that could not serve this data is not remembered.
-            if self.dir.linked(Link::Store).is_none_or(|it| it != store) {
-                self.dir.link(Link::Store, store);
+            let modules = programs
+                .modules
+                .iter()
+                .map(|(it, file)| (Link::Module(*it), file));
+            for (link, file) in modules.chain([(Link::Store, &programs.store)]) {
+                if self.dir.linked(link).as_ref() != Some(file) {
+                    self.dir.link(link, file);
+                }
             }
         }
         let is_used =

@@ -345,6 +345,6 @@ impl View<'_> {
     pub(crate) fn preference(&self) -> u64 {
         let yields = if self.yields() { PeerState::YIELDS } else { 0 };
         let slow = self.pace.bottleneck().map_or(0, |_| PeerState::SLOW);
-        self.health.rank << u32::BITS | slow | yields | self.group.preference()
+        self.health.rank << PeerState::BELOW_RANK | slow | yields | self.group.preference()
     }
 }

@@ -140,6 +140,8 @@ pub(crate) struct Life {
     pub(crate) started_with: Option<dynomite_api::contract::SettingsByName>,
     /// Its engine's part in the order of its token.
     pub(crate) order: OrderFacts,
+    /// What it reports on the modules that are to leave it.
+    pub(crate) module_use: dynomite_api::contract::ModuleUse,
 }
 
 pub(crate) fn defaults() -> Defaults {

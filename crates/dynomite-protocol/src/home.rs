@@ -9,6 +9,7 @@ use arrayvec::ArrayString;
 use sha2::{Digest as _, Sha256};
 
 use crate::order::Term;
+use crate::store::Modules;
 use crate::token::Token;
 
 /// The first byte that a sidecar sends to the engine's feed address to open a *channel*: a connection to a
@@ -281,6 +282,12 @@ pub struct RemoteFacts {
     pub is_ahead: bool,
     /// The [rank](crate::store::Release::rank) of the oldest store that was last heard there; 0 if unknown.
     pub store_rank: u32,
+    /// The modules of that store.
+    #[cfg_attr(
+        feature = "serde",
+        serde(default, skip_serializing_if = "Modules::is_empty")
+    )]
+    pub store_modules: Modules,
     /// Whether every replica there was known to handle databases 1 to 15, when it was last heard.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,

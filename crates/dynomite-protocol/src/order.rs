@@ -265,6 +265,9 @@ pub struct OrderFacts {
     /// Whether the engine knows [`DesiredOrder::archives`].
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_archive: bool,
+    /// Earlier engines would route and repair only the first key of a module's command.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub knows_modules: bool,
     /// Present if the desired state names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,

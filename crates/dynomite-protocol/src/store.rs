@@ -11,6 +11,7 @@ pub mod lifted_limits;
 pub mod listed_settings;
 pub mod log;
 pub mod main_thread;
+mod module;
 mod tested;
 pub mod volume;
 
@@ -19,6 +20,7 @@ use std::fmt;
 pub use format::{Format, Unreadable};
 pub use info::Info;
 pub use kind::{Ability, ClientProtocol, MissingAbility, Program, StoreKind};
+pub use module::{DATA_TYPES, DataType, Module, ModuleFile, Modules};
 
 /// The vendor of a store. Each vendor counts its own versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +112,10 @@ impl Release {
             series,
             patch,
         }
+    }
+
+    pub fn vendor(self) -> Vendor {
+        self.vendor
     }
 
     /// The newest format that the store is known to read. A known release also writes it.

@@ -26,6 +26,7 @@ use dynomite_sidecar::launch;
 use dynomite_sidecar::site::Site;
 use dynomite_sidecar::snapshot::staging::{StagedFile, Staging};
 use dynomite_sidecar::snapshot::{SnapshotService, backups_of, restore_files, staging};
+use dynomite_sidecar::store::redis::modules::check_types;
 use dynomite_sidecar::store::{StoreBackups, connect};
 
 /// The name of the staged file. A pod loads one object at a time.
@@ -79,10 +80,11 @@ impl Scratch {
         let load = async {
             let expected = expected?;
             let store = backups_of(expected.store_kind())?;
-            let (file, _) = self.stage(snapshots, order).await?;
+            let (file, staged) = self.stage(snapshots, order).await?;
             self.begin_store(store, &expected).await?;
             // A backup that this store is too old for is not damaged.
             store.check_release(&self.site, &expected).await?;
+            check_types(&self.site, &staged.module_types).await?;
             self.copy(store, file).await?;
             let keys = store.check_loaded(&self.site, &expected).await?;
             Ok(BucketAnswer::Loaded { keys })

@@ -67,7 +67,7 @@ impl Disk {
         let programs = Programs {
             engine: wrap(&programs.engine, NodeProcess::Engine),
             store: wrap(&programs.store, NodeProcess::Store),
-            sidecar: programs.sidecar,
+            ..programs
         };
         fs::write(&source, include_str!("disk.c")).unwrap();
         let mut compile = Command::new("cc");

@@ -39,6 +39,7 @@ impl Scratch {
             .stderr(log());
         let mut store = Launcher::command(&programs.sidecar, "store", &dir);
         store
+            .args(programs.module_options())
             .args(["--end-with-parent", "--"])
             .arg(&programs.store)
             .arg(dir.join("conf/store.conf"));

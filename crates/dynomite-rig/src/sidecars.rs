@@ -37,6 +37,7 @@ impl SidecarRing {
             sidecar,
             engine,
             store,
+            modules: [].into(),
         })
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use dynomite_protocol::rescale::DesiredRescale;
+use dynomite_protocol::store::Modules;
 pub use dynomite_protocol::store::StoreKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -98,6 +99,10 @@ pub struct NodeDesired {
     /// its disk, once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub save_copy: Option<u64>,
+    /// The modules of its store that the spec no longer names. The node reports whether it still
+    /// needs them. Only a sidecar with [`Self::FEATURE_MODULES`] gets this field.
+    #[serde(default, skip_serializing_if = "Modules::is_empty")]
+    pub leaving_modules: Modules,
     /// The node's users and keys. Without this field the node keeps its access, so that an older
     /// operator does not open it. The report repeats its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -423,6 +428,8 @@ impl Default for HealthSettings {
 impl NodeDesired {
     /// The feature of a sidecar that knows [`rescale`](Self::rescale) and [`save_copy`](Self::save_copy).
     pub const FEATURE_RESCALE: &str = "rescale";
+    /// The feature of a sidecar that loads modules, and knows [`leaving_modules`](Self::leaving_modules).
+    pub const FEATURE_MODULES: &str = "modules";
 
     /// A digest of the document: two documents with the same digest ask for the same thing.
     ///
@@ -482,6 +489,7 @@ impl NodeDesired {
             consistency: self.consistency,
             rescale: self.rescale,
             save_copy: self.save_copy,
+            leaving_modules: self.leaving_modules,
             engine: self.engine,
             store: self.store,
             health: self.health,

@@ -6,6 +6,7 @@ use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::refusals::RefusedRequests;
 use dynomite_protocol::rescale::DesiredRescale;
+use dynomite_protocol::store::Modules;
 use dynomite_protocol::store::{Release, StoreKind, Vendor};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -110,6 +111,18 @@ pub struct NodeReport {
     /// The last [`save_copy`](super::NodeDesired::save_copy) that is done for the proven data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_copy: Option<u64>,
+    /// What the node has found out about its [`leaving_modules`](super::NodeDesired::leaving_modules).
+    #[serde(default, skip_serializing_if = "super::comparison::is_default")]
+    pub module_use: ModuleUse,
+}
+
+/// Whether a node needs some modules. A module in neither set is still being examined.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModuleUse {
+    /// The store has keys of their types.
+    pub needed: Modules,
+    /// The store has no such key, and its files have none of their commands.
+    pub unused: Modules,
 }
 
 impl NodeReport {
@@ -126,6 +139,7 @@ impl NodeReport {
             super::DesiredLog::FEATURE_DURABILITY,
             super::DesiredLog::FEATURE_DATABASES,
             super::NodeDesired::FEATURE_RESCALE,
+            super::NodeDesired::FEATURE_MODULES,
         ];
         let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);
         features
@@ -183,6 +197,7 @@ impl NodeReport {
             link_errors: BTreeMap::new(),
             rescale: None,
             saved_copy: None,
+            module_use: ModuleUse::default(),
             archive: None,
         }
     }
@@ -466,6 +481,9 @@ pub struct StoreFacts {
     /// The vendor, which the version belongs to; older sidecars do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub make: Option<StoreMake>,
+    /// The modules that it has loaded.
+    #[serde(default, skip_serializing_if = "Modules::is_empty")]
+    pub modules: Modules,
     /// Whether it replicates now.
     pub role: StoreRole,
     /// Whether it is still loading its files.

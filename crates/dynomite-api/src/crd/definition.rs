@@ -6,8 +6,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 
 use super::{
-    DynomiteBackup, DynomiteCluster, DynomiteRestore, backup_log, durability, quantities, schema,
-    settings_spec, store_abilities, text_formats,
+    DynomiteBackup, DynomiteCluster, DynomiteRestore, backup_log, durability, modules, quantities,
+    schema, settings_spec, store_abilities, text_formats,
 };
 
 /// The definition of `DynomiteCluster`: the derived schema, with rules for text fields, amounts
@@ -35,6 +35,9 @@ fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinitio
     }
     visit_fields(&mut definition, |schema, path| {
         simplify(schema, path);
+        if is_cluster {
+            modules::constrain(schema, path);
+        }
         if is_cluster && path == ".spec" {
             store_abilities::constrain(schema);
             durability::constrain(schema);

@@ -323,6 +323,11 @@ pub struct StoreSpec {
     #[serde(default = "default_store_image")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
+    /// The modules that the stores load. A change restarts the nodes one by one. A module that keys
+    /// still need stays loaded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub modules: Vec<super::ModuleSpec>,
     /// CPU and memory of the store's container. The memory limit decides how
     /// much data fits, or how large the caches of Kvrocks are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -520,6 +525,7 @@ impl Default for StoreSpec {
         Self {
             kind: StoreKind::default(),
             image: default_store_image(),
+            modules: Vec::new(),
             resources: None,
             memory_percent: default_memory_percent(),
             persistence: None,

@@ -103,7 +103,7 @@ pub struct HomeStatus {
 }
 
 impl HomeStatus {
-    /// How `promotionRisk` begins if the stores' releases are the only risk, which a person may accept.
+    /// How `promotionRisk` begins if the stores' releases or modules are the only risk, which a person may accept.
     pub const STORE_RISK: &str = "the stores differ";
 
     /// The value of `accept-loss` that lets the ring with this UID take over without the home's data.

@@ -22,6 +22,7 @@ mod home;
 mod lost_writes;
 mod maintenance;
 mod missed_writes;
+mod modules;
 mod placement;
 mod quantities;
 mod recovery;
@@ -70,6 +71,7 @@ pub use home::{HomeSpec, HomeStatus, LocalWritesStatus, RemoteLagStatus, Undeliv
 pub use lost_writes::{LossReason, LossStatus, LostWritesStatus};
 pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
+pub use modules::ModuleSpec;
 pub use placement::SharedPlace;
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};

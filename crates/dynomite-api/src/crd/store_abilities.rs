@@ -8,6 +8,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSche
 
 use super::backup_log::HAS_LOG;
 use super::durability::IS_DURABLE;
+use super::modules::HAS_MODULES;
 use super::schema::{require, rule};
 use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
 use crate::contract::Persistence;
@@ -88,6 +89,13 @@ const DEMANDS: &[Demand] = &[
         ability: Ability::Volume,
         cel: "has(self.store.persistence) && self.store.persistence == 'aof'",
         is_made: |spec| spec.store.persistence == Some(Persistence::Aof),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "store.modules",
+        ability: Ability::Modules,
+        cel: HAS_MODULES,
+        is_made: |spec| !spec.store.modules.is_empty(),
         remedy: REMOVE,
     },
     Demand {

@@ -79,6 +79,11 @@ const FORMS: &[Form] = &[
         message: "image is a reference such as docker.io/valkey/valkey:8, in lower case, without blanks and without a scheme such as http://",
     },
     Form {
+        fields: &[".modules[].path"],
+        check: Pattern(r"^/[-+./\w]+$"),
+        message: "path is a file in the store's image, such as /usr/lib/valkey/libjson.so",
+    },
+    Form {
         fields: &[".clusterDomain"],
         check: Pattern(DNS_NAME),
         message: "clusterDomain is the DNS domain of Kubernetes, such as cluster.local: lower-case letters, digits, '-' and '.', without a dot at its end",

@@ -4,11 +4,16 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use dynomite_protocol::acl::find_category;
 use dynomite_protocol::resp::{Request, reply};
+use dynomite_protocol::store::{Info, Module, Vendor};
 
 use super::refusal::Refusal;
 use super::table::row;
-use super::{Access, Class, Command, Greeting, Keys, MAX_NAME, Vocabulary, Wording};
+use super::{
+    Access, Class, Command, Greeting, Keys, MAX_NAME, Vocabulary, Wording, in_table, is_of_module,
+    lookup,
+};
 use crate::limits::MAX_LEARNED_COMMANDS;
 
 /// Something that not every store can do.
@@ -37,6 +42,7 @@ pub(crate) struct Catalog {
     lacks: Vec<StoreAbility>,
     wording: Wording,
     has_touch: bool,
+    has_redis_modules: bool,
 }
 
 /// The name of an element of the answer to `COMMAND`, in lower case.
@@ -45,10 +51,25 @@ pub(crate) fn name_of(description: &Bytes) -> Option<String> {
     String::from_utf8(name.to_ascii_lowercase()).ok()
 }
 
-fn described(description: &Bytes) -> Option<Command> {
-    let [_, arity, flags, first, last, step, ..] = &reply::elements(description)?[..] else {
+fn described(name: &str, description: &Bytes) -> Option<Command> {
+    let [_, arity, flags, first, last, step, rest @ ..] = &reply::elements(description)?[..] else {
         return None;
     };
+    let arity = i16::try_from(reply::integer(arity)?).ok()?;
+    let is_of_module = is_of_module(name.as_bytes());
+    let categories = rest
+        .first()
+        .filter(|_| is_of_module)
+        .map_or(&[][..], categories_in);
+    if let Some(known) = lookup(name.as_bytes()) {
+        return Some(Command {
+            // A module that declares no arity checks the arguments itself, but the keys must be there.
+            arity: if arity == -1 { known.arity } else { arity },
+            needs_decider: in_table(name.as_bytes()).is_none(),
+            categories,
+            ..*known
+        });
+    }
     let flags = reply::elements(flags)?;
     let has = |flag: &&str| flags.contains(&format!("+{flag}\r\n").into());
     let places = [first, last, step].map(|it| reply::integer(it).unwrap_or(0));
@@ -58,19 +79,34 @@ fn described(description: &Bytes) -> Option<Command> {
         Access::Write
     };
     let class = match (places, access) {
+        _ if name.starts_with("ft.") => Class::Refused(Refusal::OfModule(Module::NO_SEARCH)),
         _ if UNSUITABLE.iter().any(has) => Class::Refused(Refusal::NotBuilt),
         ([1, 1, _], _) => Class::Keyed(Keys::First),
-        // A repair takes the first argument of an unknown write for its only key.
-        ([1, 2, 1], Access::Read) => Class::Keyed(Keys::FirstTwo),
-        ([1, -1, 1], Access::Read) => Class::Keyed(Keys::All),
+        // A repair takes the first argument of an unknown write for its only key, unless a module has made it.
+        ([first @ (1..), last, step @ (1..)], _) if access == Access::Read || is_of_module => {
+            let keys = Keys::Declared(
+                first.try_into().ok()?,
+                last.try_into().ok()?,
+                step.try_into().ok()?,
+            );
+            Class::Keyed(keys)
+        }
         _ => Class::Refused(Refusal::NotBuilt),
     };
-    let arity = i16::try_from(reply::integer(arity)?).ok()?;
     Some(Command {
         // Nothing says whether two stores would come to the same result.
         needs_decider: true,
+        categories,
         ..row("", arity, access, class)
     })
+}
+
+/// The list is leaked with its command.
+fn categories_in(list: &Bytes) -> &'static [usize] {
+    let names = reply::elements(list).unwrap_or_default();
+    let find =
+        |name: &Bytes| find_category(str::from_utf8(name.strip_prefix(b"+@")?).ok()?.trim_end());
+    names.iter().filter_map(find).collect::<Vec<_>>().leak()
 }
 
 impl Catalog {
@@ -81,6 +117,7 @@ impl Catalog {
             lacks: Vec::new(),
             wording: Wording::default(),
             has_touch: false,
+            has_redis_modules: false,
         }
     }
 
@@ -96,6 +133,8 @@ impl Catalog {
         if self.has(StoreAbility::Descriptions) {
             self.wording = Wording::new(&commands, greeting);
             self.learn(&commands);
+            let server = Info::parse(str::from_utf8(&greeting.server).unwrap_or_default());
+            self.has_redis_modules = server.release().is_some() && server.vendor() == Vendor::Redis;
         }
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
         self.has_touch = !lacks("touch");
@@ -111,11 +150,14 @@ impl Catalog {
     /// Takes the elements of a store's answer to `COMMAND`.
     pub(crate) fn learn(&mut self, descriptions: &[Bytes]) {
         for description in descriptions {
-            let is_new =
-                |name: &String| name.len() <= MAX_NAME && self.find(name.as_bytes()).is_none();
+            let is_new = |name: &String| {
+                let name = name.as_bytes();
+                let lacks_row = is_of_module(name) || self.vocabulary.find(name).is_none();
+                name.len() <= MAX_NAME && lacks_row && !self.by_name.contains_key(name)
+            };
             if let Some(name) = name_of(description).filter(is_new)
-                && let Some(command) = described(description)
                 && self.by_name.len() < MAX_LEARNED_COMMANDS
+                && let Some(command) = described(&name, description)
             {
                 // Requests refer to commands for any time. The leak is bounded, and once per name.
                 let name: &'static str = name.leak();
@@ -127,10 +169,26 @@ impl Catalog {
 
     /// The command of this name, from the table or from the store.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
-        self.vocabulary.find(name).or_else(|| {
-            let name = (name.len() <= MAX_NAME).then(|| name.to_ascii_lowercase())?;
-            self.by_name.get(&name).copied()
-        })
+        match self.vocabulary.find(name) {
+            Some(known) if !is_of_module(name) => Some(known),
+            known => {
+                let name = (name.len() <= MAX_NAME).then(|| name.to_ascii_lowercase())?;
+                self.by_name.get(&name).copied().or(known)
+            }
+        }
+    }
+
+    /// The commands that only some stores have, in no order.
+    pub(crate) fn of_store(&self) -> impl Iterator<Item = &'static Command> {
+        self.vocabulary
+            .commands
+            .iter()
+            .chain(self.by_name.values().copied())
+    }
+
+    /// Whether the store's modules are Redis' own. Valkey's modules answer alike in both protocols.
+    pub(crate) fn has_redis_modules(&self) -> bool {
+        self.has_redis_modules
     }
 
     pub(crate) fn has(&self, ability: StoreAbility) -> bool {
@@ -183,7 +241,25 @@ mod tests {
         let refused = Class::Refused(Refusal::NotBuilt);
         for (name, flag, [first, last], class) in [
             ("NEW.SET", "write", [1, 1], Class::Keyed(Keys::First)),
-            ("newmget", "readonly", [1, -1], Class::Keyed(Keys::All)),
+            (
+                "newmget",
+                "readonly",
+                [1, -1],
+                Class::Keyed(Keys::Declared(1, -1, 1)),
+            ),
+            (
+                "new.merge",
+                "write",
+                [2, 3],
+                Class::Keyed(Keys::Declared(2, 3, 1)),
+            ),
+            ("JSON.MSET", "write", [1, 1], Class::Keyed(Keys::Triples)),
+            (
+                "FT.SUGADD",
+                "write",
+                [1, 1],
+                Class::Refused(Refusal::OfModule(Module::NO_SEARCH)),
+            ),
             ("newmerge", "write", [1, -1], refused),
             ("newpop", "blocking", [1, 1], refused),
             ("newdebug", "admin", [1, 1], refused),

@@ -10,7 +10,8 @@ pub(crate) fn without_sources<'a>(name: &str, places: &'a [usize]) -> &'a [usize
         ("copy" | "georadius" | "georadiusbymember" | "sort", [_, destinations @ ..]) => {
             destinations
         }
-        (_, [_, ..]) if name == "bitop" || name.ends_with("store") => &places[..1],
+        ("bitop" | "cms.merge" | "tdigest.merge", [_, ..]) => &places[..1],
+        (_, [_, ..]) if name.ends_with("store") => &places[..1],
         _ => places,
     }
 }

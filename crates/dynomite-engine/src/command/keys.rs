@@ -18,7 +18,19 @@ impl Keys {
             Self::Pairs => (1, -1, 2),
             Self::Triples => (1, -1, 3),
             Self::FromSecond => (2, -1, 1),
+            Self::Declared(first, last, step) => (first.into(), last.into(), step.into()),
             Self::CountedPairs | Self::Counted(_) | Self::Streams => (0, 0, 0),
+        }
+    }
+}
+
+impl Split {
+    pub(crate) fn keys(self) -> Keys {
+        match self {
+            Self::Array | Self::Sum => Keys::All,
+            Self::Pairs => Keys::Pairs,
+            Self::Documents => Keys::AllButLast,
+            Self::Samples => Keys::Triples,
         }
     }
 }
@@ -48,6 +60,12 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
         }
         Keys::FirstAndStore => first_and_store(request)?,
         Keys::Streams => streams(request)?,
+        Keys::Declared(first, last, step) => {
+            let last = usize::try_from(last)
+                .ok()
+                .or(count.checked_add_signed(last.into()))?;
+            (first.into()..=last).step_by(step.into()).collect()
+        }
     };
     let whole = found.iter().all(|&at| at < count) && !found.is_empty();
     whole.then_some(found)
@@ -57,8 +75,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
 pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usize; 4]>> {
     match command.class {
         Class::Keyed(keys) | Class::Blocking(keys) => keys_of(keys, request),
-        Class::Split(Split::Pairs) => keys_of(Keys::Pairs, request),
-        Class::Split(_) => keys_of(Keys::All, request),
+        Class::Split(split) => keys_of(split.keys(), request),
         Class::Script => keys_of(Keys::Counted(2), request),
         Class::Scan(Scanned::Key) => keys_of(Keys::First, request),
         _ => None,

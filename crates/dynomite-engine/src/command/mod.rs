@@ -7,6 +7,7 @@ pub(crate) mod glob;
 mod greeting;
 mod in_database;
 mod keys;
+mod modules;
 mod netflix;
 mod plain;
 mod refusal;
@@ -31,6 +32,7 @@ pub(crate) use self::in_database::{in_database, split_database};
 pub(crate) use self::keys::{
     all_keys_of, is, key_args, key_error, keys_of, sort_pattern, stream_option, target_database,
 };
+pub(crate) use self::modules::is_of_module;
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::plain::{may_be_local, plain_kind};
 pub(crate) use self::refusal::Refusal;
@@ -76,6 +78,8 @@ pub enum Keys {
     FirstAndStore,
     /// The first half of the arguments after `STREAMS`.
     Streams,
+    /// The first key, the last key and the step, as `COMMAND` gives them. A negative last key counts from the end.
+    Declared(u8, i8, u8),
 }
 
 /// How a command with keys on several nodes is split by node, and how the replies are merged.
@@ -86,6 +90,10 @@ pub enum Split {
     Sum,
     /// Pairs of key and value; every part must be `+OK`.
     Pairs,
+    /// Like `Array`, and every part gets the last argument, which is a path.
+    Documents,
+    /// Like `Array`, and each key has two arguments.
+    Samples,
 }
 
 /// How the answers of several nodes to one request are compared.
@@ -110,6 +118,8 @@ pub enum Gather {
     Sum,
     /// A non-null reply, if there is one.
     Any,
+    /// They cannot be merged, so one node must have all keys.
+    OneNode,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,6 +185,8 @@ pub struct Command {
     pub needs_decider: bool,
     /// The subcommands that a ring serves, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
+    /// The categories of a module's command in users' rules, if the store names them.
+    pub categories: &'static [usize],
 }
 
 impl Command {
@@ -251,8 +263,12 @@ static BY_PLACE: LazyLock<Vec<SmallVec<[&'static Command; 2]>>> = LazyLock::new(
     places
 });
 
-/// The command of this name, in any case.
+/// The command of this name, in any case, whether or not the store has its module.
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
+    in_table(name).or_else(|| modules::find(name))
+}
+
+fn in_table(name: &[u8]) -> Option<&'static Command> {
     let place = (name.len() <= MAX_NAME).then(|| place_of(name))?;
     let mut commands = BY_PLACE[place].iter().copied();
     commands.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))

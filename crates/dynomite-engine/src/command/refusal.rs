@@ -51,7 +51,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("client|pause", "to stop writes, take that right from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
     ("memory", "use INFO memory or the ring's metrics"),
-    ("module", "choose the store of all nodes in spec.store"),
+    ("module", "name the modules of all nodes in spec.store.modules"),
     ("commandlog", "use SLOWLOG"),
     ("hotkeys", "use redis-cli --hotkeys"),
 ];
@@ -115,6 +115,8 @@ pub enum Refusal {
     NotBuilt,
     /// The ring's kind of store cannot support it, for this reason.
     KindOfStore(&'static str),
+    /// A ring cannot support this command of a module, for this reason.
+    OfModule(&'static str),
 }
 
 impl Refusal {
@@ -139,6 +141,7 @@ impl Refusal {
                  their only key, or a store outside the ring"
             }
             Self::NotBuilt => "is not supported",
+            Self::OfModule(why) => &format!("is not supported: {why}"),
             Self::KindOfStore(why) => &format!("is not supported with this kind of store: {why}"),
         };
         error_text::about(name, &format!("{why}{advice}"))

@@ -22,6 +22,7 @@ pub(crate) const fn row(name: &'static str, arity: i16, access: Access, class: C
         compare: Compare::Bytes,
         needs_decider: false,
         subcommands: &[],
+        categories: &[],
     }
 }
 
@@ -34,7 +35,7 @@ const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -
 }
 
 /// A ring serves only these subcommands.
-const fn only(subcommands: &'static [&'static str], command: Command) -> Command {
+pub(super) const fn only(subcommands: &'static [&'static str], command: Command) -> Command {
     Command {
         subcommands,
         ..command
@@ -198,7 +199,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("json.del", -2, Write, Keyed(First)), row("json.type", -2, Read, Keyed(First)),
     row("json.arrappend", -4, Write, Keyed(First)), row("json.arrinsert", -5, Write, Keyed(First)),
     row("json.arrlen", -2, Read, Keyed(First)), row("json.objkeys", -2, Read, Keyed(First)),
-    row("json.objlen", -2, Read, Keyed(First)), row("json.mget", -3, Read, Keyed(First)),
+    row("json.objlen", -2, Read, Keyed(First)), row("json.mget", -3, Read, Class::Split(Split::Documents)),
     // Scripts
     row("eval", -3, Write, Script), row("evalsha", -3, Write, Script),
     row("eval_ro", -3, Read, Script), row("evalsha_ro", -3, Read, Script),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
-use super::{Class, Command, StoreAbility, all, lookup};
+use super::{Class, Command, StoreAbility, all, in_table};
 
 /// Takes a request that has the arity of its command. Returns the command by which the request is
 /// routed, or the client's error.
@@ -34,7 +34,7 @@ impl Vocabulary {
     }
 
     pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
-        self.own(name).or_else(|| lookup(name))
+        self.own(name).or_else(|| in_table(name))
     }
 
     /// The commands that a ring does not refuse.

@@ -11,7 +11,7 @@ use super::context::Context;
 use crate::answer::{Asked, StoreQuestion};
 use crate::command;
 use crate::command::{
-    Access, Catalog, Class, Command, Keys, Refusal, Scanned, Split, StoreAbility, Vocabulary,
+    Access, Catalog, Class, Command, Keys, Refusal, Scanned, StoreAbility, Vocabulary,
 };
 
 /// Settings that clients ask for, for when the store cannot be asked.
@@ -129,8 +129,7 @@ fn describe(out: &mut BytesMut, command: &Command) {
     let (first, last, step) = match command.class {
         Class::Keyed(keys) | Class::Blocking(keys) => keys.fixed_places(),
         Class::Scan(Scanned::Key) => Keys::First.fixed_places(),
-        Class::Split(Split::Array | Split::Sum) => Keys::All.fixed_places(),
-        Class::Split(Split::Pairs) => Keys::Pairs.fixed_places(),
+        Class::Split(split) => split.keys().fixed_places(),
         _ => (0, 0, 0),
     };
     let flag: &[u8] = match command.access {

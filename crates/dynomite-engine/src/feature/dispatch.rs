@@ -14,7 +14,7 @@ use super::refused_requests::name_for_status;
 use super::script::{is_digest, note_refused_debugger, plan_function};
 use super::wait::is_wait;
 use crate::command;
-use crate::command::{Access, Class, Command, may_send, split_database};
+use crate::command::{Access, Class, Command, Gather, may_send, split_database};
 use crate::error_text::not_for_netflix;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
@@ -158,6 +158,9 @@ impl Features {
                 RequestPlan::Ask(cx.router().plan_info(command, request))
             }
             Class::Store => RequestPlan::Ask(store_only(command, request)),
+            Class::WholeRing(Gather::OneNode) => {
+                cx.router().plan_for_one_node(id, command, request).into()
+            }
             Class::WholeRing(gather) => {
                 cx.router().plan_whole_ring(command, gather, request).into()
             }

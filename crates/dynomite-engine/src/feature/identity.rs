@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
+use memchr::memmem;
 use sha1::{Digest as _, Sha1};
 
 use super::context::Context;
@@ -29,10 +30,11 @@ const CHANGING: [&str; 8] = [
 
 const HEADING: &str = "# Server\r\n";
 
-/// A store's answers to `INFO server` and `HELLO`. The oldest store is the least.
+/// A store's answers to `INFO server` and `HELLO`. The oldest store with the fewest modules is the least.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Introduction {
     rank: u32,
+    modules: usize,
     server: Bytes,
     hello: Bytes,
 }
@@ -42,6 +44,7 @@ impl Introduction {
     fn new(server: &[u8], hello: &[u8]) -> Option<Self> {
         Some(Self {
             rank: Info::parse(str::from_utf8(server).ok()?).release()?.rank(),
+            modules: memmem::find_iter(hello, b"\r\nver\r\n").count(),
             server: Bytes::copy_from_slice(server),
             hello: Bytes::copy_from_slice(hello),
         })

@@ -42,7 +42,7 @@ impl Features {
             Some(header) => self.plan_for_peer(cx, id, header, request).into(),
         };
         // `HELLO` is answered in the protocol that it has just chosen.
-        cx.sessions.shape_newest(id, request);
+        cx.sessions.shape_newest(id, cx.catalog, request);
         plan
     }
 

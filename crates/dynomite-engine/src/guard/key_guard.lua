@@ -6,8 +6,10 @@ local function hashed(k) HASHED end
 for _, k in ipairs(KEYS) do own[hashed(k)] = true end
 
 -- The error for a call that reaches keys without naming them, or leaves its database.
-local function objection(...)
-  local c = tostring((...)):upper():match('^%Z*')
+local function objection(c, ...)
+  if (' TS.MGET TS.MRANGE TS.MREVRANGE TS.QUERYINDEX '):find(' ' .. c .. ' ', 1, true) then
+    return 'Dynomite: ' .. c .. ' needs all keys on one node: run EVAL in one of the databases 1 to 15'
+  end
   if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY INFO ')
     :find(' ' .. c .. ' ', 1, true) then return end
   local a = {...}
@@ -53,15 +55,21 @@ local function objection(...)
   end
 end
 
+-- Modules declare only the first key of these. Each has a command of the store with its keys in the same places.
+local alike = {['JSON.MGET'] = 'BLPOP', ['CMS.MERGE'] = 'ZUNIONSTORE', ['TDIGEST.MERGE'] = 'ZUNIONSTORE'}
+
 local function checked(call, fail)
   return function(...)
-    local why = objection(...)
+    local c = tostring((...)):upper():match('^%Z*')
+    local why = objection(c, ...)
     if why then return fail(why) end
-    for _, k in ipairs(R.pcall('COMMAND', 'GETKEYS', ...)) do
-      if not own[hashed(k)] then
-        return fail('Dynomite: Script attempted to access the undeclared key ' .. string.format('%q', k:sub(1, 64)) ..
-          ', which may be on another node: pass it in KEYS, give it the hash tag of a key in KEYS, ' ..
-          'or run EVAL in one of the databases 1 to 15')
+    for _, name in ipairs({(...), alike[c]}) do
+      for _, k in ipairs(R.pcall('COMMAND', 'GETKEYS', name, select(2, ...))) do
+        if not own[hashed(k)] then
+          return fail('Dynomite: Script attempted to access the undeclared key ' .. string.format('%q', k:sub(1, 64)) ..
+            ', which may be on another node: pass it in KEYS, give it the hash tag of a key in KEYS, ' ..
+            'or run EVAL in one of the databases 1 to 15')
+        end
       end
     end
     return call(...)

@@ -11,7 +11,7 @@ use super::Router;
 use crate::answer::Merge;
 use crate::command::Command;
 use crate::interface::SessionId;
-use crate::job::JobPlan;
+use crate::job::{JobOrAnswer, JobPlan};
 use crate::replicate::View;
 
 impl Router<'_> {
@@ -56,6 +56,23 @@ impl Router<'_> {
         Err(write::error_reply(&format!(
             "ERR Dynomite: {name}{detail} {why}"
         )))
+    }
+
+    /// Gives each part to the store that decides its segment, if the command needs that.
+    #[inline]
+    pub(super) fn with_deciders(
+        &self,
+        command: &Command,
+        mut plan: JobPlan,
+        segments: &[usize],
+    ) -> JobOrAnswer {
+        if command.needs_decider {
+            for (part, segment) in plan.parts.iter_mut().zip(segments) {
+                self.check_decider(command.name, *segment)?;
+                part.needs_decider = true;
+            }
+        }
+        Ok(plan)
     }
 
     /// Fails with the client's error if other datacenters could not repeat a write of this store.

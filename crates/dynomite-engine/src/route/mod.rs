@@ -92,17 +92,13 @@ impl Router<'_> {
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
         self.check_sort_patterns(command, request)?;
         let renumbered = self.with_store_target(command, request)?;
-        let mut plan = self.plan_one(
+        let plan = self.plan_one(
             command,
             renumbered.as_ref().unwrap_or(request),
             segment,
             reach,
         );
-        if command.needs_decider {
-            self.check_decider(command.name, segment)?;
-            plan.parts[0].needs_decider = true;
-        }
-        Ok(plan)
+        self.with_deciders(command, plan, &[segment])
     }
 
     pub(crate) fn plan_one(

@@ -19,15 +19,20 @@ impl Router<'_> {
         request: &Request,
         reach: Reach,
     ) -> JobOrAnswer {
-        let step = if split == Split::Pairs { 2 } else { 1 };
-        if !(request.len() - 1).is_multiple_of(step) {
+        let (step, end) = match split {
+            Split::Array | Split::Sum => (1, request.len()),
+            Split::Pairs => (2, request.len()),
+            Split::Samples => (3, request.len()),
+            Split::Documents => (1, request.len() - 1),
+        };
+        if end < 2 || !(end - 1).is_multiple_of(step) {
             return Err(wrong_arity(command.name));
         }
         // The segments in order of their first key, and for each key the index of its segment.
         let mut segments: SmallVec<[usize; 1]> = SmallVec::new();
         let mut place_of_segment = vec![u32::MAX; self.ring.topology().segments()];
         let mut places: Vec<u32> = Vec::new();
-        for at in (1..request.len()).step_by(step) {
+        for at in (1..end).step_by(step) {
             let segment = self.segment_of(request.arg(at))?;
             let place = &mut place_of_segment[segment];
             if *place == u32::MAX {
@@ -37,7 +42,8 @@ impl Router<'_> {
             places.push(*place);
         }
         if let [segment] = segments[..] {
-            return Ok(self.plan_one(command, request, segment, reach));
+            let plan = self.plan_one(command, request, segment, reach);
+            return self.with_deciders(command, plan, &segments);
         }
         let parts = fragments(command.name, request, step, &places, segments.len())
             .into_iter()
@@ -45,14 +51,17 @@ impl Router<'_> {
             .map(|(payload, &segment)| self.part(command, payload, segment, reach))
             .collect();
         let merge = match split {
-            Split::Array => Merge::Array(elements(&places, segments.len())),
+            Split::Array | Split::Documents | Split::Samples => {
+                Merge::Array(elements(&places, segments.len()))
+            }
             Split::Sum => Merge::Sum,
             Split::Pairs => Merge::AllOk,
         };
-        Ok(JobPlan {
+        let plan = JobPlan {
             copies: copies(command, reach, &segments),
             ..JobPlan::fragmented(command, parts, merge)
-        })
+        };
+        self.with_deciders(command, plan, &segments)
     }
 
     /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
@@ -94,7 +103,7 @@ impl Router<'_> {
 }
 
 /// The requests of the parts: each the name in lower case, as Netflix's engine writes it, and its
-/// share of the arguments.
+/// share of the arguments. All parts get the arguments after those of the last key.
 fn fragments(
     name: &str,
     request: &Request,
@@ -102,6 +111,7 @@ fn fragments(
     places: &[u32],
     parts: usize,
 ) -> Vec<Bytes> {
+    let end = 1 + places.len() * step;
     let mut keys = vec![0_usize; parts];
     for place in places {
         keys[*place as usize] += 1;
@@ -110,7 +120,7 @@ fn fragments(
         .iter()
         .map(|count| {
             let mut out = BytesMut::new();
-            write::array(&mut out, 1 + count * step);
+            write::array(&mut out, 1 + count * step + request.len() - end);
             write::bulk(&mut out, name.as_bytes());
             out
         })
@@ -122,6 +132,9 @@ fn fragments(
                 request.arg(1 + index * step + offset),
             );
         }
+    }
+    for part in &mut out {
+        request.args_from(end).for_each(|it| write::bulk(part, it));
     }
     out.into_iter().map(BytesMut::freeze).collect()
 }

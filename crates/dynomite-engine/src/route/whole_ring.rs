@@ -25,6 +25,28 @@ use crate::job::{JobOrAnswer, JobPart, JobPlan, Question, Rule};
 use crate::link::{Ability, Link};
 
 impl Router<'_> {
+    /// A read of all keys whose answers cannot be merged. It has the client's level, as a read of one key has.
+    pub(crate) fn plan_for_one_node(
+        &self,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> JobOrAnswer {
+        self.check_one_node(command)?;
+        let segment = self.keyless_segment();
+        self.check_decider(command.name, segment)?;
+        Ok(self.plan_decided(id, command, request.raw().clone(), segment, Merge::Only))
+    }
+
+    pub(crate) fn check_one_node(&self, command: &Command) -> Result<(), Bytes> {
+        let why = "needs all keys on one node, and each rack has several: read each key by its name, or keep \
+            these keys in one of the databases 1 to 15";
+        if self.is_spread() {
+            return Err(error_text::about(command.name, why));
+        }
+        Ok(())
+    }
+
     pub(crate) fn plan_whole_ring(
         &self,
         command: &'static Command,
@@ -59,7 +81,7 @@ impl Router<'_> {
             .collect();
         let merge = match gather {
             _ if parts.len() == 1 && self.ring.owners().is_none() => Merge::Only,
-            Gather::Lists => Merge::Lists,
+            Gather::Lists | Gather::OneNode => Merge::Lists,
             Gather::Sum => Merge::Sum,
             // The counter itself rises by the number of parts, and would always choose the same part.
             Gather::Any => Merge::Any(

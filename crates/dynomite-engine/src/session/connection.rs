@@ -14,6 +14,7 @@ use super::protocol::Protocol;
 use crate::answer::{Shape, resp3};
 use crate::budget::{Budget, Charge};
 use crate::buffer::Outgoing;
+use crate::command::Catalog;
 use crate::interface::Settings;
 use crate::limits::{
     FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
@@ -205,10 +206,10 @@ impl Session {
     }
 
     /// Records the RESP3 type of the newest slot, if the client uses RESP3.
-    pub(crate) fn shape_newest(&mut self, request: &Request) {
+    pub(crate) fn shape_newest(&mut self, catalog: &Catalog, request: &Request) {
         let speaks = matches!(&self.role, Role::Client(client) if client.is_in(Mode::Resp3));
         if let Some(slot) = self.slots.back_mut().filter(|_| speaks) {
-            slot.shape = Some(resp3::shape_of(request));
+            slot.shape = Some(resp3::shape_of(catalog, request));
         }
     }
 

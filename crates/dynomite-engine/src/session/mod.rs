@@ -39,6 +39,7 @@ use self::connection::Role;
 use self::input::Turns;
 use self::limits::EnforcedLimits;
 use crate::budget::Budget;
+use crate::command::Catalog;
 use crate::interface::{Conn, Counters, Output, SessionId, Settings};
 use crate::limits::{
     MAX_ALL_OUTPUT_BYTES, MAX_KEPT_BYTES, MAX_MONITOR_BYTES, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES,
@@ -241,9 +242,9 @@ impl Sessions {
         self.by_id[id].newest()
     }
 
-    pub(crate) fn shape_newest(&mut self, id: SessionId, request: &Request) {
+    pub(crate) fn shape_newest(&mut self, id: SessionId, catalog: &Catalog, request: &Request) {
         if let Some(session) = self.by_id.get_mut(id) {
-            session.shape_newest(request);
+            session.shape_newest(catalog, request);
         }
     }
 

@@ -18,8 +18,6 @@ pub(crate) fn used_keys<'a>(
 ) -> impl Iterator<Item = (&'a [u8], KeyUse)> + Clone + use<'a> {
     let places = match command.name {
         "watch" => command::keys_of(Keys::All, request),
-        // It is routed by its first key only.
-        "json.mget" => command::keys_of(Keys::AllButLast, request),
         _ => command::all_keys_of(command, request),
     };
     let (first, others) = uses(command, request);
@@ -40,7 +38,7 @@ fn uses(command: &Command, request: &Request) -> (KeyUse, KeyUse) {
             return (ReadWrite, Write);
         }
         "copy" | "georadius" | "georadiusbymember" | "sort" => return (Read, Write),
-        "pfmerge" => return (ReadWrite, Read),
+        "cms.merge" | "pfmerge" | "tdigest.merge" => return (ReadWrite, Read),
         "exists" | "hexists" | "hlen" | "hstrlen" | "llen" | "memory" | "object" | "scard"
         | "sismember" | "strlen" | "touch" | "type" | "watch" | "xlen" | "zcard" => Touch,
         "xreadgroup" => Read,

@@ -11,7 +11,7 @@ use super::database_use::forbidden_database;
 use super::key_use::{allows_key, reads_all_keys, used_keys};
 use super::sandbox::function_objection;
 use crate::command;
-use crate::command::{Access, Command, glob};
+use crate::command::{Access, Class, Command, Gather, glob};
 use crate::error_text::shown;
 use crate::interface::SessionId;
 use crate::link::{Topic, TopicKind};
@@ -65,8 +65,16 @@ pub(crate) fn is_administration(command: &Command, request: &Request) -> bool {
     found.is_some_and(|(named, admin)| named.is_in(admin))
 }
 
+/// Whether the rules allow a command that only some stores have.
+pub(super) fn allows_unlisted(selector: &Selector, command: &Command) -> bool {
+    match command.categories {
+        [] => selector.allows_unknown(command.name, &possible_categories(command)),
+        named => selector.allows_between(command.name, named, named),
+    }
+}
+
 /// The categories that a learned command may be in. The engine passes on only commands with plain keys.
-pub(super) fn possible_categories(command: &Command) -> Vec<usize> {
+fn possible_categories(command: &Command) -> Vec<usize> {
     let other = match command.access {
         Access::Read => "write",
         Access::Write => "read",
@@ -118,7 +126,7 @@ pub(super) fn denial<'a>(
     let named = named(command, request);
     let allows_command = |selector: &&Selector| match named {
         Some(named) => selector.allows(named, request.arg(1)),
-        None => selector.allows_unknown(command.name, &possible_categories(command)),
+        None => allows_unlisted(selector, command),
     };
     let (kind, topics) = match command.name {
         "publish" | "spublish" => (TopicKind::Channel, 1),
@@ -135,6 +143,7 @@ pub(super) fn denial<'a>(
         return user.selectors().find_map(forbidden).map(Denial::Database);
     }
     let keys = used_keys(command, request);
+    let reads_unnamed_keys = command.class == Class::WholeRing(Gather::OneNode);
     let mut denial = Denial::Command(named.map_or(command.name, |it| it.name));
     for selector in selectors.filter(allows_command) {
         let mut topics = request.args_from(1).take(topics);
@@ -143,6 +152,7 @@ pub(super) fn denial<'a>(
             .find(|(key, wanted)| !allows_key(selector, key, *wanted));
         denial = match key {
             Some((key, _)) => Denial::Key(key),
+            None if reads_unnamed_keys && !reads_all_keys(selector) => Denial::Key(b"*"),
             None => Denial::Channel(topics.find(|it| !allows_topic(selector, kind, it))?),
         };
     }

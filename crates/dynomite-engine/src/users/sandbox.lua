@@ -28,7 +28,7 @@ local function word(v) return match(lower(text(v)), '^[^%z]*') end
 -- The keys of a call of command `c`, each as {name, reads, writes}, and whether it reads keys by a
 -- pattern. Returns nil and the reason if the keys are in doubt.
 local function keys_of(c, ...)
-  local keys, by_pattern = {}, false
+  local keys, by_pattern = {}, has(',ts.mget,ts.mrange,ts.mrevrange,ts.queryindex,', c)
   if select('#', ...) < 2 then return keys end
   local found = R.pcall('COMMAND', 'GETKEYSANDFLAGS', ...)
   -- Redis 7.0 reports an empty list for SORT_RO.
@@ -57,6 +57,13 @@ local function keys_of(c, ...)
       if w == 'store' or w == 'storedist' then keys[#keys + 1] = {text(a[i + 1]), false, true} end
       by_pattern = by_pattern or (w == 'by' or w == 'get') and find(text(a[i + 1]), '*', 1, true)
     end
+  end
+  -- Modules declare only the first key of these.
+  if has(',json.mget,cms.merge,tdigest.merge,', c) then
+    local a = {...}
+    local first, last = 3, #a - 1
+    if c ~= 'json.mget' then first, last = 4, math.min(#a, 3 + (tonumber(a[3]) or #a)) end
+    for i = first, last do keys[#keys + 1] = {text(a[i]), true} end
   end
   return keys, by_pattern
 end

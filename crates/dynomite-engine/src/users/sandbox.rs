@@ -22,7 +22,7 @@ use dynomite_protocol::resp::{Request, write};
 use super::Users;
 use super::accounts::Rights;
 use super::key_use::reads_all_keys;
-use super::permission::{NO_LOGIN, possible_categories};
+use super::permission::{NO_LOGIN, allows_unlisted};
 use crate::command::{Access, Catalog, Command, glob};
 use crate::interface::{SessionId, Settings};
 use crate::lua::include_lua;
@@ -114,9 +114,8 @@ fn lua_rules<'a>(rules: impl Iterator<Item = (&'a String, KeyUse)>) -> String {
 fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     let mut fields = vec![format!("reads_all={}", reads_all_keys(selector))];
     if !selector.has_all_commands() {
-        let of_store = catalog.vocabulary().commands.iter().filter(|it| {
-            AclCommand::named(it.name.as_bytes()).is_none()
-                && selector.allows_unknown(it.name, &possible_categories(it))
+        let of_store = catalog.of_store().filter(|it| {
+            AclCommand::named(it.name.as_bytes()).is_none() && allows_unlisted(selector, it)
         });
         let names = selector
             .allowed_names()

@@ -26,6 +26,7 @@ impl Lifecycle {
                 let before = cx.desired.replace(desired)?;
                 self.settings.handle_desired(cx, &before);
                 self.prover.handle_desired(cx, &before);
+                self.files.handle_desired(cx, &before);
             }
             Event::Process(name, event) => return self.handle_process(name, event),
             Event::Store(observation) => self.handle_store(observation),
@@ -56,6 +57,9 @@ impl Lifecycle {
             Event::FilesFound(at) if self.state.proof().is_none() => handle_files_found(cx, at),
             Event::FilesChecked(unmended) => self.files.handle_check(unmended),
             Event::Flaw(flaw) => cx.volume.handle_flaw(flaw, self.state.proof().is_some()),
+            Event::ModulesSearched { sought, found } => {
+                self.files.modules().handle_search(sought, found);
+            }
             Event::VolumeUsed(used) => cx.volume.handle_use(used),
             Event::VolumeWritten(outcome) => cx.volume.handle_write(outcome),
             Event::NotReadySeen => self.readiness.handle_failed_probe(),
@@ -144,6 +148,7 @@ impl Lifecycle {
             Command::KillScript => self.slow_request.handle_killed(cx),
             Command::SetAside => self.files.handle_set_aside(cx),
             Command::KeepFiles => self.files.handle_kept(cx),
+            Command::RewriteFiles => self.files.modules().handle_rewrite(),
             _ => self.settings.handle_done(cx, &command),
         }
         match (&mut self.state, &command) {

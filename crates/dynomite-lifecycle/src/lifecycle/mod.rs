@@ -6,6 +6,7 @@ mod transitions;
 use std::time::Duration;
 
 use dynomite_api::Token;
+use dynomite_api::contract::ModuleUse;
 use dynomite_api::contract::{Donor, NodeDesired, StoreSettings};
 use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
@@ -212,6 +213,10 @@ impl Lifecycle {
     /// The node's state at `now`, for the report.
     pub fn outline(&self, now: Timestamp) -> Outline {
         self.view().outline(now, &self.rescale)
+    }
+
+    pub fn module_use(&self) -> ModuleUse {
+        self.files.module_use()
     }
 
     pub fn desired(&self) -> Option<&NodeDesired> {

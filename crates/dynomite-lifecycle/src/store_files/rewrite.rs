@@ -28,7 +28,8 @@ pub(super) struct Rewrites {
 }
 
 impl StoreFiles {
-    /// Begins a rewrite if the files have a flaw, or if it is the last chance to free space.
+    /// Begins a rewrite if the files have a flaw or the commands of a leaving module, or if it is the last
+    /// chance to free space.
     pub(crate) fn rewrite(&mut self, cx: &mut Context) {
         let Some(store) = cx.store.fresh() else {
             return;
@@ -37,7 +38,9 @@ impl StoreFiles {
             return;
         };
         let rewrites = &mut self.rewrites;
-        let is_due = cx.volume.has_flaw() || cx.volume.is_tight_for(&file) && may_shrink(&file);
+        let is_due = cx.volume.has_flaw()
+            || self.modules.await_rewrite()
+            || cx.volume.is_tight_for(&file) && may_shrink(&file);
         if !is_due {
             *rewrites = Rewrites::default();
         } else if rewrites.not_before <= cx.now

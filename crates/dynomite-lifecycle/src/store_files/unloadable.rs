@@ -63,6 +63,7 @@ impl StoreFiles {
     /// A store that has finished loading shows that its files are sound.
     pub(crate) fn handle_store(&mut self, store: &StoreInfo) {
         self.unloadable.take_if(|_| !store.facts.loading);
+        self.modules.handle_store(store);
     }
 
     /// Has the files moved aside once a donor agrees or a restore replaces them. Returns whether
@@ -145,6 +146,11 @@ impl StoreFiles {
             None if log::is_newer_format(said) => format!(
                 "the store is older than its files ({said}) and no replica can be copied{refusal}: set \
                  spec.store.image to the store that wrote them, or a later one"
+            ),
+            None if said.contains(log::UNKNOWN_DATA) => format!(
+                "{}, and no replica can be copied{refusal}: give spec.store the modules and the image \
+                 that wrote them",
+                log::UNKNOWN_DATA
             ),
             None if cx.desired.has_replicas() => format!(
                 "the store cannot load its files ({said}{dropped}) and no replica can be copied{refusal}: bring \

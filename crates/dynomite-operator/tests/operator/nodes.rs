@@ -187,6 +187,7 @@ fn desired() -> NodeDesired {
         majority_elsewhere: false,
         rescale: None,
         save_copy: None,
+        leaving_modules: dynomite_protocol::store::Modules::NONE,
         archive: None,
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),

@@ -155,6 +155,8 @@ impl PeerState {
     pub(crate) const YIELDS: u64 = 1 << 17;
     /// The part that makes a slow replica the last choice, also for earlier engines.
     pub(crate) const SLOW: u64 = 1 << 18;
+    /// The bits of the preference below the store's rank. Earlier engines read only the upper half, which is the release.
+    pub(crate) const BELOW_RANK: u32 = 24;
 
     pub(crate) fn is_away(&self) -> bool {
         self.availability == Availability::Away
@@ -210,9 +212,9 @@ impl PeerState {
         self.is_active() && self.store.fit && self.admitted
     }
 
-    /// The rank of its store's release, which is the upper half of the preference. An engine that does
+    /// The rank of its store, which is the upper part of the preference. An engine that does
     /// not name it seems to have the oldest store. That is true while a roll replaces both.
     pub(crate) fn store_rank(&self) -> u64 {
-        self.preference >> u32::BITS
+        self.preference >> Self::BELOW_RANK
     }
 }

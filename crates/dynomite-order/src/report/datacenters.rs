@@ -7,6 +7,7 @@ use dynomite_protocol::home::{
     DatacenterId, Epoch, HomeFacts, HomeRole, RemoteFacts, RemoteLag, Tally,
 };
 use dynomite_protocol::order::{BacklogSize, OrderPosition, Term};
+use dynomite_protocol::store::Modules;
 
 use crate::limits::LOG_BYTES;
 use crate::message::LayoutNote;
@@ -23,7 +24,7 @@ struct Observation {
     position: Option<OrderPosition>,
     /// When the following side last lacked no write, in milliseconds since 1970.
     in_sync_at: u64,
-    store_rank: u32,
+    store_rank: u64,
     layout: LayoutNote,
 }
 
@@ -137,7 +138,8 @@ impl Observations {
                 .then(|| view.now.since_start.saturating_sub(it.at).as_secs()),
             epoch: it.epoch,
             lag: lag(view, it),
-            store_rank: it.store_rank,
+            store_rank: Modules::split_rank(it.store_rank).0,
+            store_modules: Modules::split_rank(it.store_rank).1,
             knows_databases: it.layout.peers_know_databases,
             first_group: it.layout.first_group,
             is_ahead: it
@@ -166,11 +168,11 @@ fn is_heard(view: &View, seen: &Observation) -> bool {
         .any(|it| it.datacenter() == seen.id && it.peer().heard().is_some())
 }
 
-fn oldest_store(view: &View, datacenter: DatacenterId) -> Option<u32> {
+fn oldest_store(view: &View, datacenter: DatacenterId) -> Option<u64> {
     view.remotes
         .channels()
         .filter(|it| it.datacenter() == datacenter)
-        .filter_map(|it| u32::try_from(it.peer().heard()?.state.store_rank()).ok())
+        .filter_map(|it| Some(it.peer().heard()?.state.store_rank()))
         .filter(|rank| *rank > 0)
         .min()
 }

@@ -63,6 +63,7 @@ pub(crate) fn facts(
         losses: Some(losses.report(rack)),
         knows_homes: true,
         knows_databases: true,
+        knows_modules: true,
         knows_archive: true,
         rescale: None,
         resumable: view.data_id() == Some(view.saved_data_id()),

@@ -156,7 +156,7 @@ pub enum StorePhase {
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct StoreHealth {
-    /// The rank of its release; 0 if unknown. A store may not know the effects of a higher rank.
+    /// The rank of its release and its modules; 0 if unknown. A store may not know the effects of a higher rank.
     pub rank: u64,
     /// Ticks for which it has owed an answer and shown no work.
     pub silent_ticks: u32,

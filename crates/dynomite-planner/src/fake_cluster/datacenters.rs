@@ -5,7 +5,7 @@ use dynomite_api::contract::{
     OrderRole, ProofKind, RemoteFacts, RemoteLag,
 };
 use dynomite_protocol::rescale::RescaleFacts;
-use dynomite_protocol::store::Release;
+use dynomite_protocol::store::{Modules, Release};
 use dynomite_protocol::token::Token;
 use serde_json::json;
 
@@ -22,6 +22,7 @@ pub(crate) struct Far {
     pub(crate) data: String,
     pub(crate) lag: RemoteLag,
     pub(crate) store: Option<Release>,
+    pub(crate) modules: Modules,
     pub(crate) knows_databases: bool,
     pub(crate) first_group: Option<Token>,
     /// The nodes that have copied it.
@@ -132,6 +133,7 @@ impl Far {
             lag: Some(self.lag).filter(|_| is_proven && has_log),
             is_ahead: false,
             store_rank: self.store.map_or(0, Release::rank),
+            store_modules: self.modules,
             knows_databases: self.knows_databases,
             first_group: self.first_group,
         };

@@ -14,6 +14,7 @@ use serde_json::json;
 use super::{FakeCluster, Life};
 use crate::capabilities::restore::tests::{self, Goes};
 use crate::observed::Seen;
+use crate::observed::pod_status::module_files;
 
 impl FakeCluster {
     /// A document arrives: taken only if it follows the one that is held.
@@ -172,9 +173,17 @@ impl FakeCluster {
             Seen::Unknown("it does not answer".to_owned())
         } else {
             life.order.knows_databases |= self.knows_databases || self.engines.is_some();
+            life.order.knows_modules = true;
             let mut said = says(name, &uid, life, ready);
+            said.module_use = life.module_use;
             said.store = Some(StoreFacts {
                 keys: life.keys,
+                modules: pod
+                    .spec
+                    .iter()
+                    .flat_map(module_files)
+                    .map(|it| it.module)
+                    .collect(),
                 version: (pod.spec.as_ref().filter(|_| self.tags_are_versions))
                     .map_or_else(|| self.stores.version.clone(), super::stores::tag),
                 ..self.stores.clone()

@@ -1,6 +1,7 @@
 //! The pod that runs changed images once, before any node gets them.
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_COMPONENT, LABEL_NAME};
+use dynomite_protocol::store::ModuleFile;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
@@ -10,7 +11,7 @@ use crate::helpers::digest;
 use crate::spec::Cluster;
 
 /// The pod. Its name changes with its spec, so a result never counts for another image.
-pub(crate) fn image_check(cluster: &Cluster) -> Pod {
+pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
     let kind = cluster.store.kind;
     let store = container("store", &cluster.spec.store.image, kind.program().trial);
     let engine = cluster.spec.dynomite.image.as_deref();
@@ -19,8 +20,23 @@ pub(crate) fn image_check(cluster: &Cluster) -> Pod {
         None => &["dynomite", "--version"],
     };
     let engine = engine.map(|image| container("dynomite", image, command));
+    // The vendor is not known yet, so each possible file gets a container. A file that cannot exist ends its store.
+    let trials =
+        modules
+            .iter()
+            .flat_map(module_trials)
+            .zip(7001..)
+            .map(|((name, path), port): (_, u16)| {
+                let listens = ["--bind", "127.0.0.1", "--port", &port.to_string()];
+                let loads = ["--loadmodule", path, "--loadmodule", "/dev/null/end"];
+                container(
+                    &name,
+                    &cluster.spec.store.image,
+                    &[kind.program().command, &listens, &loads].concat(),
+                )
+            });
     let spec = PodSpec {
-        containers: [store].into_iter().chain(engine).collect(),
+        containers: [store].into_iter().chain(engine).chain(trials).collect(),
         restart_policy: Some("Never".to_owned()),
         ..scratch_pod::placement(cluster)
     };
@@ -33,6 +49,13 @@ pub(crate) fn image_check(cluster: &Cluster) -> Pod {
         spec: Some(spec),
         ..Pod::default()
     }
+}
+
+/// The containers that try a module, each with its file.
+pub(crate) fn module_trials(file: &ModuleFile) -> impl Iterator<Item = (String, &str)> {
+    let name = file.module.name().to_lowercase();
+    let paths = file.paths().into_iter().enumerate();
+    paths.map(move |(at, path)| (format!("{name}-{at}"), path))
 }
 
 fn container(name: &str, image: &str, command: &[&str]) -> Container {

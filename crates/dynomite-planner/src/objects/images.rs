@@ -107,7 +107,7 @@ mod tests {
         let cluster = FakeCluster::new(resource).cluster();
         let images = serde_json::from_str(r#"{"sidecar":"operator:1","engine":"operator:1"}"#)
             .expect("a record of images");
-        let template = pod::template(&cluster, &cluster.racks[0], &images);
+        let template = pod::template(&cluster, &cluster.racks[0], &images, &[]);
         let shape = annotation(template.metadata.as_ref(), ANNOTATION_SHAPE);
         assert_eq!(shape.expect("a shape"), "8bef4001eed6dddf16812636af951f1c");
     }

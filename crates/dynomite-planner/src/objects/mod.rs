@@ -26,7 +26,7 @@ use serde::Serialize;
 use crate::helpers::digest;
 
 pub(crate) use disruption_budgets::disruption_budgets;
-pub(crate) use image_check_pod::image_check;
+pub(crate) use image_check_pod::{image_check, module_trials};
 pub(crate) use images::Images;
 pub(crate) use metadata::{owned, selector};
 pub(crate) use pod::resizable;

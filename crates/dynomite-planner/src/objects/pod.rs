@@ -12,6 +12,7 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::{BackupStore, S3Identity};
 use dynomite_protocol::order::{LOG_DIR_VARIABLE, LOG_FOLDER};
+use dynomite_protocol::store::ModuleFile;
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource,
     HTTPGetAction, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, PodSecurityContext,
@@ -52,14 +53,19 @@ pub(super) const IDENTITY: &str = "identity";
 /// The prefix of the volume names of local backup stores.
 pub(super) const BACKUPS: &str = "backups-";
 
-pub(crate) fn template(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodTemplateSpec {
+pub(crate) fn template(
+    cluster: &Cluster,
+    rack: &DeclaredRack,
+    images: &Images,
+    modules: &[ModuleFile],
+) -> PodTemplateSpec {
     let mut template = PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels(cluster, rack)),
             annotations: Some(annotations(cluster)),
             ..ObjectMeta::default()
         }),
-        spec: Some(spec(cluster, rack, images)),
+        spec: Some(spec(cluster, rack, images, modules)),
     };
     let shape = shape(&template);
     let metadata = template.metadata.get_or_insert_default();
@@ -143,12 +149,17 @@ pub(super) fn annotations(cluster: &Cluster) -> Pairs {
     annotations
 }
 
-fn spec(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodSpec {
+fn spec(
+    cluster: &Cluster,
+    rack: &DeclaredRack,
+    images: &Images,
+    modules: &[ModuleFile],
+) -> PodSpec {
     let pod = &cluster.spec.pod;
     let declared = cluster.rack_spec(&rack.name);
     PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
-        containers: vec![store(cluster), engine(cluster, images)],
+        containers: vec![store(cluster, modules), engine(cluster, images)],
         volumes: Some(volumes(cluster)),
         security_context: Some(pod_security(cluster)),
         automount_service_account_token: Some(false),
@@ -314,14 +325,14 @@ fn backup_volume(cluster: &Cluster, store: &BackupStore) -> String {
     }
 }
 
-pub(super) fn store(cluster: &Cluster) -> Container {
+pub(super) fn store(cluster: &Cluster, modules: &[ModuleFile]) -> Container {
     let program = cluster.store.kind.program();
     let configuration = format!("{}{FILE_STORE_CONF}", program.path_prefix);
     let program = [program.command, &[&configuration]].concat();
     Container {
         name: "store".to_owned(),
         image: Some(cluster.spec.store.image.clone()),
-        command: Some(launch(cluster, "store", &program)),
+        command: Some(launch(cluster, "store", modules, &program)),
         env: Some(identity()),
         resources: Some(resources(cluster.spec.store.resources.as_ref(), "128Mi")),
         security_context: Some(security()),
@@ -354,7 +365,7 @@ fn engine(cluster: &Cluster, images: &Images) -> Container {
         name: "dynomite".to_owned(),
         image_pull_policy: own.is_none().then(|| images.pull_policy.clone()).flatten(),
         image: Some(own.unwrap_or_else(|| images.engine.clone())),
-        command: Some(launch(cluster, "dynomite", &program)),
+        command: Some(launch(cluster, "dynomite", &[], &program)),
         env: Some(variables),
         ports: Some(vec![
             port(cluster.store.kind.client_protocol().name, PORT_CLIENT),
@@ -373,10 +384,16 @@ pub(super) fn words(words: &[&str]) -> Vec<String> {
 
 /// A program beneath the launcher, which gives up waiting for the sidecar just
 /// before the pod's grace is used up.
-fn launch(cluster: &Cluster, name: &str, program: &[&str]) -> Vec<String> {
+fn launch(cluster: &Cluster, name: &str, modules: &[ModuleFile], program: &[&str]) -> Vec<String> {
     let pod = cluster.spec.pod.termination_grace_period_seconds;
     let grace = (pod - LAUNCHER_MARGIN).max(pod / 2).max(1).to_string();
-    let mut command = words(&[FILE_LAUNCHER, "launch", name, "--grace", &grace, "--"]);
+    let mut command = words(&[FILE_LAUNCHER, "launch", name, "--grace", &grace]);
+    command.extend(
+        modules
+            .iter()
+            .flat_map(|it| [ModuleFile::OPTION.to_owned(), it.to_string()]),
+    );
+    command.push("--".to_owned());
     command.extend(words(program));
     command
 }

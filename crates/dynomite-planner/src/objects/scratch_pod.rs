@@ -8,7 +8,7 @@ use dynomite_api::annotations::{
 };
 use dynomite_api::contract::{PORT_SECURE, env};
 use dynomite_api::crd::{DynomiteBackup, GROUP};
-use dynomite_protocol::store::Ability;
+use dynomite_protocol::store::{Ability, ModuleFile};
 use dynomite_snapshot::tar_stream::room_to_load;
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, EnvVar, EphemeralVolumeSource, PersistentVolumeClaimSpec,
@@ -39,6 +39,7 @@ const DISK: &str = "ephemeral-storage";
 pub(crate) fn scratch(
     cluster: &Cluster,
     images: &Images,
+    modules: &[ModuleFile],
     backup: &DynomiteBackup,
     bytes: u64,
 ) -> Pod {
@@ -69,7 +70,7 @@ pub(crate) fn scratch(
         },
         spec: Some(PodSpec {
             active_deadline_seconds: Some(backup.spec.time.as_ref().map_or(LIFE, |_| REPLAY_LIFE)),
-            ..spec(cluster, images, bytes)
+            ..spec(cluster, images, modules, bytes)
         }),
         ..Pod::default()
     }
@@ -92,14 +93,14 @@ fn repels(cluster: &Cluster, key: &str) -> bool {
     })
 }
 
-fn spec(cluster: &Cluster, images: &Images, bytes: u64) -> PodSpec {
+fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) -> PodSpec {
     let bytes = if cluster.store.kind.has(Ability::MemoryOnly) {
         bytes
     } else {
         room_to_load(bytes)
     };
     let bytes = bytes.saturating_add(SPARE);
-    let (mut store, mut volumes) = (store(cluster), volumes(cluster));
+    let (mut store, mut volumes) = (store(cluster, modules), volumes(cluster));
     let data = claim(cluster, bytes).unwrap_or_else(|| {
         request_disk(&mut store, bytes);
         empty_dir(bytes)
@@ -250,7 +251,7 @@ mod tests {
         let mut backup = DynomiteBackup::default();
         backup.metadata.name = Some("nightly".to_owned());
         backup.metadata.uid = Some("uid".to_owned());
-        let pod = scratch(&cluster, &images, &backup, 1000);
+        let pod = scratch(&cluster, &images, &[], &backup, 1000);
         let labels = pod.metadata.labels.expect("it has some");
         for (key, value) in objects::selector(&cluster, None) {
             if key == LABEL_NAME {
@@ -296,7 +297,7 @@ mod tests {
             world.resource.spec = serde_json::from_value(spec).unwrap();
             let cluster = world.cluster();
             let images = Images::of_installation(&cluster);
-            json!(super::spec(&cluster, &images, 5 << 30))
+            json!(super::spec(&cluster, &images, &[], 5 << 30))
         };
         let resources = &spec_with(Value::Null)["containers"][0]["resources"];
         let bytes = json!(((5 << 30) + SPARE).to_string());

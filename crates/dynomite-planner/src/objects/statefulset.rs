@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_api::annotations::{
     ANNOTATION_IMAGES, ANNOTATION_TEMPLATE, ANNOTATION_TRY_AGAIN, COMPONENT_NODE, LABEL_COMPONENT,
 };
+use dynomite_protocol::store::ModuleFile;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
@@ -98,9 +99,14 @@ pub(crate) struct Template {
 
 impl Template {
     /// The template of a rack. It is made once in a pass: its digests are most of what a pass costs.
-    pub(crate) fn of(cluster: &Cluster, observed: &Observed, rack: &DeclaredRack) -> Self {
+    pub(crate) fn of(
+        cluster: &Cluster,
+        observed: &Observed,
+        rack: &DeclaredRack,
+        modules: &[ModuleFile],
+    ) -> Self {
         let images = Images::of_rack(cluster, observed, &rack.name);
-        let pods = pod::template(cluster, rack, &images);
+        let pods = pod::template(cluster, rack, &images, modules);
         let origin = TemplateOrigin::of(cluster, rack, &images, &pods);
         let held = template_origin::held(cluster, observed, rack, (&origin, &pods));
         let is_held = held.is_some();
@@ -175,7 +181,7 @@ mod tests {
     fn rendered(world: &FakeCluster) -> Value {
         let cluster = world.cluster();
         let rack = &cluster.racks[0];
-        let template = Template::of(&cluster, &world.observed, rack);
+        let template = Template::of(&cluster, &world.observed, rack, &[]);
         let tokens = tokens::resolve(&cluster, &world.observed);
         let set = stateful_set(
             &cluster,

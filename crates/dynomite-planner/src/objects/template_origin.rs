@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
 use crate::helpers::digest;
+use crate::observed::pod_status::module_files;
 use crate::observed::{Observed, owned_by};
 use crate::spec::{Cluster, DeclaredRack, Defaults, settings};
 
@@ -61,7 +62,10 @@ fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     bare.spec.store = StoreSpec::default();
     bare.spec.backup = None;
     let images = Images::of_installation(&full);
-    Some([full, memory, bare].map(|cluster| pod::template(&cluster, &cluster.racks[0], &images)))
+    Some(
+        [full, memory, bare]
+            .map(|cluster| pod::template(&cluster, &cluster.racks[0], &images, &[])),
+    )
 }
 
 /// The inputs of a template, as the first release recorded them. Never change this struct: another
@@ -159,7 +163,12 @@ pub(crate) fn held(
     let upgraded = origin.template != fresh.template
         && origin.program != fresh.program
         && origin.inputs == fresh.inputs
-        && for_backups(present) == for_backups(template);
+        && for_backups(present) == for_backups(template)
+        && present
+            .spec
+            .iter()
+            .flat_map(module_files)
+            .eq(template.spec.iter().flat_map(module_files));
     upgraded.then(|| (present.clone(), origin))
 }
 

@@ -1,6 +1,7 @@
 //! Reads facts from pods and volume claims.
 
 use dynomite_api::annotations::ANNOTATION_SHAPE;
+use dynomite_protocol::store::ModuleFile;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStatus, PersistentVolumeClaim, Pod, PodCondition, PodSpec,
@@ -26,6 +27,19 @@ pub fn is(pod: &Pod, kind: &str) -> bool {
 pub fn has_ended(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
+}
+
+/// The modules that a pod's store loads.
+pub(crate) fn module_files(pod: &PodSpec) -> impl Iterator<Item = ModuleFile> {
+    let commands = pod
+        .containers
+        .iter()
+        .filter(|it| it.name == "store")
+        .flat_map(|it| &it.command);
+    let options = commands
+        .flat_map(|it| it.windows(2))
+        .filter(|it| it[0] == ModuleFile::OPTION);
+    options.filter_map(|it| it[1].parse().ok())
 }
 
 pub fn host(pod: &Pod) -> Option<&String> {

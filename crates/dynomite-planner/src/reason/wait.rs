@@ -115,6 +115,10 @@ pub(crate) const MEMORY_IN_USE: &str = "MemoryInUse";
 pub(crate) const MERGING_REPLICAS: &str = "MergingReplicas";
 /// A label or annotation of the spec is overridden by the operator or by Kubernetes.
 pub(crate) const METADATA_IGNORED: &str = "MetadataIgnored";
+/// A module has left `spec.store.modules`, but the stores keep it while keys may need it.
+pub(crate) const MODULE_KEPT: &str = "ModuleKept";
+/// No pod gets the modules of the spec, for example because the store's image lacks one.
+pub(crate) const MODULE_REFUSED: &str = "ModuleRefused";
 /// A range could not move, and stays with its owner. The message says why, and when it is tried again.
 pub(crate) const MOVE_FAILED: &str = "MoveFailed";
 /// An object of another owner has a name that the ring needs.

@@ -1,6 +1,6 @@
 //! Whether the programs of a node know a feature. Nodes run earlier releases until their pods are renewed.
 
-use dynomite_api::contract::{ArchiveOrder, DesiredLog, OrderFacts};
+use dynomite_api::contract::{ArchiveOrder, DesiredLog, NodeDesired, OrderFacts};
 
 use super::{Node, Ring};
 
@@ -12,6 +12,7 @@ pub(crate) enum Feature {
     Durability,
     Databases,
     Archive,
+    Modules,
 }
 
 impl Feature {
@@ -24,6 +25,7 @@ impl Feature {
             Self::Durability => DesiredLog::FEATURE_DURABILITY,
             Self::Databases => DesiredLog::FEATURE_DATABASES,
             Self::Archive => ArchiveOrder::FEATURE,
+            Self::Modules => NodeDesired::FEATURE_MODULES,
         };
         Some(node.heard()?.has_feature(name))
     }
@@ -36,6 +38,7 @@ impl Feature {
             Self::Durability => facts.data_id.is_some(),
             Self::Databases => facts.knows_databases,
             Self::Archive => facts.knows_archive,
+            Self::Modules => facts.knows_modules,
         }
     }
 }

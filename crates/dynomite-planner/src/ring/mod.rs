@@ -4,7 +4,7 @@
 //! which replica they copy. `quorum_racks` adds which racks count, and
 //! `machine` which machines are down. `handover` looks at racks that leave.
 //! `votes` adds which replicas count for a majority in one order, and `features` which nodes
-//! run an earlier release.
+//! run an earlier release. `modules` says which modules new pods get.
 //!
 //! `tokens`, `hash_tag`, `rescale`, `databases` and `access` read the ring's records. `write_order`,
 //! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
@@ -20,6 +20,7 @@ pub(crate) mod home;
 mod lone_writes;
 mod machine;
 pub(crate) mod missed_writes;
+mod modules;
 pub(crate) mod quorum_racks;
 mod readiness;
 pub(crate) mod recreated_ring;
@@ -58,6 +59,7 @@ pub(crate) use features::Feature;
 use home::Home;
 use machine::{host_is_down, silence};
 use missed_writes::SyncState;
+use modules::RingModules;
 use quorum_racks::Counted;
 use rescale::RescaleState;
 use tokens::Tokens;
@@ -82,6 +84,7 @@ pub struct Ring<'a> {
     pub(crate) access: RingAccess,
     pub(crate) home: Home,
     pub(crate) databases: Databases,
+    pub(crate) modules: RingModules,
 }
 
 pub struct Node<'a> {
@@ -130,8 +133,10 @@ impl<'a> Ring<'a> {
             counted: Counted::default(),
             home: Home::default(),
             databases: Databases::default(),
+            modules: RingModules::default(),
             access: RingAccess::new(cluster, observed),
         };
+        ring.modules = RingModules::resolve(cluster, &ring);
         ring.databases = Databases::remembered(cluster, observed, &ring);
         ring.counted = Counted::new(cluster, &ring);
         Home::resolve(cluster, observed, &mut ring);

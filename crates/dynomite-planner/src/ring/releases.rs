@@ -1,7 +1,7 @@
 //! The releases of a ring's stores, and the roll that will change them.
 
 use dynomite_api::contract::DatacenterId;
-use dynomite_protocol::store::Release;
+use dynomite_protocol::store::{Modules, Release};
 use k8s_openapi::api::core::v1::PodSpec;
 
 use super::write_order::facts;
@@ -18,9 +18,14 @@ impl Node<'_> {
 
     /// The oldest store that its engine has heard in another datacenter.
     pub(crate) fn release_in(&self, datacenter: DatacenterId) -> Option<Release> {
+        Some(self.store_in(datacenter)?.0)
+    }
+
+    /// The same, with the modules of that store.
+    pub(crate) fn store_in(&self, datacenter: DatacenterId) -> Option<(Release, Modules)> {
         let mut remotes = facts(self)?.home.as_ref()?.remotes.iter();
         let remote = remotes.find(|it| DatacenterId::of(&it.datacenter) == datacenter)?;
-        Release::of_rank(remote.store_rank)
+        Some((Release::of_rank(remote.store_rank)?, remote.store_modules))
     }
 }
 

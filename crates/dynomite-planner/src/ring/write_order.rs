@@ -68,6 +68,7 @@ pub(super) fn needs_no_leader(cluster: &Cluster, ring: &Ring<'_>) -> bool {
         && cluster.spec.consistency.order.is_none()
         && cluster.spec.home.is_none()
         && ring.leaving.is_empty()
+        && cluster.spec.store.modules.is_empty()
         && declared_backlog(cluster).unwrap_or(0) == 0
         && ring.databases.chosen_group().is_none()
 }

@@ -13,10 +13,10 @@ pub(crate) fn awaits_upgrade(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         node.order()
             .is_some_and(|it| it.cannot_repeat || unreadable(ring, node).is_some())
     };
-    ring.sync.behind(&node.name).is_some() && gets_other_store(cluster, node) && is_too_old()
+    ring.sync.behind(&node.name).is_some() && gets_other_store(cluster, ring, node) && is_too_old()
 }
 
-fn gets_other_store(cluster: &Cluster, node: &Node<'_>) -> bool {
+fn gets_other_store(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let mut containers = node
         .pod_spec()
         .into_iter()
@@ -27,7 +27,9 @@ fn gets_other_store(cluster: &Cluster, node: &Node<'_>) -> bool {
         .set
         .zip(node.pod)
         .is_some_and(|(set, pod)| !same_shape(set, pod));
-    is_outdated && store.is_some_and(|it| it.image.as_ref() != Some(&cluster.spec.store.image))
+    let has_other_image =
+        store.is_some_and(|it| it.image.as_ref() != Some(&cluster.spec.store.image));
+    is_outdated && (has_other_image || node.modules() != Some(ring.modules.set()))
 }
 
 /// Why a node's store cannot load the data of any replica that has all writes, if that is known.

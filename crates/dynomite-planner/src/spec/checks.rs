@@ -184,6 +184,9 @@ pub(crate) fn check_abilities(spec: &DynomiteClusterSpec, found: &mut Vec<Violat
     for (field, message) in spec.missing_abilities() {
         push(found, format!("spec.{field}"), message);
     }
+    for message in spec.module_conflicts() {
+        push(found, "spec.store.modules", message);
+    }
 }
 
 /// The tokens of a rack by ordinal, and whether the spec names them.

@@ -4,6 +4,7 @@ use dynomite_api::contract::{
     ArchiveOrder, DesiredLog, NodeDesired, NodeIdentity, NodeReport, Peer,
 };
 use dynomite_api::settings::{EffectiveSettings, shown_name};
+use dynomite_protocol::store::Modules;
 
 use super::overridden_settings::override_notice;
 use super::{comparison, write_conflicts};
@@ -261,6 +262,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         log: write_order::desired_log(cluster, pass.ring, node),
         rescale: pass.ring.rescale.desired().cloned(),
         save_copy: rescale::save_copy(pass.ring, node),
+        leaving_modules: leaving_modules(pass, node, report),
         archive: archive::order(&BackupView::of(pass), node),
         access: pass.ring.access.for_node(report),
         history: pass.history,
@@ -275,6 +277,14 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
     }
     home::naming::fit_to_sidecar(&mut desired, report);
     desired
+}
+
+fn leaving_modules(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Modules {
+    let own = node
+        .modules()
+        .filter(|_| report.has_feature(NodeDesired::FEATURE_MODULES));
+    own.unwrap_or_default()
+        .without(pass.cluster.spec.modules().iter().collect())
 }
 
 /// The document and the address of a node that is up to date, apart from its comparison order.

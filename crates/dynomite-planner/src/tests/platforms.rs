@@ -283,7 +283,7 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
             spec.pod.annotations = typed(json!({annotation: "9000, 8443"}));
         });
         let cluster = meshed.cluster();
-        let template = Template::of(&cluster, &meshed.observed, &cluster.racks[0]);
+        let template = Template::of(&cluster, &meshed.observed, &cluster.racks[0], &[]);
         let set = stateful_set(
             &cluster,
             &meshed.observed,
@@ -542,7 +542,13 @@ fn the_operator_reaches_the_verification_pod_in_a_mesh() {
         let cluster = ring_with(&json!({"mesh": mesh})).cluster();
         let mut backup = DynomiteBackup::default();
         backup.metadata.name = Some("nightly".to_owned());
-        let pod = scratch(&cluster, &Images::of_installation(&cluster), &backup, 0);
+        let pod = scratch(
+            &cluster,
+            &Images::of_installation(&cluster),
+            &[],
+            &backup,
+            0,
+        );
         assert_eq!(json!(pod.metadata.annotations)[annotation], "8101,8443");
     }
 }

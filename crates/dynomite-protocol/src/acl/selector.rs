@@ -128,13 +128,20 @@ impl Selector {
     /// Whether it allows a command that [`AclCommand`] does not know, and that is in these
     /// categories. Only `+@all`, its name, or its module's category can allow such a command.
     pub fn allows_unknown(&self, name: &str, categories: &[usize]) -> bool {
+        self.allows_between(name, &[], categories)
+    }
+
+    /// The same for a command that is surely in some categories, by which rules can allow it too.
+    pub fn allows_between(&self, name: &str, surely: &[usize], perhaps: &[usize]) -> bool {
         let last = self
             .commands
             .iter()
             .rev()
             .find(|(allows, named)| match named {
-                Named::Category(it) if *allows => module_category(name) == Some(*it),
-                Named::Category(it) => categories.contains(it),
+                Named::Category(it) if *allows => {
+                    surely.contains(it) || module_category(name) == Some(*it)
+                }
+                Named::Category(it) => perhaps.contains(it),
                 // A rule against a subcommand forbids the whole command.
                 Named::Unlisted(it) => it == name || !allows && is_or_is_below(it, name),
                 _ => false,

@@ -2,7 +2,7 @@
 
 use memchr::memmem;
 
-use super::{Release, StoreKind, Vendor};
+use super::{Module, Modules, Release, StoreKind, Vendor};
 use crate::database::{Database, StoreDatabase};
 
 /// The fields of an `INFO`, by name. A missing field reads as empty, zero or false.
@@ -103,6 +103,12 @@ impl<'a> Info<'a> {
     pub fn release(&self) -> Option<Release> {
         let version = self.version();
         (!version.is_empty()).then(|| Release::new(Some(self.vendor()), version))
+    }
+
+    pub fn modules(&self) -> Modules {
+        let lines = self.0.lines();
+        let names = lines.filter_map(|it| it.strip_prefix("module:name=")?.split(',').next());
+        names.filter_map(Module::loaded_as).collect()
     }
 
     /// Kvrocks has no such id, so the name of its kind stands for it.

@@ -48,6 +48,7 @@ pub enum Ability {
     RedisReplication,
     /// Without it, only a restart ends an endless request.
     ScriptKill,
+    Modules,
 }
 
 impl Ability {
@@ -72,6 +73,7 @@ impl Ability {
             Self::KeyCount => "counting keys",
             Self::RedisReplication => "Redis' replication protocol",
             Self::ScriptKill => "killing a script",
+            Self::Modules => "modules",
         }
     }
 }
@@ -189,6 +191,10 @@ const KVROCKS: Row = Row {
             "Kvrocks has a protocol of its own",
         ),
         (Ability::ScriptKill, "Kvrocks cannot interrupt a request"),
+        (
+            Ability::Modules,
+            "Kvrocks has its own JSON and Bloom filters",
+        ),
     ],
 };
 
@@ -217,6 +223,7 @@ const MEMCACHED: Row = Row {
         (Ability::Backups, "memcached takes no snapshots"),
         (Ability::RedisReplication, "memcached has no replicas"),
         (Ability::ScriptKill, "memcached runs no scripts"),
+        (Ability::Modules, "memcached has one type of value"),
         (
             Ability::ReplicationStream,
             "memcached does not report its changes",

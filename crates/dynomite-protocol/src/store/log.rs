@@ -2,7 +2,7 @@
 //!
 //! Releases put different prefixes before the same words, so no match is anchored.
 
-use super::{Release, Vendor};
+use super::{Module, Release, Vendor};
 
 const DAMAGED: &[&str] = &[
     "RDB ERROR DETECTED",
@@ -31,6 +31,12 @@ const NO_ROOM: &str = "No space left";
 
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
+/// Stands for a line that [`tells_of_unknown_data`], whose gist would not keep the cause.
+pub const UNKNOWN_DATA: &str = "the files need a module or a command that the store lacks";
+
+/// Precedes Valkey's name of a setting that no module has taken.
+const UNUSED_SETTING: &str = "Unused Module Configuration: ";
+
 /// Precedes a rejected line of the configuration.
 const BAD_LINE: &str = ">>> '";
 
@@ -38,7 +44,24 @@ const BAD_LINE: &str = ">>> '";
 const BAD_SETTINGS: &[(&str, &str)] = &[("Failed to configure LOCALE", "locale-collate")];
 
 pub fn cannot_load(line: &str) -> bool {
-    is_newer_format(line) || DAMAGED.iter().any(|words| line.contains(words))
+    let is_damaged = DAMAGED.iter().any(|words| line.contains(words));
+    is_damaged || is_newer_format(line) || line.contains(UNKNOWN_DATA)
+}
+
+pub fn tells_of_unknown_data(line: &str) -> bool {
+    line.contains("module data I can't load")
+        || line.contains("nknown command '") && line.contains("reading the append only file")
+}
+
+/// Whether the store has ended because it cannot load this module's file; any file if `path` is empty.
+pub fn rejects_module(log: &str, path: &str) -> bool {
+    log.contains(&format!("Can't load module from {path}"))
+}
+
+/// The last module that the store has loaded.
+pub fn loaded_module(log: &str) -> Option<Module> {
+    let (before, _) = log.rsplit_once("' loaded from ")?;
+    Module::loaded_as(before.rsplit('\'').next()?)
 }
 
 pub fn tells_of_failed_write(line: &str) -> bool {
@@ -51,7 +74,10 @@ pub fn is_newer_format(line: &str) -> bool {
 }
 
 pub fn rejected_setting(line: &str) -> Option<&str> {
-    if let Some((_, quoted)) = line.split_once(BAD_LINE) {
+    if let Some((_, quoted)) = line
+        .split_once(BAD_LINE)
+        .or_else(|| line.split_once(UNUSED_SETTING))
+    {
         return quoted.split([' ', '\'']).next();
     }
     let found = BAD_SETTINGS.iter().find(|(words, _)| line.contains(words));

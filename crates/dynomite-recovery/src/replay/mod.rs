@@ -36,6 +36,7 @@ use self::replica::Replica;
 use crate::chain_reader::{ChainReader, Start};
 use crate::scratch::{Scratch, entry_of};
 use dynomite_sidecar::job_failure::JobFailure;
+use dynomite_sidecar::snapshot::staging::StagedFile;
 use dynomite_sidecar::snapshot::upload::SnapshotUpload;
 use dynomite_sidecar::snapshot::{SnapshotService, backups_of, upload};
 use dynomite_sidecar::volume::bytes_below;
@@ -150,7 +151,7 @@ impl<'a> Replay<'a> {
             )
         };
         let (file, staged) = self.scratch.stage(self.snapshots, staging).await?;
-        let mut replica = self.replay(&base, &file, reader).await?;
+        let mut replica = self.replay(&base, (&file, &staged), reader).await?;
         let upload = SnapshotUpload {
             site: &self.scratch.site,
             store: backups_of(base.store_kind())?,
@@ -191,7 +192,7 @@ impl<'a> Replay<'a> {
     async fn replay(
         &self,
         base: &Snapshot,
-        file: &Path,
+        file: (&Path, &StagedFile),
         mut reader: ChainReader,
     ) -> Result<Replica<'a>, JobFailure> {
         let mut repair_starts = BTreeSet::new();
@@ -270,7 +271,7 @@ fn rejected(batch: Span) -> JobFailure {
     let message = format!(
         "the scratch store has rejected a write at or soon after {time}, and the log has no repair of it up to \
          the chosen time: choose a time before {time} or after the next backup; if the chosen time is just \
-         after that write, try a few seconds later"
+         after that write, try a few seconds later. If the ring had a module then, name it in spec.store.modules"
     );
     JobFailure::permanent("WriteRejected", message)
 }

@@ -11,9 +11,11 @@ use dynomite_snapshot::manifest::Snapshot;
 use crate::scratch::{LOOK, Scratch};
 use dynomite_sidecar::job_failure::JobFailure;
 use dynomite_sidecar::snapshot::backups_of;
+use dynomite_sidecar::snapshot::staging::StagedFile;
 use dynomite_sidecar::store::StoreBefore;
 use dynomite_sidecar::store::redis::backup::feed::{Feed, LinkLost, Part};
 use dynomite_sidecar::store::redis::backup::state_before;
+use dynomite_sidecar::store::redis::modules::check_types;
 
 /// The ring has accepted every value of the log, whatever its limits were. And the bucket may be slow.
 const SETTINGS: [(&str, &str); 4] = [
@@ -37,11 +39,12 @@ impl<'a> Replica<'a> {
     pub(super) async fn load(
         scratch: &'a Scratch,
         base: &Snapshot,
-        file: &Path,
+        (file, staged): (&Path, &StagedFile),
     ) -> Result<Self, JobFailure> {
         let store = backups_of(base.store_kind())?;
         scratch.begin_store(store, base).await?;
         store.check_release(&scratch.site, base).await?;
+        check_types(&scratch.site, &staged.module_types).await?;
         for (name, value) in SETTINGS {
             scratch
                 .ask(redis::cmd("CONFIG").arg("SET").arg(name).arg(value))

@@ -213,6 +213,37 @@ function readers.array()
   return #found < read.step
 end
 
+-- A module's value is read in one step, unless it is a time series.
+local function at_once(read_text)
+  return function()
+    add(part(read_text()))
+    return true
+  end
+end
+
+for _, kind in ipairs({ 'MBbloom--', 'MBbloomCF', 'CMSk-TYPE', 'TDIS-TYPE', 'bloomfltr' }) do
+  -- The last bytes name the store's format.
+  readers[kind] = at_once(function() return string.sub(call('DUMP', key), 1, -11) end)
+end
+readers['ReJSON-RL'] = at_once(function() return call('JSON.GET', key) end)
+-- The dump of a Top-K has addresses in it.
+readers['TopK-TYPE'] = at_once(function() return cmsgpack.pack(call('TOPK.LIST', key, 'WITHCOUNT')) end)
+
+readers['TSDB-TYPE'] = function()
+  local samples = call('TS.RANGE', key, read.at or '-', '+', 'COUNT', SAMPLES)
+  for _, sample in ipairs(samples) do
+    add(number(sample[1]) .. ' ' .. number(sample[2].ok or sample[2]))
+    read.at = number(sample[1] + 1)
+  end
+  if #samples < SAMPLES then
+    local info = call('TS.INFO', key)
+    for i = 1, #info, 2 do
+      if info[i].ok == 'labels' or info[i].ok == 'retentionTime' then add(cmsgpack.pack(info[i + 1])) end
+    end
+  end
+  return #samples < SAMPLES
+end
+
 local lengths = {
   string = 'STRLEN', list = 'LLEN', set = 'SCARD', hash = 'HLEN', zset = 'ZCARD', stream = 'XLEN',
   array = 'ARCOUNT', vectorset = 'VCARD',
@@ -235,7 +266,8 @@ local function prepare()
   elseif is_short and memory > ELEMENT_MAX then
     read.longest_step = 1
   end
-  local is_huge = memory > ELEMENT_MAX and read.length > 0 and memory / read.length > largest
+  local is_huge = memory > ELEMENT_MAX and (read.length > 0 and memory / read.length > largest
+    or not lengths[read.kind] and read.kind ~= 'TSDB-TYPE')
   if not readers[read.kind] or is_huge and not read.by_name then
     read.coverage, read.weight = 'outline', memory
   end

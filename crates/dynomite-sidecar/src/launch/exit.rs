@@ -111,6 +111,9 @@ impl ProgramOutput {
 fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
     let find = |holds: fn(&str) -> bool| lines.iter().map(Hidden::reveal).find(|it| holds(it));
     let gist = |line| Some(Gist::of_text(line)).filter(|it| !it.is_empty());
+    if find(log::tells_of_unknown_data).is_some() {
+        return Some(log::UNKNOWN_DATA.to_owned());
+    }
     if let Some(damage) = find(log::cannot_load) {
         return gist(damage).map(|it| it.to_string());
     }

@@ -38,13 +38,14 @@ pub(crate) mod watchdog;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 use dynomite_api::contract::DIR_RUN;
 use dynomite_lifecycle::Container;
+use dynomite_protocol::store::ModuleFile;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::site::sockets_dir;
@@ -72,6 +73,10 @@ pub struct Arguments {
     /// Treat the end of the parent process as SIGTERM, so that no node outlives its supervisor
     #[arg(long)]
     pub(crate) end_with_parent: bool,
+    /// A module for the store, as NAME or NAME=FILE. Without a file, it is taken from where the
+    /// store's vendor puts it
+    #[arg(long = "module")]
+    pub(crate) modules: Vec<ModuleFile>,
     /// The program and its arguments, where `@FILE` stands for the lines of that file; for
     /// `sidecar`, further arguments of `run`
     #[arg(last = true)]
@@ -87,6 +92,13 @@ fn name(text: &str) -> anyhow::Result<String> {
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     anyhow::ensure!(fits, "give up to 32 lower-case letters, digits and dashes");
     Ok(text.to_owned())
+}
+
+/// Only the store's container can see which vendor's file exists. If none does, the store says so.
+fn load_option(module: &ModuleFile) -> [OsString; 2] {
+    let paths = module.paths();
+    let found = paths.iter().find(|it| Path::new(it).exists());
+    ["--loadmodule".into(), found.unwrap_or(&paths[0]).into()]
 }
 
 /// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
@@ -107,7 +119,11 @@ pub async fn main(
         name: arguments.name,
         sockets: sockets_dir(&arguments.run_dir),
         program: PathBuf::from(program),
-        args: args.to_vec(),
+        args: args
+            .iter()
+            .cloned()
+            .chain(arguments.modules.iter().flat_map(load_option))
+            .collect(),
         grace: Duration::from_secs(arguments.grace),
     };
     launcher::run(options).await?;

@@ -14,7 +14,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("", "node podUid version features at desired phase since reason message ready proof unproven \
         awaiting store engine storeProcess engineProcess warmUp copies restartRequired findings \
         remedies lastWarmUp snapshot restore compare credentials calls linkErrors rescale savedCopy \
-        archive"),
+        archive moduleUse"),
     ("/desired", "clusterUid podUid clusterGeneration generation digest quorumRacks order log access \
         history"),
     ("/desired/history", ALL),
@@ -25,7 +25,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),
     ("/store", "runId version make role loading keys otherKeys usedMemoryBytes maxMemoryBytes \
-        replicationOffset complaint"),
+        replicationOffset complaint modules"),
     ("/engine", "state incarnation version uptimeSeconds peersConnected received quorumRacks order \
         storeConnected unreached forwarding refused access"),
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \

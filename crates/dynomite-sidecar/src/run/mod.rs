@@ -20,6 +20,7 @@ mod engine_task;
 mod fakes;
 mod fill_watch;
 mod kept_files;
+mod module_task;
 mod start_task;
 mod store_task;
 mod tasks;

@@ -45,6 +45,8 @@ pub(super) enum Item {
     OneOf(&'static [&'static [Item]]),
     /// A node of a list: one large element, or a listpack.
     Node,
+    /// A number that names a module's type.
+    ModuleId,
     /// Parts of a module's value up to its end mark.
     Module,
 }
@@ -63,7 +65,9 @@ pub(super) enum Use {
     Packed(PackedForm, u64),
 }
 
-use Item::{Bytes, Expiry, Length, Many, ManyAfter, Module, Node, Number, OneOf, Score, Text};
+use Item::{
+    Bytes, Expiry, Length, Many, ManyAfter, Module, ModuleId, Node, Number, OneOf, Score, Text,
+};
 
 const SKIP: Item = Text(Use::Skip);
 
@@ -71,7 +75,7 @@ pub(super) const NOTHING: &[Item] = &[];
 pub(super) const NAME: &[Item] = &[Text(Use::Name)];
 pub(super) const AUX: &[Item] = &[Text(Use::Aux), Text(Use::Aux)];
 pub(super) const FUNCTION: &[Item] = &[SKIP];
-pub(super) const MODULE_AUX: &[Item] = &[Length, Length, Length, Module];
+pub(super) const MODULE_AUX: &[Item] = &[ModuleId, Length, Length, Module];
 pub(super) const SELECT: &[Item] = &[Number];
 pub(super) const RESIZE: &[Item] = &[Number, Number];
 pub(super) const SLOT: &[Item] = &[Length, Length, Length];
@@ -199,7 +203,7 @@ pub(super) fn value(version: Version, code: u8) -> Option<(ValueType, &'static [
         3 => (ValueType::SortedSet, &[Many(&[SKIP, Score])]),
         4 => (ValueType::Hash, &[Many(&[SKIP, SKIP])]),
         5 => (ValueType::SortedSet, &[Many(&[SKIP, Bytes(8)])]),
-        7 => (ValueType::Module, &[Length, Module]),
+        7 => (ValueType::Module, &[ModuleId, Module]),
         9 => (ValueType::Hash, &[ZIPMAP]),
         10 => (ValueType::List, &[ZIPLIST]),
         11 => (ValueType::Set, &[INTSET]),

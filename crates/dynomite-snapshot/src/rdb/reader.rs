@@ -11,10 +11,14 @@
 //! The grammar defines the items of a record. A stack of a few frames remembers the position in it
 //! when the input ends.
 
+use std::collections::BTreeSet;
+
 use super::event::{RdbEvent, RdbKey, RecordKind};
 use super::grammar::{self, Item, Use};
 use super::text::Text;
 use super::{Checksum, RdbError, RdbFault, ValueType, Version, crc64};
+use crate::limits::MAX_AUX_FIELDS;
+use dynomite_protocol::store::DataType;
 
 /// Longest primitive: the text of a score.
 const SCRATCH: usize = 256;
@@ -38,6 +42,7 @@ pub struct Reader {
     /// Name and value of an auxiliary field.
     fields: [Vec<u8>; 2],
     numbers: [u64; 2],
+    module_ids: BTreeSet<u64>,
     /// How many of `fields` or `numbers` are there.
     parts: usize,
 }
@@ -119,6 +124,7 @@ impl Reader {
             },
             fields: [Vec::new(), Vec::new()],
             numbers: [0; 2],
+            module_ids: BTreeSet::new(),
             parts: 0,
         }
     }
@@ -129,6 +135,15 @@ impl Reader {
 
     pub fn version(&self) -> Option<Version> {
         self.version
+    }
+
+    /// The names of the modules' types that were read so far.
+    pub(super) fn module_types(&self) -> BTreeSet<String> {
+        self.module_ids
+            .iter()
+            .copied()
+            .map(DataType::name_in)
+            .collect()
     }
 
     /// Reads up to the next event and says how many bytes of `input` that took. Without an event
@@ -398,6 +413,7 @@ impl Reader {
             Item::Score => return self.score(input),
             Item::Length
             | Item::Number
+            | Item::ModuleId
             | Item::Many(_)
             | Item::ManyAfter(..)
             | Item::OneOf(_)
@@ -421,6 +437,9 @@ impl Reader {
         }
         match item {
             Item::Number => self.remember(number)?,
+            Item::ModuleId if self.module_ids.len() < MAX_AUX_FIELDS => {
+                self.module_ids.insert(number);
+            }
             Item::Many(items) => self.push(items, number),
             Item::ManyAfter(head, items) => {
                 self.push(items, number);

@@ -1,6 +1,6 @@
 //! Counts and digests an RDB while it passes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,8 @@ pub struct Summary {
     pub aux: BTreeMap<String, String>,
     /// Libraries of functions.
     pub functions: u64,
+    /// The types that only a store with their module can load; at most [`MAX_AUX_FIELDS`].
+    pub module_types: BTreeSet<String>,
     /// Keys by database.
     pub databases: BTreeMap<u32, Counts>,
 }
@@ -175,6 +177,7 @@ impl Verifier {
             checksum,
             aux: self.found.aux,
             functions: self.found.functions,
+            module_types: self.reader.module_types(),
             databases: self.found.databases,
         })
     }

@@ -2,11 +2,12 @@
 
 use dynomite_protocol::resp::Request;
 
-use super::Shape;
 use super::form::Form::{
     self, Double, EndsWith, List, ListOrEmptySet, Map, MapOfPairs, Pairs, Plain, Record, Set, Text,
     Tuple,
 };
+use super::{Shape, module_forms};
+use crate::command::Catalog;
 
 static MAP: Form = Map(&Plain);
 static SET: Form = Set(&Plain);
@@ -51,12 +52,16 @@ static DOCS: Form = Map(&Record(&[
 ]));
 static ARGUMENTS: Form = List(&Record(&[("flags", &SET), ("arguments", &ARGUMENTS)]));
 
-pub(crate) fn shape_of(request: &Request) -> Shape {
+pub(crate) fn shape_of(catalog: &Catalog, request: &Request) -> Shape {
     let name = request.arg(0).to_ascii_lowercase();
     if name == b"exec" || name.ends_with(b"subscribe") {
         return Shape::Finished;
     }
-    form_of(&name, request).map_or(Shape::Plain, Shape::Typed)
+    let of_module =
+        || module_forms::form_of(&name, request).filter(|_| catalog.has_redis_modules());
+    form_of(&name, request)
+        .or_else(of_module)
+        .map_or(Shape::Plain, Shape::Typed)
 }
 
 fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {

@@ -28,6 +28,16 @@ pub(crate) enum Form {
     Record(&'static [(&'static str, &'static Form)]),
     /// A list of pairs becomes a map.
     MapOfPairs,
+    /// The numbers 0 and 1.
+    Boolean,
+    /// Any value becomes the only element of a list.
+    Wrapped,
+    /// A list of one value becomes a map, with this name for that value.
+    Named(&'static str),
+    /// JSON text with a number, or with a list of numbers and nulls, becomes a list.
+    JsonNumbers,
+    /// A list of time series, each with its key, its labels and its data, becomes a map. A range names its aggregators.
+    Series(&'static Form, Option<&'static [&'static str]>),
 }
 
 /// Forms may contain themselves, so neither a comparison nor a description goes into them.
@@ -60,7 +70,7 @@ impl Form {
         match self {
             Self::Plain => return None,
             Self::Double => {
-                let digits = string(value)?;
+                let digits = any_string(value)?;
                 out.extend_from_slice(b",");
                 out.extend_from_slice(digits);
                 out.extend_from_slice(b"\r\n");
@@ -98,7 +108,7 @@ impl Form {
             }
             Self::Map(form) => map(out, &even()?, |_| form),
             Self::Record(fields) => map(out, &even()?, |name| {
-                let name = string(name).unwrap_or_default();
+                let name = any_string(name).unwrap_or_default();
                 let field = fields.iter().find(|field| field.0.as_bytes() == name);
                 field.map_or(&Self::Plain, |field| field.1)
             }),
@@ -111,6 +121,54 @@ impl Form {
                     write_plain(out, &pair[1]);
                 }
             }
+            _ => return self.write_for_module(out, value),
+        }
+        Some(())
+    }
+
+    fn write_for_module(&self, out: &mut BytesMut, value: &Bytes) -> Option<()> {
+        match (self, &value[..]) {
+            (Self::Boolean, b":0\r\n") => out.extend_from_slice(b"#f\r\n"),
+            (Self::Boolean, b":1\r\n") => out.extend_from_slice(b"#t\r\n"),
+            (Self::Wrapped, _) if !reply::is_error(value) => {
+                sequence(out, b'*', std::slice::from_ref(value), |_| &Self::Plain);
+            }
+            (Self::Named(name), _) => {
+                out.extend_from_slice(format!("%1\r\n+{name}\r\n").as_bytes());
+                write_plain(out, reply::elements(value)?.first()?);
+            }
+            (Self::JsonNumbers, _) => {
+                let text = str::from_utf8(string(value)?)
+                    .ok()?
+                    .trim_matches(['[', ']']);
+                write::array(out, text.split_terminator(',').count());
+                for number in text.split_terminator(',') {
+                    let line = match number.parse::<i64>() {
+                        Ok(_) => [":", number, "\r\n"],
+                        Err(_) if number == "null" => ["_", "", "\r\n"],
+                        Err(_) => [",", number, "\r\n"],
+                    };
+                    out.extend_from_slice(line.concat().as_bytes());
+                }
+            }
+            (Self::Series(data_form, aggregators), _) => {
+                let all = reply::elements(value)?;
+                write::aggregate(out, b'%', all.len());
+                for series in &all {
+                    let [key, labels, data] = &reply::elements(series)?[..] else {
+                        return None;
+                    };
+                    out.extend_from_slice(key);
+                    write::array(out, 2 + usize::from(aggregators.is_some()));
+                    Self::MapOfPairs.write(out, labels);
+                    if let Some(names) = aggregators {
+                        out.extend_from_slice(b"%1\r\n$11\r\naggregators\r\n");
+                        write::strings(out, names.iter().copied());
+                    }
+                    data_form.write(out, data);
+                }
+            }
+            _ => return None,
         }
         Some(())
     }
@@ -121,6 +179,11 @@ fn string(value: &[u8]) -> Option<&[u8]> {
     let rest = value.strip_prefix(b"$")?;
     let start = 1 + rest.iter().position(|&byte| byte == b'\n')?;
     rest.get(start..)?.strip_suffix(b"\r\n")
+}
+
+/// Modules write names and numbers as simple strings too.
+fn any_string(value: &[u8]) -> Option<&[u8]> {
+    string(value).or_else(|| value.strip_prefix(b"+")?.strip_suffix(b"\r\n"))
 }
 
 /// Whether a value may contain a null. A string within a list can look like one.

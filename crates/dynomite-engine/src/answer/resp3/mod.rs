@@ -1,9 +1,10 @@
 //! Converts the stores' RESP2 answers to RESP3 types, for clients that asked for RESP3.
 //!
-//! `form` describes and writes the types. `answer_forms` says which command has which form.
+//! `form` describes and writes the types. `answer_forms` and `module_forms` say which command has which form.
 
 mod answer_forms;
 mod form;
+mod module_forms;
 
 use bytes::{Bytes, BytesMut};
 
@@ -25,6 +26,8 @@ pub(crate) enum Shape {
 /// only the nulls are rewritten.
 pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
     let form = match shape {
+        // In a transaction, the real answer comes with that of `EXEC`.
+        Shape::Typed(_) if answer.as_ref() == b"+QUEUED\r\n" => return answer.clone(),
         Shape::Typed(form) => form,
         Shape::Plain if has_null(answer) => &Form::Plain,
         Shape::Plain | Shape::Finished => return answer.clone(),

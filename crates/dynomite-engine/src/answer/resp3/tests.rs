@@ -3,10 +3,14 @@
 use dynomite_protocol::resp::Request;
 
 use super::*;
+use crate::command::{Catalog, Vocabulary};
 
 fn converted(words: &str, answer: &'static str) -> String {
     let words: Vec<&str> = words.split(' ').collect();
-    let shape = shape_of(&Request::from_args(&words));
+    let shape = shape_of(
+        &Catalog::new(&Vocabulary::TABLE),
+        &Request::from_args(&words),
+    );
     let answer = Bytes::from_static(answer.as_bytes());
     String::from_utf8(convert(&answer, shape).to_vec()).unwrap()
 }
@@ -125,5 +129,27 @@ fn answers_get_the_types_redis_gives_them() {
         ),
     ] {
         assert_eq!(converted(words, resp2), resp3, "{words}");
+    }
+}
+
+#[test]
+fn answers_of_modules_get_the_types_that_redis_gives_them() {
+    #[rustfmt::skip]
+    let cases = [
+        ("bf.madd k a b", "*2\r\n:1\r\n:0\r\n", "*2\r\n#t\r\n#f\r\n"),
+        ("bf.info k size", "*1\r\n:240\r\n", "%1\r\n+Size\r\n:240\r\n"),
+        ("json.type k", "$6\r\nobject\r\n", "*1\r\n$6\r\nobject\r\n"),
+        ("json.type k", "+QUEUED\r\n", "+QUEUED\r\n"),
+        ("json.numincrby k $.* 1", "$12\r\n[2,2.5,null]\r\n", "*3\r\n:2\r\n,2.5\r\n_\r\n"),
+        ("ts.get k", "*2\r\n:7\r\n+1.5\r\n", "*2\r\n:7\r\n,1.5\r\n"),
+        ("ts.mget filter a=b", "*1\r\n*3\r\n$1\r\nk\r\n*0\r\n*0\r\n", "%1\r\n$1\r\nk\r\n*2\r\n%0\r\n*0\r\n"),
+    ];
+    for (words, resp2, resp3) in cases {
+        let words: Vec<&str> = words.split(' ').collect();
+        let form = module_forms::form_of(words[0].as_bytes(), &Request::from_args(&words));
+        assert_eq!(
+            convert(&Bytes::from(resp2), Shape::Typed(form.unwrap())),
+            resp3
+        );
     }
 }

@@ -6,7 +6,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 use crate::answer::{
     AnswerSource, ExecLayout, Shape, as_primary, resp3, with_clients_databases, with_counts,
 };
-use crate::command::{Access, Class, Command};
+use crate::command::{Access, Class, Command, Gather};
 use crate::error_text;
 use crate::feature::context::Context;
 use crate::feature::script::{Scripts, libraries_to_send};
@@ -78,6 +78,10 @@ pub(super) fn prepare(
             return Ok((AnswerSource::Store, Some(libraries_to_send(cx, request)?)));
         }
         Class::Function if !cx.ring.is_spread() => AnswerSource::Libraries,
+        Class::WholeRing(Gather::OneNode) => cx
+            .router()
+            .check_one_node(command)
+            .map(|()| AnswerSource::Store)?,
         Class::WholeRing(_) if !cx.router().is_spread() => AnswerSource::Store,
         Class::Flush if command.name == "flushdb" && !cx.database.is_zero() => {
             cx.router().check_flush(command)?;

@@ -286,7 +286,7 @@ impl Transactions {
         queued
             .layout
             .answers
-            .push((source, resp3::shape_of(request)));
+            .push((source, resp3::shape_of(cx.catalog, request)));
         queued.places.extend(places);
         if cx.sessions.is_in(id, Mode::Tracking) {
             queued.read_keys.extend(read_keys(command, request));

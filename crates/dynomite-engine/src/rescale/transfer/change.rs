@@ -69,7 +69,7 @@ pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<[&[u8];
     let places: SmallVec<[usize; 4]> = match found {
         _ if command::KEYLESS_EFFECTS.contains(&name) => SmallVec::new(),
         Some(all) => command::without_sources(name, &all).into(),
-        // Any word of a module's command may be a key. Sending a key needlessly does no harm.
+        // Any word of an unknown command may be a key. Sending a key needlessly does no harm.
         None if change == Change::Replacement => (1..effect.len()).collect(),
         None => SmallVec::from_slice(&[1]),
     };
@@ -95,7 +95,9 @@ mod tests {
             ("XGROUP SETID a g 0", "a"),
             ("XDELEX a IDS 1 1-1", "a"),
             ("MOVE a 1", "a"),
-            ("TS.MADD a 1 2 b 3 4", "a12b34"),
+            ("TS.MADD a 1 2 b 3 4", "ab"),
+            ("CMS.MERGE a 2 b c", "a"),
+            ("OTHER.MSET a 1 b 2", "a1b2"),
             ("PUBLISH a b", ""),
             ("MULTI", ""),
         ] {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use sha1::{Digest as _, Sha1};
 
 use super::vocabulary::VOCABULARY;
-use crate::command::{Access, Class, Command, Keys, Scanned, Split};
+use crate::command::{Access, Class, Command, Keys, Scanned};
 use crate::error_text::OLD_CURSOR;
 use crate::lua::include_lua;
 
@@ -46,8 +46,7 @@ fn key_fields(command: &Command) -> Option<String> {
         // Kvrocks sends its answer to the connection instead of the script.
         (_, "zmpop") => return None,
         (Class::Keyed(keys), _) => keys,
-        (Class::Split(Split::Pairs), _) => Keys::Pairs,
-        (Class::Split(_), _) => Keys::All,
+        (Class::Split(split), _) => split.keys(),
         (Class::Scan(Scanned::Key), _) => Keys::First,
         (Class::WholeRing(_) | Class::Scan(_), _)
         | (_, "echo" | "info" | "ping" | "publish" | "time") => return Some(String::new()),

@@ -39,7 +39,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn is_idle(&self) -> bool;
     fn applied(&self) -> u64;
     /// See [`dynomite_order::StoreHealth`].
-    fn rank(&self) -> u32;
+    fn rank(&self) -> u64;
     /// Whether other stores or a backup replicate it.
     fn is_copied(&self) -> bool;
     /// It may stay unknown unless [`StoreLinks::must_sync`].

@@ -49,6 +49,8 @@ const HARMLESS: &[&str] = &[
     "xdelex",
     "xreadgroup",
     "json.del",
+    "json.forget",
+    "ts.del",
     "publish",
     "spublish",
 ];

@@ -26,7 +26,7 @@ impl Store for OwnStore {
 
     fn health(&self) -> StoreHealth {
         StoreHealth {
-            rank: self.backend.rank().into(),
+            rank: self.backend.rank(),
             silent_ticks: self.pace.silent_ticks(),
             is_stuck: self.pace.silent_ticks() >= self.backend.stuck_after_ticks(),
             has_heavy_work: self.has_heavy_work(),

@@ -78,7 +78,13 @@ pub(super) fn ready<'a>(
     let rack = view.cluster.racks.last();
     let Some(Scratch { pod, report }) = &view.observed.scratch else {
         let images = Images::of_rack(view.cluster, view.observed, rack.map_or("", |it| &it.name));
-        let pod = Box::new(scratch(view.cluster, &images, backup, bytes));
+        let pod = Box::new(scratch(
+            view.cluster,
+            &images,
+            view.ring.modules.files(),
+            backup,
+            bytes,
+        ));
         step.act(Action::MakeScratch(pod), "a backup needs a scratch store");
         let message = match &view.observed.replies.refused_pod {
             Some((name, why)) if *name == view.cluster.scratch_pod() => {

@@ -70,13 +70,14 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     }
     step.wait_all(objects::single_stack_notice(cluster, pass.ring));
     disruption_budgets(pass, &mut step);
+    step.wait_all(pass.ring.modules.notices());
     if !image_check::accepts(pass, &mut step) {
         return step;
     }
     let mut old = None;
     let lacks_memory = pod_resources::keeps_stateful_sets(pass);
     for rack in &cluster.racks {
-        let template = objects::Template::of(cluster, observed, rack);
+        let template = objects::Template::of(cluster, observed, rack, pass.ring.modules.files());
         old = old.or_else(|| template.upgrade_awaits(cluster));
         let set = objects::stateful_set(
             cluster,

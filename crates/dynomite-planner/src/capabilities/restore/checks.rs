@@ -141,6 +141,14 @@ fn found(
         wait_or_fail(view, status, reason::RING_MOVING, &why);
         return None;
     }
+    if let Some(node) = view.ring.node_lacking(view.ring.modules.set()) {
+        let why = format!(
+            "node {} has yet to get a module of spec.store.modules",
+            node.name
+        );
+        wait_or_fail(view, status, reason::RING_MOVING, &why);
+        return None;
+    }
     let found = source(view, restore, step);
     let may_await_roll = match &found {
         Err(NoSource::AwaitsRoll(_)) => true,

@@ -1,4 +1,5 @@
-//! A changed image reaches the `StatefulSet`s only if it can be pulled and its store can read the ring's data.
+//! A changed image reaches the `StatefulSet`s only if it can be pulled, has the modules, and its store
+//! can read the ring's data.
 //!
 //! The name of an image says nothing reliable. The version comes from a node that runs the image,
 //! or else from a small pod that runs it once.
@@ -8,11 +9,11 @@ use dynomite_protocol::store::{Ability, Format, Release, log};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
+use super::module_check;
 use crate::capabilities::backup;
 use crate::observed::{CONTEST_LOST, owned_by, pod_blockers, pod_status};
 use crate::plan::{Action, Pass, Step, warn_once};
 use crate::ring::{Node, home, releases};
-use crate::spec::Cluster;
 use crate::wait::Notice;
 use crate::{objects, reason};
 
@@ -43,17 +44,20 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     let mut templates = nodes().filter_map(Node::template);
     let is_first = precedes_first_pods(pass);
     let is_due =
-        is_first || templates.any(|spec| !has_images(cluster, spec)) && is_worth_checking(pass);
+        is_first || templates.any(|spec| !has_images(pass, spec)) && is_worth_checking(pass);
     let running = nodes()
-        .find_map(|node| has_images(cluster, node.pod?.spec.as_ref()?).then(|| release(node))?);
-    let wanted = (is_due && running.is_none()).then(|| objects::image_check(cluster));
+        .find_map(|node| has_images(pass, node.pod?.spec.as_ref()?).then(|| release(node))?);
+    let wanted = (is_due && running.is_none())
+        .then(|| objects::image_check(cluster, pass.ring.modules.files()));
     let name = wanted.as_ref().and_then(|pod| pod.metadata.name.clone());
     for pod in pods.values().filter(|pod| pod.metadata.name != name) {
         if owned_by(&pod.metadata, &cluster.id.uid) {
             backup::end_scratch(pod, step);
         }
     }
+    let obstacle = is_due.then(|| module_check::obstacle(pass)).flatten();
     let finding = match (wanted, running) {
+        _ if let Some(why) = obstacle => CheckResult::Refused(reason::MODULE_REFUSED, why),
         (Some(wanted), _) => match name.and_then(|name| pods.get(&name)) {
             Some(pod) => read(pass, pod, step),
             None => start(pass, wanted, step),
@@ -80,7 +84,8 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         {
             let reads = reads_the_data(pass, store)
                 .map_err(|why| format!("{why} as spec.store.image, in place of {image}"));
-            match reads.and_then(|()| suits_the_sidecars(pass, store)) {
+            let suits = |()| suits_the_sidecars(pass, store).and(module_check::suit(pass, store));
+            match reads.and_then(suits) {
                 Ok(()) => match weigh_risks(pass, store, step) {
                     Ok(()) => return true,
                     Err(why) => (reason::STORES_DIFFER, why),
@@ -137,13 +142,12 @@ fn weigh_risks(pass: &Pass<'_>, store: Release, step: &mut Step) -> Result<(), S
     }
 }
 
-/// Whether a new ring names images of its own for a kind that not every image supports.
+/// Whether a new ring needs something that not every image has: a module, or a kind in images of its own.
 fn precedes_first_pods(pass: &Pass<'_>) -> bool {
     let spec = &pass.cluster.spec;
     let names_image =
         spec.store.image != spec.store.kind.program().image || spec.dynomite.image.is_some();
-    spec.store.kind.feature().is_some()
-        && names_image
+    (spec.store.kind.feature().is_some() && names_image || !spec.store.modules.is_empty())
         && pass
             .ring
             .all()
@@ -161,16 +165,18 @@ fn is_worth_checking(pass: &Pass<'_>) -> bool {
     pass.ring.served_since.is_some() && !is_kept_down && !is_rewritten
 }
 
-/// Whether the containers have the images that the spec names.
-fn has_images(cluster: &Cluster, pod: &PodSpec) -> bool {
-    pod.containers.iter().all(|container| {
-        let declared = match container.name.as_str() {
-            "store" => Some(&cluster.spec.store.image),
-            "dynomite" => cluster.spec.dynomite.image.as_ref(),
-            _ => None,
-        };
-        declared.is_none() || container.image.as_ref() == declared
-    })
+/// Whether the containers have the images that the spec names, and the modules of new pods.
+fn has_images(pass: &Pass<'_>, pod: &PodSpec) -> bool {
+    let (cluster, modules) = (pass.cluster, pass.ring.modules.files());
+    pod_status::module_files(pod).eq(modules.iter().cloned())
+        && pod.containers.iter().all(|container| {
+            let declared = match container.name.as_str() {
+                "store" => Some(&cluster.spec.store.image),
+                "dynomite" => cluster.spec.dynomite.image.as_ref(),
+                _ => None,
+            };
+            declared.is_none() || container.image.as_ref() == declared
+        })
 }
 
 fn release(node: &Node<'_>) -> Option<Release> {
@@ -216,7 +222,11 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
         );
     }
     let engine_ran = pass.cluster.spec.dynomite.image.is_none() || ended("dynomite").is_some();
-    if let Some(end) = ended("store").filter(|_| engine_ran) {
+    let modules_ran = match module_check::are_tried(pass, pod) {
+        Ok(are_tried) => are_tried,
+        Err(why) => return CheckResult::Refused(reason::MODULE_REFUSED, why),
+    };
+    if let Some(end) = ended("store").filter(|_| engine_ran && modules_ran) {
         return match end.message.as_deref().and_then(log::release) {
             Some(release) => CheckResult::Store(release),
             None if !kind.has(Ability::Volume) && end.exit_code == 0 => CheckResult::Starts,
@@ -384,7 +394,7 @@ mod tests {
         let mut world = FakeCluster::settled(1, 1);
         world.observed.image_checks = Some([].into());
         world.edit(|spec| spec.store.image = "store:88".to_owned());
-        let name = objects::image_check(&world.cluster()).metadata.name;
+        let name = objects::image_check(&world.cluster(), &[]).metadata.name;
         world.observed.replies.refused_pod = name.zip(Some("exceeded quota".to_owned()));
         let messages: Vec<String> = world.waits().iter().map(Wait::message).collect();
         assert!(messages.concat().contains("skip-checks=2"), "{messages:?}");

@@ -6,6 +6,7 @@
 pub(crate) mod eviction;
 pub(crate) mod image_check;
 pub(crate) mod image_name;
+mod module_check;
 pub(crate) mod pod_resources;
 pub(crate) mod successor_check;
 pub(crate) mod window;

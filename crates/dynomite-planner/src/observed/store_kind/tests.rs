@@ -258,7 +258,7 @@ fn an_old_sidecar_gets_no_document() {
 fn accepts_images(world: &mut FakeCluster, store: &Value, engine_code: i32) -> bool {
     set(world, "store.image", json!("store:2"));
     set(world, "dynomite.image", json!("engine:2"));
-    let mut pod = objects::image_check(&world.cluster());
+    let mut pod = objects::image_check(&world.cluster(), &[]);
     pod.status = serde_json::from_value(json!({"containerStatuses": [
         {"name": "store", "state": {"terminated": store}},
         {"name": "dynomite", "state": {"terminated": {"exitCode": engine_code}}},

@@ -3,11 +3,11 @@
 
 use dynomite_api::contract::{DatacenterId, HomeRole};
 use dynomite_api::crd::HomeStatus;
-use dynomite_protocol::store::Release;
+use dynomite_protocol::store::{Modules, Release};
 
 use super::status;
 use crate::reason;
-use crate::ring::Ring;
+use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
@@ -17,23 +17,21 @@ type Side<'a> = (&'a str, Release);
 /// The risk of making this following ring the home.
 pub(super) fn promotion_risk(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     let newest = ring.releases().max_by_key(|it| it.rank());
-    as_home(
-        cluster,
-        ring,
-        newest.filter(|_| status::role(cluster, ring) != HomeRole::Home)?,
-    )
+    let newest = newest.filter(|_| status::role(cluster, ring) != HomeRole::Home)?;
+    as_home(cluster, ring, newest).or_else(|| missing_abroad(cluster, ring, ring.modules.set()))
 }
 
 /// Why this ring's store is too old for its home.
 pub(super) fn too_old(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
-    as_follower(cluster, ring, ring.oldest_store()?)
+    as_follower(cluster, ring, ring.oldest_store()?).or_else(|| missing_here(cluster, ring))
 }
 
 /// The risk under the home that is in force, or that the spec asks for.
 pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     ring.home.desired?;
     let message = match status::role(cluster, ring) {
-        HomeRole::Home => as_home(cluster, ring, ring.oldest_store()?),
+        HomeRole::Home => as_home(cluster, ring, ring.oldest_store()?)
+            .or_else(|| missing_abroad(cluster, ring, ring.modules.set())),
         HomeRole::TakingOver => promotion_risk(cluster, ring),
         HomeRole::Following | HomeRole::HandingOver => too_old(cluster, ring),
     };
@@ -48,6 +46,62 @@ pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) 
     } else {
         as_home(cluster, ring, next).filter(|_| ring.releases().all(|it| !it.can_follow(next)))
     }
+}
+
+/// The risk of giving new pods other modules. Following datacenters get a module first, and lose it last.
+pub(crate) fn risk_of_modules(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
+    ring.home.desired?;
+    let (next, mut present) = (ring.modules.set(), ring.all().filter_map(Node::modules));
+    if ring.home.is_followed() {
+        return missing_here(cluster, ring)
+            .filter(|_| present.any(|it| !it.without(next).is_empty()));
+    }
+    let added = present.fold(next, Modules::without);
+    let is_unheard = |name: &&str| modules_in(ring, name).is_none();
+    match cluster
+        .remote_names()
+        .find(is_unheard)
+        .zip(added.iter().next())
+    {
+        Some((name, module)) => Some(format!(
+            "nothing shows that datacenter {name} has the module {module}: wait until it is linked"
+        )),
+        None => missing_abroad(cluster, ring, added),
+    }
+}
+
+fn missing_abroad(cluster: &Cluster, ring: &Ring<'_>, own: Modules) -> Option<String> {
+    let home = &cluster.spec.datacenter;
+    cluster
+        .remote_names()
+        .find_map(|name| missing_module((home, own), (name, modules_in(ring, name)?)))
+}
+
+fn missing_here(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
+    let home = cluster.remote_name(*ring.home.following.values().next()?)?;
+    missing_module(
+        (home, modules_in(ring, home)?),
+        (&cluster.spec.datacenter, ring.modules.set()),
+    )
+}
+
+/// The modules that every token has in another datacenter.
+fn modules_in(ring: &Ring<'_>, name: &str) -> Option<Modules> {
+    let stores = ring
+        .all()
+        .filter_map(|it| it.store_in(DatacenterId::of(name)));
+    stores.map(|(_, modules)| modules).reduce(Modules::among)
+}
+
+fn missing_module(
+    (home, leads): (&str, Modules),
+    (follower, follows): (&str, Modules),
+) -> Option<String> {
+    let module = leads.without(follows).iter().next()?;
+    Some(format!(
+        "{}: with {home} as the home, datacenter {follower} stops serving when a client uses the module {module}. Name it in spec.store.modules of {follower}",
+        HomeStatus::STORE_RISK
+    ))
 }
 
 fn as_home(cluster: &Cluster, ring: &Ring<'_>, own: Release) -> Option<String> {

@@ -174,6 +174,11 @@ impl Driver {
             writes,
             to_driver.clone(),
         ));
+        tokio::spawn(super::module_task::attend(
+            Arc::clone(&site),
+            view.subscribe(),
+            to_driver.clone(),
+        ));
         let sockets = sockets_dir(&site.run_dir);
         tokio::spawn(launch::shortage::attend(sockets, to_driver.clone()));
         let gate = Arc::clone(&reach.gate);
@@ -472,6 +477,7 @@ impl Driver {
             last_warm_up: outline.last_warm_up,
             rescale: outline.rescale,
             saved_copy: outline.saved_copy,
+            module_use: self.life.module_use(),
             restore: outline.restore,
             ..NodeReport::new(node, &self.site.pod_uid, env!("CARGO_PKG_VERSION"), now)
         };

@@ -13,15 +13,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use dynomite_api::contract::RestoreState;
 use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, RestoreOrder};
 use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::filter::Duplicates;
 use dynomite_snapshot::manifest::Snapshot;
-use dynomite_snapshot::rdb::Counts;
+use dynomite_snapshot::rdb::{Counts, ValueType};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
 
-use super::{StagedFile, Staging, StagingInputs, digest};
+use super::{StagedFile, Staging, StagingInputs, Written, digest};
 use crate::copy_stream::{Opened, Primary, Source};
 use crate::job_failure::JobFailure;
 use crate::snapshot::SnapshotService;
@@ -43,14 +44,26 @@ impl Staging {
     }
 
     /// Leaves the data in the bucket until it is loaded.
-    pub(super) fn leave(&self, entry: &Snapshot) -> StagedFile {
+    pub(super) async fn leave(
+        &self,
+        ready: &StagingInputs<'_>,
+        entry: &Snapshot,
+    ) -> Result<StagedFile, JobFailure> {
         let counts = entry.counts();
+        let mut read = Written::default();
+        // The manifest does not say which modules its keys need.
+        if counts.keys.contains_key(&ValueType::Module) {
+            self.say(RestoreState::Downloading);
+            read = self
+                .write(ready, Duplicates::new(), &mut Nowhere(Vec::new()))
+                .await?;
+        }
         let mut results = self.snapshots.results();
         let current = results.restore.as_ref();
         if current.is_some_and(|report| report.restore == self.order.restore) {
             results.direct = Some((self.order.clone(), entry.raw.bytes));
         }
-        StagedFile {
+        Ok(StagedFile {
             digest: digest(&self.order),
             bytes: entry.raw.bytes,
             keys: counts.total(),
@@ -58,7 +71,21 @@ impl Staging {
             elsewhere: Counts::from_database(&entry.keys, self.share().first_unreachable()),
             expired: None,
             is_first_group: false,
-        }
+            module_types: read.module_types,
+        })
+    }
+}
+
+struct Nowhere(Vec<u8>);
+
+impl Out for Nowhere {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.0
+    }
+
+    async fn hand_over(&mut self) -> Result<(), JobFailure> {
+        self.0.clear();
+        Ok(())
     }
 }
 

@@ -17,6 +17,7 @@ mod duplicate_keys;
 mod placement;
 mod unpacker;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ use super::file_writer::{FileWriter, Out};
 use super::restore_files::in_format;
 use super::{SnapshotService, backups_of, restore_room};
 use crate::job_failure::{JobFailure, unwritable};
+use crate::store::redis::modules::check_types;
 use crate::volume::{bytes_below, remove_data};
 use placement::{Keep, check_placement, unfiltered};
 use unpacker::Unpacker;
@@ -74,6 +76,9 @@ pub struct StagedFile {
     /// Whether a downloaded object has the mark of the group that holds databases 1 to 15.
     #[serde(default)]
     pub is_first_group: bool,
+    /// The types in the objects that only a store with their module can load.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub module_types: BTreeSet<String>,
 }
 
 /// One object of the order, with its manifest entry and encryption key.
@@ -92,6 +97,7 @@ struct Written {
     /// No store loads an output that has any of these.
     duplicates: Duplicates,
     is_first_group: bool,
+    module_types: BTreeSet<String>,
 }
 
 pub struct StagingInputs<'a> {
@@ -103,7 +109,7 @@ impl Staging {
     /// Stages the data and reports the result, unless the order is `gone` first.
     pub(super) async fn run(self, mut gone: oneshot::Receiver<()>) {
         let outcome = tokio::select! {
-            outcome = self.stage() => outcome,
+            outcome = self.stage_for_store() => outcome,
             _ = &mut gone => return,
         };
         let state = match outcome {
@@ -119,6 +125,13 @@ impl Staging {
         };
         tracing::info!(restore = self.order.restore, ?state, "the staging ended");
         self.say(state);
+    }
+
+    /// A store drops its data before it finds out that it lacks a module.
+    async fn stage_for_store(&self) -> Result<StagedFile, JobFailure> {
+        let staged = self.stage().await?;
+        check_types(&self.snapshots.site, &staged.module_types).await?;
+        Ok(staged)
     }
 
     fn tell(&self, change: impl FnOnce(&mut RestoreReport)) {
@@ -170,7 +183,7 @@ impl Staging {
         let needed = self.total(&ready).await?;
         if let Some(entry) = self.direct(&ready) {
             restore_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
-            return Ok(self.leave(entry));
+            return self.leave(&ready, entry).await;
         }
         let (written, bytes) = self.download(&ready, needed).await?;
         let note = StagedFile {
@@ -181,6 +194,7 @@ impl Staging {
             elsewhere: written.elsewhere,
             expired: Some(written.counts.expired),
             is_first_group: written.is_first_group,
+            module_types: written.module_types,
         };
         let text = serde_json::to_vec(&note).unwrap_or_default();
         fs::write(self.note_file(), text)
@@ -353,6 +367,7 @@ impl Staging {
                 let mut fields = summary.aux.keys();
                 written.is_first_group |= fields.any(|it| it.as_bytes() == FIRST_GROUP_FIELD);
                 written.counts.extend(&summary.counts());
+                written.module_types.extend(summary.module_types);
                 written.elsewhere +=
                     Counts::from_database(&summary.databases, self.share().first_unreachable());
             }

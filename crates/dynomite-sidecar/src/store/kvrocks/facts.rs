@@ -2,8 +2,8 @@
 
 use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole, StoredPosition};
 use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
-use dynomite_protocol::store::Info;
 use dynomite_protocol::store::volume::is_nearly_full;
+use dynomite_protocol::store::{Info, Modules};
 
 use super::HISTORY;
 
@@ -53,6 +53,7 @@ pub(super) fn store(
             run_id,
             version: info.version().to_owned(),
             make: Some(StoreMake::Kvrocks),
+            modules: Modules::NONE,
             role: link.map_or(StoreRole::Primary, |_| StoreRole::Replica),
             loading,
             keys,

@@ -40,6 +40,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         run_id: run_id.to_owned(),
         version: info.version().to_owned(),
         make: Some(StoreMake::from(info.vendor())),
+        modules: info.modules(),
         role,
         loading: info.flag("loading") || info.flag("async_loading"),
         keys,

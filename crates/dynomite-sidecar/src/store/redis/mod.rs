@@ -6,6 +6,7 @@ mod client;
 mod configuration;
 pub(crate) mod facts;
 pub(super) mod metrics;
+pub mod modules;
 mod relay;
 #[cfg(test)]
 mod settings_tests;

@@ -158,6 +158,15 @@ fn with_home(mut example: Value, side: usize) -> Value {
     example
 }
 
+/// The example with a module, which has the same needs as a home.
+fn with_module(mut example: Value, side: usize) -> Value {
+    let (spec, name) = (&mut example["spec"], ["JSON", "Bloom"][side]);
+    spec["store"]["modules"] = json!([{"name": name, "path": format!("/lib/{name}.so")}]);
+    spec["consistency"]["order"] = json!("One");
+    spec["remoteDatacenters"] = json!([]);
+    example
+}
+
 /// The example with a durability. `Disk` needs one order, and only the first example has volumes.
 fn with_durability(mut example: Value, side: usize) -> Value {
     let spec = &mut example["spec"];
@@ -179,7 +188,7 @@ fn with_log(side: usize) -> Result<Value> {
 }
 
 /// All forms of each example: unchanged, refreshed, with its own certificate, with a home, with a
-/// durability, with an archive, and with each alternative of [`ONE_OF`].
+/// module, with a durability, with an archive, and with each alternative of [`ONE_OF`].
 pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     let mut all = [Vec::new(), Vec::new()];
     for (side, text) in EXAMPLES.into_iter().enumerate() {
@@ -188,6 +197,7 @@ pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
         all[side].push(refreshed(example.clone(), side)?);
         all[side].push(with_own_certificate(example.clone(), side));
         all[side].push(with_home(example.clone(), side));
+        all[side].push(with_module(example.clone(), side));
         all[side].push(with_durability(example.clone(), side));
         all[side].push(with_log(side)?);
         for other in instead() {

@@ -46,6 +46,10 @@ fn cases() -> Vec<(Value, &'static str)> {
             json!({"store": {"persistence": "rdb"}}),
             "kvrocks memcached",
         ),
+        (
+            json!({"store": {"modules": [{"name": "JSON"}]}}),
+            "kvrocks memcached",
+        ),
         (json!({"hibernated": true}), "memcached"),
         (
             json!({"backup": {"stores": backup["stores"], "log": {}}}),

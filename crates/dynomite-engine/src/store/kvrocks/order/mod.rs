@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase, Syncing};
 use dynomite_protocol::order::{OrderPosition, POSITION_KEY};
+use dynomite_protocol::store::Modules;
 
 use self::compaction::{HOLD, LAST_COMPACTION, Lag, LastCompaction, renewals};
 use self::dump::Dump;
@@ -103,8 +104,8 @@ impl Backend for Kvrocks {
         self.revival.map_or(self.applied, |(_, before)| before)
     }
 
-    fn rank(&self) -> u32 {
-        self.rank
+    fn rank(&self) -> u64 {
+        Modules::NONE.rank_with(self.rank)
     }
 
     fn is_copied(&self) -> bool {

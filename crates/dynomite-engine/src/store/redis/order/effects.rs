@@ -162,8 +162,12 @@ pub(super) fn key_places(effect: &Request) -> Vec<usize> {
     }
     let known = command::lookup(effect.arg(0));
     let places = known.and_then(|known| command::all_keys_of(known, effect));
-    // Effects that clients cannot send, such as `XCLAIM` and `HPEXPIREAT`, begin with their key.
-    places.map_or_else(|| vec![1], smallvec::SmallVec::into_vec)
+    match places {
+        Some(places) => places.into_vec(),
+        None if command::is_of_module(effect.arg(0)) => (1..effect.len()).collect(),
+        // Effects that clients cannot send, such as `XCLAIM` and `HPEXPIREAT`, begin with their key.
+        None => vec![1],
+    }
 }
 
 /// The place of an absolute expiry time, and the milliseconds of its unit. Stores write no relative

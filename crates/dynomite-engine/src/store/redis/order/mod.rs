@@ -81,7 +81,7 @@ struct Redis {
     largest_write: Option<u64>,
     evicts_by_use: bool,
     format: Option<Format>,
-    rank: u32,
+    rank: u64,
     is_before_redis_7: bool,
     is_copied: bool,
     /// A demotion waits for the last batch, because its pause would hold up a restatement.
@@ -144,7 +144,7 @@ impl Backend for Redis {
         self.feed.applied()
     }
 
-    fn rank(&self) -> u32 {
+    fn rank(&self) -> u64 {
         self.rank
     }
 

@@ -2,7 +2,7 @@
 
 use super::databases::located;
 use super::effects::keys_of;
-use crate::command::{self, is_named, name_in};
+use crate::command::{self, Class, Command, is_named, name_in};
 
 /// Common writes whose effect has the request's key in its place, in every release. Their entries need not
 /// name that key a second time.
@@ -15,12 +15,14 @@ pub(super) fn may_lose_keys(payload: &[u8]) -> bool {
     !is_named(command::split_database(payload).1, KEEP_THEIR_KEYS)
 }
 
-/// A repair carries the clients' keys, and the engine's own records. A module's command may have its keys anywhere.
+/// A repair carries the clients' keys, and the engine's own records. A command of an unknown module may write keys
+/// that it does not name.
 pub(super) fn is_repairable(effects: &[u8]) -> bool {
     located(effects).all(|(database, effect)| {
-        let is_of_module =
-            effect.arg(0).contains(&b'.') && command::lookup(effect.arg(0)).is_none();
-        keys_of(database, &effect).is_some() && !is_of_module
+        let name = effect.arg(0);
+        let is_known = |it: &Command| !matches!(it.class, Class::Refused(_));
+        keys_of(database, &effect).is_some()
+            && (!command::is_of_module(name) || command::lookup(name).is_some_and(is_known))
     })
 }
 
@@ -57,6 +59,8 @@ mod tests {
             ("COPY a b DB 2", false),
             ("MOVE a 2", false),
             ("OTHER.MSET a 1 b 2", false),
+            ("JSON.MSET a $ 1 b $ 2; bf.add c 1", true),
+            ("TS.CREATERULE a b AGGREGATION avg 1", false),
         ] {
             let raw = |it: &str| {
                 Request::from_args(&it.split(' ').collect::<Vec<_>>())

@@ -153,7 +153,9 @@ impl Redis {
         self.recipient = Recipient::new(info.release());
         self.evicts_by_use = info.eviction_basis().is_some();
         self.format = info.release().map(Release::format);
-        self.rank = info.release().map_or(0, Release::rank);
+        self.rank = info
+            .modules()
+            .rank_with(info.release().map_or(0, Release::rank));
         self.is_before_redis_7 = info.text("redis_version").starts_with("6.");
         let id = Bytes::from(self.replication_id.clone());
         self.feed.expect(id, self.attached_at, links.outputs());

@@ -78,6 +78,7 @@ fn the_scratch_pod_has_a_policy_with_the_egress_of_the_ring() {
     let pod = crate::objects::scratch(
         &cluster,
         &images,
+        &[],
         &dynomite_api::crd::DynomiteBackup::default(),
         0,
     );

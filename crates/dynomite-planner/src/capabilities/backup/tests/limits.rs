@@ -192,7 +192,7 @@ fn the_scratch_pod_has_the_label_of_a_workload_identity() {
     world.edit(|spec| spec.pod.labels = pairs([(LABEL, "true")]));
     let cluster = world.cluster();
     let images = Images::of_installation(&cluster);
-    let pod = objects::scratch(&cluster, &images, &world.observed.backups["b"], 1);
+    let pod = objects::scratch(&cluster, &images, &[], &world.observed.backups["b"], 1);
     assert_eq!(pod.metadata.labels.expect("labels")[LABEL], "true");
 }
 

@@ -20,7 +20,7 @@ fn with_valkeys(mut world: FakeCluster, own: &str, far: &str) -> FakeCluster {
 /// Changes the image, and lets its check find this version.
 fn change_store(world: &mut FakeCluster, version: &str) {
     world.edit(|spec| spec.store.image = format!("store:{version}"));
-    let mut pod = objects::image_check(&world.cluster());
+    let mut pod = objects::image_check(&world.cluster(), &[]);
     let end = json!({"message": format!("1:C * Valkey version={version}, bits=64")});
     let status = json!({"containerStatuses": [{"name": "store", "state": {"terminated": end}}]});
     pod.status = serde_json::from_value(status).expect("a status");

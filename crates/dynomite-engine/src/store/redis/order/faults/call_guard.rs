@@ -20,10 +20,14 @@ pub(super) struct CallGuard {
     pub(super) body: &'static str,
 }
 
+/// The guards for the store, and those for its modules.
+type Guards<'a> = [&'a [CallGuard]; 2];
+
 /// Statements that replace the table `redis` in `variable`, for each fault that `text` may meet.
-pub(super) fn statements(guards: &[CallGuard], text: &[u8], variable: &str) -> Option<String> {
+pub(super) fn statements(guards: Guards<'_>, text: &[u8], variable: &str) -> Option<String> {
     let needed = guards
-        .iter()
+        .into_iter()
+        .flatten()
         .filter(|it| (it.is_needed)(text) && contains(text, it.command));
     let statement = |it: &CallGuard| {
         let replace = REPLACE
@@ -35,12 +39,15 @@ pub(super) fn statements(guards: &[CallGuard], text: &[u8], variable: &str) -> O
 }
 
 /// The script that the store gets in place of a request.
-pub(super) fn rewrite(guards: &[CallGuard], payload: &[u8]) -> Option<Request> {
+pub(super) fn rewrite(guards: Guards<'_>, payload: &[u8]) -> Option<Request> {
     let name = name_in(payload);
     let is = |command: &str| name.eq_ignore_ascii_case(command.as_bytes());
-    let own = guards.iter().find(|it| it.takes_requests && is(it.command));
+    let own = guards
+        .into_iter()
+        .flatten()
+        .find(|it| it.takes_requests && is(it.command));
     let guards = own
-        .map(std::slice::from_ref)
+        .map(|it| [std::slice::from_ref(it), &[]])
         .or(is("eval").then_some(guards))?;
     let statements = statements(guards, payload, "redis")?;
     let guard = format!("local redis=redis {statements}local server=redis; ");

@@ -28,7 +28,11 @@ use crate::store::pipe::Adapter;
 
 /// Lua statements that guard the table `redis` in `variable`, if a library needs that.
 pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String> {
-    call_guard::statements(table::LIBRARY_GUARDS, code, variable)
+    call_guard::statements(
+        [table::LIBRARY_GUARDS, table::MODULE_GUARDS],
+        code,
+        variable,
+    )
 }
 
 /// Applies the table to the effects of a leading store.

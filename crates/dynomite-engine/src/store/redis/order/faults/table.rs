@@ -187,20 +187,68 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
+    // Top-K decays its counters by chance. A t-digest merges its values whenever it is read or saved, so its
+    // content depends on those moments. `DUMP` merges them, after which reads change nothing.
+    // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
+    Fault {
+        since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
+        effects: &["topk.add", "topk.incrby", "tdigest.add", "tdigest.merge"],
+        needs_field_lifetimes: false,
+        correction: |effect, doubts| {
+            doubts.add(effect.arg(1), Part::Value, []);
+            Verdict::Keep
+        },
+    },
+    // Each store takes its own time for a sample without one. `TIMED_INCREMENT` makes that rare.
+    // Test: the same
+    Fault {
+        since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
+        effects: &["ts.add", "ts.incrby", "ts.decrby"],
+        needs_field_lifetimes: false,
+        correction: |effect, doubts| {
+            let option = || (1..effect.len()).find(|&at| effect.arg_is(at, "timestamp"));
+            let before = effect.arg_is(0, "ts.add").then_some(1).or_else(option);
+            if before.is_none_or(|at| effect.arg_is(at + 1, "*")) {
+                doubts.add(effect.arg(1), Part::Value, []);
+            }
+            Verdict::Keep
+        },
+    },
 ];
 
 /// The faults that leave no usable effect, by release.
 pub(super) fn request_correction(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
-        |it| rewrite(LIBRARY_GUARDS, it)
+        |it| rewrite([LIBRARY_GUARDS, MODULE_GUARDS], it)
     } else if release.is_at_least(Valkey, (9, 1)) {
-        |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL], it)
+        |it| rewrite([&[SILENT_GROWTH, KEY_WITH_NUL], MODULE_GUARDS], it)
     } else if release.is_at_least(Valkey, (9, 0)) {
-        |it| rewrite(&[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER], it)
+        |it| {
+            rewrite(
+                [&[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER], MODULE_GUARDS],
+                it,
+            )
+        }
     } else if grows_silently(release) {
-        |it| rewrite(&[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD], it)
+        |it| {
+            rewrite(
+                [
+                    &[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
+                    MODULE_GUARDS,
+                ],
+                it,
+            )
+        }
     } else {
-        |it| rewrite(&[EMPTY_HASH, EXACT_TRIM, EXACTLY_TRIMMING_ADD], it)
+        |it| {
+            rewrite(
+                [
+                    &[EMPTY_HASH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
+                    MODULE_GUARDS,
+                ],
+                it,
+            )
+        }
     }
 }
 
@@ -213,6 +261,9 @@ pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     TRIMMING_ADD,
     SILENT_RELEASE,
 ];
+
+/// The faults of modules, which any release may load.
+pub(super) const MODULE_GUARDS: &[CallGuard] = &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE];
 
 type Rewrite = fn(&[u8]) -> Option<Request>;
 
@@ -343,6 +394,29 @@ const EMPTY_HASH: CallGuard = CallGuard {
     is_needed: |it| contains(it, "inf"),
     takes_requests: true,
     body: include_lua!("calls/empty_hash.lua"),
+};
+
+/// The command gets the leader's time as an option, because a restatement would send the whole series.
+// Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
+const TIMED_INCREMENT: CallGuard = CallGuard {
+    command: "ts.incrby",
+    is_needed: |it| contains(it, ".incrby"),
+    takes_requests: true,
+    body: include_lua!("calls/timed_increment.lua"),
+};
+const TIMED_DECREMENT: CallGuard = CallGuard {
+    command: "ts.decrby",
+    is_needed: |it| contains(it, ".decrby"),
+    ..TIMED_INCREMENT
+};
+
+/// `command/modules.rs` says why a ring refuses this command.
+// Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
+const COMPACTION_RULE: CallGuard = CallGuard {
+    command: "ts.createrule",
+    is_needed: |it| contains(it, ".createrule"),
+    takes_requests: false,
+    body: "return fail('ERR Dynomite: TS.CREATERULE is not supported: use the option AGGREGATION when you read')",
 };
 
 /// Nothing says which key was lost, so the fields are restated in every key with such a name.

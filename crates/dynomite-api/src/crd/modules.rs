@@ -1,0 +1,97 @@
+//! `store.modules`, and the fields that contradict it.
+
+use dynomite_protocol::store::{Module, ModuleFile};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::schema::{Conflict, require, rule};
+use super::{DynomiteClusterSpec, WriteOrder};
+
+/// A module that all stores load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ModuleSpec {
+    /// JSON, Bloom or TimeSeries.
+    #[schemars(length(max = 32))]
+    pub name: String,
+    /// Its file in the store's image. Absent: where the images redis and valkey/valkey-bundle have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub path: Option<String>,
+}
+
+pub(super) const HAS_MODULES: &str = "has(self.store.modules) && size(self.store.modules) > 0";
+
+const CONFLICTS: &[Conflict] = &[
+    Conflict {
+        cel: "has(self.consistency.order) && self.consistency.order == 'Classical'",
+        is_in: |spec| spec.consistency.order == Some(WriteOrder::Classical),
+        message: "modules need one order, or replicas would differ: set consistency.order to One",
+    },
+    Conflict {
+        cel: "size(self.remoteDatacenters) > 0 && !has(self.home)",
+        is_in: |spec| !spec.remote_datacenters.is_empty() && spec.home.is_none(),
+        message: "modules need one order in all datacenters: link them, and name their home",
+    },
+    Conflict {
+        cel: "has(self.home) && has(self.home.localWrites) && self.home.localWrites",
+        is_in: |spec| spec.home.as_ref().is_some_and(|home| home.local_writes),
+        message: "modules exclude home.localWrites, which knows only Redis' own types: remove one of the two",
+    },
+];
+
+pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
+    match path {
+        ".spec" => {
+            for Conflict { cel, message, .. } in CONFLICTS {
+                let allowed = format!("!({HAS_MODULES} && {cel})");
+                require(schema, rule(allowed, format!("store.modules: {message}")));
+            }
+        }
+        ".spec.store.modules" => {
+            let once = "self.all(m, self.exists_one(o, o.name == m.name))";
+            require(schema, rule(once, "name each module once"));
+        }
+        ".spec.store.modules[].name" => {
+            let is_search = "self.lowerAscii() == 'search'";
+            let names = Module::ALL.map(Module::name);
+            require(schema, rule(format!("!({is_search})"), Module::NO_SEARCH));
+            require(
+                schema,
+                rule(
+                    format!("{is_search} || self in {names:?}"),
+                    Module::NO_OTHER,
+                ),
+            );
+        }
+        _ => {}
+    }
+}
+
+impl DynomiteClusterSpec {
+    /// The modules with a valid name, each once and in a fixed order.
+    pub fn modules(&self) -> Vec<ModuleFile> {
+        let file = |module: Module| {
+            let named = self
+                .store
+                .modules
+                .iter()
+                .find(|it| it.name == module.name())?;
+            let path = named.path.clone();
+            Some(ModuleFile { module, path })
+        };
+        Module::ALL.into_iter().filter_map(file).collect()
+    }
+
+    /// The reason and the remedy for each wrong name, and for each field that contradicts the modules.
+    pub fn module_conflicts(&self) -> impl Iterator<Item = &'static str> {
+        let modules = &self.store.modules;
+        let names = modules
+            .iter()
+            .filter_map(|it| it.name.parse::<Module>().err());
+        let conflicts = CONFLICTS
+            .iter()
+            .filter(|it| !modules.is_empty() && (it.is_in)(self));
+        names.chain(conflicts.map(|it| it.message))
+    }
+}

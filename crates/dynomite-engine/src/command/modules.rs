@@ -1,0 +1,60 @@
+//! What the engine must know about the commands of modules, beyond the store's descriptions.
+//!
+//! Clients get such a command only if the store lists it. But effects are read where no store is at hand, so every
+//! write has a row. Any word of a write without a row may be a key. Writes that use the clock or chance are in the
+//! table of faults.
+
+use super::Access::{Read, Write};
+use super::Class::{Keyed, Refused, Split, WholeRing};
+use super::Keys::{CountedWithDestination, First, FirstTwo, Second, Triples};
+use super::table::{only, row};
+use super::{Command, Gather, Refusal};
+
+const RULES: &str = "a rule writes to a key that no command names, and is lost when its key is repaired or moved; \
+    use the option AGGREGATION when you read";
+const BLOCKS: &str = "it would hold up every other request to the store; use TS.RANGE";
+
+const fn writes(name: &'static str) -> Command {
+    row(name, -2, Write, Keyed(First))
+}
+
+const fn reads_all(name: &'static str) -> Command {
+    row(name, -2, Read, WholeRing(Gather::OneNode))
+}
+
+#[rustfmt::skip]
+const COMMANDS: &[Command] = &[
+    // Some releases declare only the first key of these, or call a write a read.
+    row("json.mset", -4, Write, Keyed(Triples)), row("ts.deleterule", 3, Write, Keyed(FirstTwo)),
+    row("cms.merge", -4, Write, Keyed(CountedWithDestination)),
+    row("tdigest.merge", -4, Write, Keyed(CountedWithDestination)), writes("cf.compact"),
+    only(&["depth", "fields", "memory"], row("json.debug", -2, Read, Keyed(Second))),
+    // Each sample succeeds or fails by itself.
+    row("ts.madd", -4, Write, Split(super::Split::Samples)),
+    // These find their keys by labels.
+    reads_all("ts.mget"), reads_all("ts.mrange"), reads_all("ts.mrevrange"), reads_all("ts.queryindex"),
+    row("ts.createrule", -1, Write, Refused(Refusal::OfModule(RULES))),
+    row("ts.read", -1, Read, Refused(Refusal::OfModule(BLOCKS))),
+    // The main table has the further writes of JSON that Netflix's engine knows.
+    writes("json.arrpop"), writes("json.arrtrim"), writes("json.clear"), writes("json.forget"), writes("json.merge"),
+    writes("json.numincrby"), writes("json.nummultby"), writes("json.numpowby"), writes("json.strappend"),
+    writes("json.toggle"), writes("bf.add"), writes("bf.insert"), writes("bf.load"), writes("bf.loadchunk"),
+    writes("bf.madd"), writes("bf.reserve"), writes("cf.add"), writes("cf.addnx"), writes("cf.del"),
+    writes("cf.insert"), writes("cf.insertnx"), writes("cf.loadchunk"), writes("cf.reserve"), writes("cms.incrby"),
+    writes("cms.initbydim"), writes("cms.initbyprob"), writes("topk.add"), writes("topk.incrby"),
+    writes("topk.reserve"), writes("tdigest.add"), writes("tdigest.create"), writes("tdigest.reset"),
+    writes("ts.add"), writes("ts.alter"), writes("ts.create"), writes("ts.decrby"), writes("ts.del"),
+    writes("ts.incrby"),
+];
+
+/// Modules put a prefix and a dot before their names, and stores never do.
+pub(crate) fn is_of_module(name: &[u8]) -> bool {
+    name.contains(&b'.')
+}
+
+pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
+    let commands = is_of_module(name).then_some(COMMANDS)?;
+    commands
+        .iter()
+        .find(|it| it.name.as_bytes().eq_ignore_ascii_case(name))
+}

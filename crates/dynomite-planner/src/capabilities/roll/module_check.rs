@@ -1,0 +1,88 @@
+//! The part of the image check that concerns modules.
+
+use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
+use dynomite_protocol::store::{Module, ModuleFile, Release, log};
+use k8s_openapi::api::core::v1::Pod;
+
+use crate::objects::module_trials;
+use crate::observed::pod_status;
+use crate::plan::Pass;
+use crate::ring::{Feature, home};
+
+/// Why no pod may get the modules, whatever the image has.
+pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
+    let (cluster, ring) = (pass.cluster, pass.ring);
+    let earlier = ring
+        .node_without(Feature::Modules)
+        .filter(|_| !ring.modules.files().is_empty());
+    let remedy = match &cluster.spec.dynomite.image {
+        Some(_) => Some(
+            "Remove spec.dynomite.image, or upgrade the nodes before you name a module".to_owned(),
+        ),
+        None if cluster.approves_upgrade() => None,
+        None => {
+            let command =
+                cluster.annotate_command(ANNOTATION_UPDATE_IMAGES, &cluster.defaults.sidecar_image);
+            Some(format!("Approve its upgrade: `{command}`"))
+        }
+    };
+    if let Some((node, remedy)) = earlier.zip(remedy) {
+        return Some(format!(
+            "node {} is too old for spec.store.modules. {remedy}",
+            node.name
+        ));
+    }
+    let risk = home::stores::risk_of_modules(cluster, ring).filter(|_| !cluster.skips_checks())?;
+    Some(format!(
+        "after this change of spec.store.modules, {risk}. To accept the risk instead: `{}`",
+        cluster.skip_checks_command()
+    ))
+}
+
+/// Whether the pod of the check has tried all modules. Fails if the image lacks one.
+pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
+    for file in pass.ring.modules.files() {
+        let end = |(name, _): (String, _)| pod_status::state(pod, &name)?.terminated.as_ref();
+        let Some(ends) = module_trials(file).map(end).collect::<Option<Vec<_>>>() else {
+            return Ok(false);
+        };
+        let mut logs = ends.iter().filter_map(|it| it.message.as_deref());
+        if !logs.any(|it| log::loaded_module(it) == Some(file.module)) {
+            return Err(lacking(pass, file));
+        }
+    }
+    Ok(true)
+}
+
+fn lacking(pass: &Pass<'_>, file: &ModuleFile) -> String {
+    let bundle = (file.module != Module::TimeSeries).then_some(" or valkey/valkey-bundle");
+    format!(
+        "the store of {} loads no module {} from {}: set spec.store.image to an image of redis:8{}, or give the right path in spec.store.modules",
+        pass.cluster.spec.store.image,
+        file.module,
+        file.paths().join(" or "),
+        bundle.unwrap_or_default(),
+    )
+}
+
+/// Whether the modules allow a change to this store.
+pub(super) fn suit(pass: &Pass<'_>, store: Release) -> Result<(), String> {
+    let (ring, next) = (pass.ring, pass.ring.modules.set());
+    for node in ring.all() {
+        let Some((release, own)) = node.release().zip(node.modules()) else {
+            continue;
+        };
+        if own.among(next).has(Module::Bloom) && release.vendor() != store.vendor() {
+            return Err(format!(
+                "{store} cannot read the Bloom filters of {release}: set spec.store.image back, and remove that module first"
+            ));
+        }
+        // The oldest store leads, and would take the module's commands at once.
+        if !next.without(own).is_empty() && store.rank() < release.rank() {
+            return Err(format!(
+                "{store} is older than {release}: change spec.store.image first, and add to spec.store.modules after that roll"
+            ));
+        }
+    }
+    Ok(())
+}

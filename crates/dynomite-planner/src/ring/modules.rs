@@ -1,0 +1,119 @@
+//! Which modules new pods get: those of the spec, and those that may not leave yet.
+//!
+//! ```text
+//! the spec drops a module -> every node reports it unused -> the templates drop it -> the pods roll
+//!                                        ^                                              |
+//!                                        +---------- a node finds a key of it ----------+
+//! ```
+//!
+//! The first new pod leads, because the store with the fewest modules does, and so ends the module's commands.
+//! A key that was written just before brings the module back into the templates.
+
+use dynomite_protocol::store::{DATA_TYPES, Module, ModuleFile, Modules, log};
+
+use super::{Node, Ring};
+use crate::observed::pod_status::module_files;
+use crate::reason;
+use crate::spec::Cluster;
+use crate::wait::Notice;
+
+#[derive(Debug, Default)]
+pub(crate) struct RingModules {
+    files: Vec<ModuleFile>,
+    /// Why each module stays that the spec does not name.
+    kept: Vec<String>,
+}
+
+impl RingModules {
+    pub(super) fn resolve(cluster: &Cluster, ring: &Ring<'_>) -> Self {
+        let (mut files, mut kept) = (cluster.spec.modules(), Vec::new());
+        let wanted: Modules = files.iter().collect();
+        let specs = ring
+            .all()
+            .flat_map(|it| [it.template(), it.pod_spec()])
+            .flatten();
+        let present: Vec<ModuleFile> = specs.flat_map(module_files).collect();
+        for module in Module::ALL.into_iter().filter(|it| !wanted.has(*it)) {
+            if let Some(file) = present.iter().find(|it| it.module == module)
+                && let Some(why) = why_kept(ring, module, wanted)
+            {
+                files.push(file.clone());
+                kept.push(format!(
+                    "spec.store.modules lacks {module}, but the stores keep it {why}"
+                ));
+            }
+        }
+        files.sort();
+        Self { files, kept }
+    }
+
+    pub(crate) fn files(&self) -> &[ModuleFile] {
+        &self.files
+    }
+
+    pub(crate) fn set(&self) -> Modules {
+        self.files.iter().collect()
+    }
+
+    pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> {
+        self.kept
+            .iter()
+            .map(|it| Notice::informs(reason::MODULE_KEPT, it.clone()))
+    }
+}
+
+fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> {
+    ring.served_since?;
+    if ring
+        .all()
+        .filter_map(Node::heard)
+        .any(|it| it.module_use.needed.has(module))
+    {
+        let types = DATA_TYPES.iter().filter(|it| it.module == Some(module));
+        let types: Vec<&str> = types.map(|it| it.name).collect();
+        return Some(format!(
+            "because keys need it. Name the module again, or delete the keys of type {} in all databases, which SCAN finds with its option TYPE",
+            types.join(", ")
+        ));
+    }
+    // Otherwise a store with a new module could rank below the others, and lead too early.
+    if ring.node_lacking(wanted).is_some() {
+        return Some("until all nodes have the new modules".to_owned());
+    }
+    // During the roll, some node is always silent.
+    let mut templates = ring.nodes.iter().filter_map(Node::template);
+    if templates.any(|it| module_files(it).all(|it| it.module != module)) {
+        return None;
+    }
+    let unsure = ring.all().find(|it| !it.can_spare(module))?;
+    Some(format!(
+        "until node {} has searched its keys and rewritten its files",
+        unsure.name
+    ))
+}
+
+impl Node<'_> {
+    /// The modules that its pod asks for; `None` without a pod.
+    pub(crate) fn modules(&self) -> Option<Modules> {
+        Some(module_files(self.pod_spec()?).map(|it| it.module).collect())
+    }
+
+    fn can_spare(&self, module: Module) -> bool {
+        self.heard().is_some_and(|report| match &report.store {
+            Some(store) if store.modules.has(module) => report.module_use.unused.has(module),
+            Some(store) => !store.loading,
+            // A store that cannot load a module needs another pod first.
+            None => log::rejects_module(&report.store_process.last_exit, ""),
+        })
+    }
+}
+
+impl<'a> Ring<'a> {
+    /// A node whose pod has yet to get one of these modules.
+    pub(crate) fn node_lacking(&self, modules: Modules) -> Option<&Node<'a>> {
+        self.all().find(|node| {
+            node.modules()
+                .is_some_and(|own| !modules.without(own).is_empty())
+        })
+    }
+}

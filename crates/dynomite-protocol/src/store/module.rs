@@ -1,0 +1,256 @@
+//! The modules that a ring's stores may load, and their types of values.
+//!
+//! A spec names a module by what it is, because each vendor has its own implementation. What the engine must know
+//! about their commands is in its `command/modules.rs`.
+
+use std::fmt;
+use std::str::FromStr;
+
+/// The numbers are sent between nodes, as the bits of [`Modules`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Module {
+    Json = 1,
+    Bloom = 2,
+    TimeSeries = 4,
+}
+
+impl Module {
+    pub const ALL: [Self; 3] = [Self::Json, Self::Bloom, Self::TimeSeries];
+    pub const NO_SEARCH: &str = "a ring has no search, because an index spans the keys of all nodes: keep an index in sorted sets, or use a server outside the ring";
+    pub const NO_OTHER: &str = "name the module JSON, Bloom or TimeSeries";
+
+    /// The name as it stands in the spec.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Json => "JSON",
+            Self::Bloom => "Bloom",
+            Self::TimeSeries => "TimeSeries",
+        }
+    }
+
+    /// The module that a store lists under this name.
+    pub fn loaded_as(name: &str) -> Option<Self> {
+        match name {
+            "ReJSON" | "json" => Some(Self::Json),
+            "bf" | "bloom" => Some(Self::Bloom),
+            "timeseries" => Some(Self::TimeSeries),
+            _ => None,
+        }
+    }
+
+    /// Its places in the images `redis` and `valkey/valkey-bundle`.
+    fn vendors_paths(self) -> &'static [&'static str] {
+        match self {
+            Self::Json => &[
+                "/usr/local/lib/redis/modules/rejson.so",
+                "/usr/lib/valkey/libjson.so",
+            ],
+            Self::Bloom => &[
+                "/usr/local/lib/redis/modules/redisbloom.so",
+                "/usr/lib/valkey/libvalkey_bloom.so",
+            ],
+            Self::TimeSeries => &["/usr/local/lib/redis/modules/redistimeseries.so"],
+        }
+    }
+}
+
+impl fmt::Display for Module {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Module {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let is_search = name.eq_ignore_ascii_case("search");
+        let found = Self::ALL.into_iter().find(|it| it.name() == name);
+        found.ok_or(if is_search {
+            Self::NO_SEARCH
+        } else {
+            Self::NO_OTHER
+        })
+    }
+}
+
+/// A module and its file. As text, it is `JSON` or `JSON=/path/to/file.so`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ModuleFile {
+    pub module: Module,
+    /// Without it, the file is where a vendor puts it.
+    pub path: Option<String>,
+}
+
+impl ModuleFile {
+    /// The launcher's option that takes one.
+    pub const OPTION: &str = "--module";
+
+    /// The first of these paths that exists is loaded. There is at least one.
+    pub fn paths(&self) -> Vec<&str> {
+        let own = self.path.as_deref().map(|it| vec![it]);
+        own.unwrap_or_else(|| self.module.vendors_paths().to_vec())
+    }
+}
+
+impl fmt::Display for ModuleFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.module.fmt(f)?;
+        self.path.iter().try_for_each(|path| write!(f, "={path}"))
+    }
+}
+
+impl FromStr for ModuleFile {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, path) = text.split_once('=').unzip();
+        Ok(Self {
+            module: name.unwrap_or(text).parse()?,
+            path: path.map(str::to_owned),
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct Modules(u8);
+
+impl Modules {
+    pub const NONE: Self = Self(0);
+
+    pub fn is_empty(&self) -> bool {
+        *self == Self::NONE
+    }
+
+    pub fn has(self, module: Module) -> bool {
+        self.0 & module as u8 != 0
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Module> {
+        Module::ALL.into_iter().filter(move |it| self.has(*it))
+    }
+
+    #[must_use]
+    pub fn without(self, others: Self) -> Self {
+        Self(self.0 & !others.0)
+    }
+
+    #[must_use]
+    pub fn among(self, others: Self) -> Self {
+        Self(self.0 & others.0)
+    }
+
+    /// Extends the [rank of a release](super::Release::rank), so that it grows with each added module. The store
+    /// of the lowest rank leads, so a module's commands begin when every replica has that module.
+    pub fn rank_with(self, release: u32) -> u64 {
+        u64::from(release) << u8::BITS | u64::from(self.0)
+    }
+
+    /// The reverse of [`rank_with`](Self::rank_with).
+    pub fn split_rank(rank: u64) -> (u32, Self) {
+        let [.., a, b, c, d, modules] = rank.to_be_bytes();
+        (u32::from_be_bytes([a, b, c, d]), Self(modules))
+    }
+}
+
+impl FromIterator<Module> for Modules {
+    fn from_iter<I: IntoIterator<Item = Module>>(modules: I) -> Self {
+        Self(modules.into_iter().fold(0, |bits, it| bits | it as u8))
+    }
+}
+
+impl<'a> FromIterator<&'a ModuleFile> for Modules {
+    fn from_iter<I: IntoIterator<Item = &'a ModuleFile>>(files: I) -> Self {
+        files.into_iter().map(|it| it.module).collect()
+    }
+}
+
+/// A type of value that a module defines.
+#[derive(Debug)]
+pub struct DataType {
+    /// As `TYPE` shows it.
+    pub name: &'static str,
+    /// `None` if no spec can name its module.
+    pub module: Option<Module>,
+    /// Exactly the stores that have this command can load the type.
+    pub command: &'static str,
+    /// Where the type comes from.
+    pub maker: &'static str,
+}
+
+const fn made(
+    name: &'static str,
+    module: Option<Module>,
+    command: &'static str,
+    maker: &'static str,
+) -> DataType {
+    DataType {
+        name,
+        module,
+        command,
+        maker,
+    }
+}
+
+#[rustfmt::skip]
+pub const DATA_TYPES: &[DataType] = &[
+    made("ReJSON-RL", Some(Module::Json), "json.set", "Redis 8 or Valkey's bundle"),
+    made("MBbloom--", Some(Module::Bloom), "bf.scandump", "Redis 8"),
+    made("MBbloomCF", Some(Module::Bloom), "cf.add", "Redis 8"),
+    made("CMSk-TYPE", Some(Module::Bloom), "cms.incrby", "Redis 8"),
+    made("TopK-TYPE", Some(Module::Bloom), "topk.add", "Redis 8"),
+    made("TDIS-TYPE", Some(Module::Bloom), "tdigest.add", "Redis 8"),
+    made("bloomfltr", Some(Module::Bloom), "bf.load", "Valkey's bundle"),
+    made("TSDB-TYPE", Some(Module::TimeSeries), "ts.add", "Redis 8"),
+    made("vectorset", None, "vadd", "Redis 8"),
+];
+
+impl DataType {
+    pub fn named(name: &str) -> Option<&'static Self> {
+        DATA_TYPES.iter().find(|it| it.name == name)
+    }
+
+    /// The name in the id that precedes a module's data in a snapshot: nine letters of six bits, and a version.
+    pub fn name_in(id: u64) -> String {
+        const LETTERS: &[u8; 64] =
+            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        let letter = |at: u32| LETTERS[usize::from((id >> (58 - 6 * at)).to_le_bytes()[0] & 63)];
+        (0..9).map(letter).map(char::from).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_as_it_is_written() {
+        for text in ["JSON", "Bloom=/a=b.so"] {
+            assert_eq!(text.parse::<ModuleFile>().unwrap().to_string(), text);
+        }
+        assert_eq!("Search=/a".parse::<ModuleFile>(), Err(Module::NO_SEARCH));
+        assert_eq!("json".parse::<ModuleFile>(), Err(Module::NO_OTHER));
+    }
+
+    #[test]
+    fn a_module_raises_the_rank_less_than_a_patch() {
+        let all: Modules = Module::ALL.into_iter().collect();
+        let ranks = [
+            Modules::NONE.rank_with(7),
+            all.rank_with(7),
+            Modules::NONE.rank_with(8),
+        ];
+        assert!(ranks.is_sorted_by(|a, b| a < b));
+        assert_eq!(
+            Modules::split_rank(all.rank_with(u32::MAX)),
+            (u32::MAX, all)
+        );
+    }
+
+    #[test]
+    fn the_id_of_a_json_document_names_its_type() {
+        assert_eq!(DataType::name_in(0x45e2_5238_df91_2c03), "ReJSON-RL");
+    }
+}

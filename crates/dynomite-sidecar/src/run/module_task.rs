@@ -1,0 +1,42 @@
+//! The task that searches the store for keys of the modules that are to leave it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_lifecycle::Event;
+use dynomite_protocol::store::Modules;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
+
+use crate::driver_channels::SidecarView;
+use crate::site::Site;
+use crate::store::redis::modules::in_use;
+
+const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+/// A module may wait for days, so its searches take only a small share of the time.
+const PAUSE_FACTOR: u32 = 10;
+
+fn leaving(view: &SidecarView) -> Modules {
+    view.desired
+        .as_ref()
+        .map_or(Modules::NONE, |it| it.leaving_modules)
+}
+
+/// Repeats the search until the driver ends. A search that has failed reports nothing.
+pub(super) async fn attend(
+    site: Arc<Site>,
+    mut view: watch::Receiver<SidecarView>,
+    events: mpsc::Sender<Event>,
+) {
+    while let Ok(sought) = view
+        .wait_for(|it| !leaving(it).is_empty())
+        .await
+        .map(|it| leaving(&it))
+    {
+        let began = Instant::now();
+        if let Ok(found) = in_use(&site, sought).await {
+            let _ = events.send(Event::ModulesSearched { sought, found }).await;
+        }
+        sleep(SHORTEST_PAUSE.max(PAUSE_FACTOR * began.elapsed())).await;
+    }
+}
