@@ -173,6 +173,17 @@ impl Archive {
         base: &Base,
         time: Timestamp,
     ) -> RestorePart {
+        self.try_derive(ring, scratch, base, time).unwrap()
+    }
+
+    /// The same. The error is the scratch pod's answer.
+    pub fn try_derive(
+        &self,
+        ring: &SidecarRing,
+        scratch: &Scratch,
+        base: &Base,
+        time: Timestamp,
+    ) -> Result<RestorePart, String> {
         let backup = new_backup();
         let order = Box::new(ReplayOrder {
             pod_uid: Scratch::POD.to_owned(),
@@ -192,8 +203,8 @@ impl Archive {
         };
         let answer = call(scratch.host, "POST", PATH_BUCKET, &json!(request));
         match serde_json::from_slice(&answer.expect("the replay ends")).unwrap() {
-            BucketAnswer::Replayed { entry } => part(&backup, entry),
-            other => panic!("no replay to {time}: {other:?}"),
+            BucketAnswer::Replayed { entry } => Ok(part(&backup, entry)),
+            other => Err(format!("no replay to {time}: {other:?}")),
         }
     }
 

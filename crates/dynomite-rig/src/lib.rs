@@ -6,6 +6,7 @@
 //!   and a [`SmallVolume`] fills.
 //!   [`Archive`] does the operator's part for its archive, which a [`Scratch`] pod replays.
 //! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
+//!   A store can load the [`TestModule`].
 //! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
 //! - [`Load`] writes at a fixed rate, and [`Authority`] issues certificates.
@@ -25,6 +26,7 @@ mod disk;
 mod groups;
 mod load;
 pub mod metrics_page;
+mod module;
 mod moved_data;
 mod node;
 mod patience;
@@ -53,6 +55,7 @@ pub use disk::{Disk, DiskFault, Tail};
 pub use dynomite_local::{Launcher, NodeProcess, Programs};
 pub use groups::{Groups, NEW, OLD, tag_of};
 pub use load::{CLOCK, Load, Writes, burst};
+pub use module::TestModule;
 pub use moved_data::{BusyCollections, fill_range, wait_for_range};
 pub use node::{Engine, Node, NodeConfig, THREADS, TOKEN, http};
 pub use patience::{PATIENCE, StopOnDrop, eventually};

@@ -6,4 +6,5 @@ mod durability;
 mod every_field;
 mod invariants;
 mod losses;
+mod modules;
 mod platforms;

@@ -1,6 +1,7 @@
 //! A ring archives its writes through faults, and goes back to chosen times.
 
 mod idle_ring;
+mod modules;
 mod writer;
 mod wrong_deletion;
 

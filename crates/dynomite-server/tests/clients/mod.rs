@@ -2,7 +2,7 @@
 //!
 //! Comparisons take every store, and the other tests take the first.
 
-mod grid;
+pub(crate) mod grid;
 
 mod blocking;
 mod compared;

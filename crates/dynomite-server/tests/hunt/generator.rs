@@ -26,6 +26,10 @@ const OWN_POOLS: &[(&str, &[&str])] = &[
 const OWN_CONTENTS: &[(&str, &str)] = &[
     ("array", "arset KEY $count {$value}"),
     ("vectors", "vadd KEY values 3 1 2 $count $member"),
+    ("cuckoo", "cf.reserve KEY 4; cf.add KEY $member"),
+    ("counts", "cms.initbydim KEY 4 2; cms.incrby KEY $member 1"),
+    ("top", "topk.reserve KEY 2 2 1 0.9; topk.add KEY {$member}"),
+    ("series", "ts.add KEY 1 $count"),
 ];
 
 fn contents() -> impl Iterator<Item = &'static (&'static str, &'static str)> {

@@ -14,8 +14,9 @@ use crate::order::restarts::{resume_alone, wait_for_file};
 
 pub(super) const REJECTION: &str = "a rejected effect";
 const CRASH: &str = "the leader's store has crashed or hangs";
-/// The manual names these two rejections.
+/// The manual names these rejections.
 const REPEATED_ID: &str = "IID already exists";
+const FULL_FILTER: &str = "non scaling filter is full";
 const EMPTY_SCORE: &str = "scores can't be converted";
 /// The requests of so many cases are sent at once.
 const PIPELINED: usize = 25;
@@ -93,7 +94,7 @@ impl Ground {
         let program = self.followers.as_ref().unwrap_or(&self.program).clone();
         let known_rejections: &[_] = match self.followers {
             Some(_) => &[REPEATED_ID, EMPTY_SCORE],
-            None => &[REPEATED_ID],
+            None => &[REPEATED_ID, FULL_FILTER],
         };
         let mut round = Round {
             ring: self.ring(),

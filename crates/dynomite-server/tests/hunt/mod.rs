@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use dynomite_protocol::store::{Info, Release, Vendor};
-use dynomite_rig::{Dir, Store, stores};
+use dynomite_rig::{Dir, Store, TestModule, stores};
 
 pub(crate) use self::case::Case;
 use self::finding::Finding;
@@ -104,6 +104,18 @@ fn replicas_stay_equal_with_redis_and_valkey() {
 fn replicas_stay_equal_with_kvrocks() {
     if let Some(program) = stores::kvrocks() {
         hunt(Ground::new(engine(), &program), &DISTURBANCES, 2);
+    }
+}
+
+#[test]
+fn replicas_stay_equal_with_a_module() {
+    if let Some(program) = stores::first() {
+        let module = TestModule::build();
+        hunt(
+            Ground::new(engine(), &module.within(&program)),
+            &DISTURBANCES,
+            1,
+        );
     }
 }
 

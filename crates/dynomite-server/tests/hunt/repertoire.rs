@@ -35,6 +35,31 @@ const FURTHER: &[&str] = &[
     "xtrim $stream (maxlen ~ $count|minid ~ $id) [limit $count]",
 ];
 
+/// The writes of modules, and reads that could change a value. The modules describe too little of their arguments.
+#[rustfmt::skip]
+const OF_MODULES: &[&str] = &[
+    "json.set $json $path $document [nx|xx]", "json.mset {$json $path $document}", "json.merge $json $path $document",
+    "json.arrappend $json $path {$document}", "json.arrinsert $json $path $index $document",
+    "json.arrpop $json [$path [$index]]", "json.arrtrim $json $path $index $index", "json.clear $json [$path]",
+    "json.del $json [$path]", "json.forget $json [$path]", "json.numincrby $json $path $score",
+    "json.nummultby $json $path $score", "json.numpowby $json $path $count", "json.strappend $json $path \"x\"",
+    "json.toggle $json $path", "json.mget {$json} $path", "text.join $json $json",
+    "bf.add $bloom $member", "bf.madd $bloom {$value}", "bf.reserve $bloom 0.1 $count [expansion 2|nonscaling]",
+    "bf.insert $bloom [capacity 2] [nocreate] items {$value}",
+    "cf.add $cuckoo $value", "cf.addnx $cuckoo $member", "cf.del $cuckoo $member", "cf.compact $cuckoo",
+    "cf.insert $cuckoo [capacity 4] items {$value} {$member}", "cf.insertnx $cuckoo items {$value}",
+    "cf.reserve $cuckoo 4 [bucketsize 1] [maxiterations 2] [expansion 1]",
+    "cms.initbydim $counts 4 2", "cms.initbyprob $counts 0.5 0.25", "cms.incrby $counts {$member $count}",
+    "cms.merge $counts (1 $counts|2 $counts $counts weights 1 $count)",
+    "topk.reserve $top 2 [2 1 0.9]", "topk.add $top {$member} {$value}", "topk.incrby $top {$member $count}",
+    "tdigest.create $sketch [compression 2]", "tdigest.add $sketch {$score} {$count}", "tdigest.reset $sketch",
+    "tdigest.merge $sketch (1 $sketch|2 $sketch $sketch) [override]", "tdigest.quantile $sketch 0.5",
+    "ts.create $series [retention 50] [duplicate_policy (sum|first)] [labels l $member]",
+    "ts.add $series (*|$count) $score [on_duplicate (sum|last)]", "ts.madd {$series (*|$count) $score}",
+    "ts.incrby $series $score [timestamp (*|$count)] [labels l timestamp]", "ts.decrby $series $score [timestamp (*|$count)]",
+    "ts.alter $series [retention $count] [labels l $member]", "ts.del $series $count ($count|+)",
+];
+
 pub(super) struct Repertoire {
     /// The names of the writes that must be hunted.
     pub(super) writes: BTreeSet<String>,
@@ -61,7 +86,9 @@ impl Repertoire {
             for form in subcommands.iter().map(Reply::list).chain([command]) {
                 if form[2].list().contains(&Reply::of("write")) {
                     writes.insert(name.clone());
-                    described.extend(describe(store, &form[0].text()));
+                    if !name.contains('.') {
+                        described.extend(describe(store, &form[0].text()));
+                    }
                 }
             }
             names.insert(name);
@@ -74,7 +101,10 @@ impl Repertoire {
             commands::all(commands::GROUPS).collect()
         };
         let written = written.iter().filter(|(group, _)| !group.own_connection);
-        let written = written.map(|it| it.1).chain(FURTHER.iter().copied());
+        let of_modules = if is_kvrocks { &[] } else { OF_MODULES };
+        let written = written
+            .map(|it| it.1)
+            .chain(FURTHER.iter().chain(of_modules).copied());
         let written = written.filter(|it| names.contains(name_of(it)));
         Self {
             writes,

@@ -41,7 +41,12 @@ const READS: &[(&str, &[&str])] = &[
     ("sortedint", &["sirange @ 0 1000", "sicard @"]),
     ("ReJSON-RL", &["json.get @"]),
     ("MBbloom--", &["bf.info @", "bf.mexists @ 1 2 3 4"]),
-    ("TDIS-TYPE", &["tdigest.info @", "tdigest.min @", "tdigest.max @"]),
+    ("bloomfltr", &["dump @"]),
+    ("MBbloomCF", &["dump @"]),
+    ("CMSk-TYPE", &["dump @"]),
+    ("TopK-TYPE", &["topk.list @ withcount", "topk.count @ 1 2 3 4"]),
+    ("TDIS-TYPE", &["tdigest.quantile @ 0.3 0.5", "tdigest.info @", "tdigest.min @", "tdigest.max @"]),
+    ("TSDB-TYPE", &["ts.range @ - +", "ts.get @"]),
 ];
 
 pub(super) const LIFETIME: &str = "pexpiretime @";

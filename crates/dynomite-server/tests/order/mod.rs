@@ -17,6 +17,7 @@ mod heavy;
 mod kvrocks;
 mod load;
 mod local_writes;
+mod modules;
 mod out_of_step;
 mod races;
 mod rack_reads;

@@ -245,11 +245,13 @@ fn volumes_that_another_program_fills_are_still_read_as_root() {
     for (mut trial, _) in on_small_volumes(false) {
         trial.begin_load();
         trial.ask(0, &["SET", "key", "value"]);
-        trial.ring.wait_until("each volume has its ballast", |ring| {
-            let ballast = |it: &SmallVolume| fs::metadata(it.path().join(".dynomite/ballast"));
-            let mut all = ring.volumes().iter().map(ballast);
-            all.all(|it| it.is_ok_and(|it| it.len() > 0))
-        });
+        trial
+            .ring
+            .wait_until("each volume has its ballast", |ring| {
+                let ballast = |it: &SmallVolume| fs::metadata(it.path().join(".dynomite/ballast"));
+                let mut all = ring.volumes().iter().map(ballast);
+                all.all(|it| it.is_ok_and(|it| it.len() > 0))
+            });
         trial.ring.volumes().iter().for_each(|it| it.fill(0));
         trial.wait_for_finding(&ALL, "VolumeFull");
         assert_eq!(trial.ask(0, &["GET", "key"]), Reply::of("value"));

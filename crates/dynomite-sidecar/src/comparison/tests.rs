@@ -298,6 +298,25 @@ async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
 }
 
 #[tokio::test]
+async fn a_modules_value_is_compared_by_its_content() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    let module = dynomite_rig::TestModule::build();
+    let server = module.within(&server);
+    let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
+    for (place, text) in ["1", "2", "1"].into_iter().enumerate() {
+        replicas.at(place, &["JSON.MSET", "equal", "$", "0", "other", "$", text]);
+    }
+    let found = replicas.compare(1, true).await;
+    assert_eq!((found.compared, found.different, found.repaired), (2, 1, 1));
+    assert_eq!(
+        replicas.0[1].store.ask::<String>(&[b"JSON.GET", b"other"]),
+        "1"
+    );
+}
+
+#[tokio::test]
 async fn without_a_majority_the_first_value_wins_and_a_missing_key_never_does() {
     for server in stores::each() {
         let stores = || {

@@ -3,28 +3,45 @@
 //! They also have the vendor's names, so that manifests run unchanged without a registry.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use super::debian::{DEBIAN_13, DebianPackages};
 use super::oci::ImageSpec;
-use super::tree::LayerEntry;
+use super::tree::{LayerEntry, Tree};
 use super::{directory, redis, store, unchanged};
 use crate::prebuilt::VALKEY;
 use crate::stage::Stage;
+use crate::{filesystem, process, workspace};
 
 /// Raise it when the recipe changes: kept archives are then packed again.
 const RECIPE: u32 = 4;
 
-/// Packs the newest Valkey with Debian's libraries.
+/// Packs the newest Valkey with Debian's libraries, and with the module of the tests.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let version = VALKEY.version();
-    let inputs = redis::inputs(version, RECIPE);
+    let source = workspace::root().join("crates/dynomite-rig/src/module.c");
+    let inputs = redis::inputs(
+        &format!("{version} {}", filesystem::read_text(&source)?),
+        RECIPE,
+    );
     if !fresh && unchanged("valkey", &inputs).is_some() {
         return Ok(());
     }
     let programs = VALKEY.fetch(stage)?;
-    let mut spec = spec(version, &redis::programs(stage)?, |name| {
+    let module = directory().join("test-module.so");
+    let mut compile = Command::new("cc");
+    process::run(
+        compile
+            .args(["-shared", "-fPIC", "-o"])
+            .arg(&module)
+            .arg(source),
+        stage,
+    )?;
+    let mut tree = redis::base("valkey");
+    tree.add_copy("opt/test-module.so", &module)?;
+    let mut spec = spec(version, tree, &redis::programs(stage)?, |name| {
         programs.join(name)
     })?;
     spec.references.push("localhost/valkey:dev".to_owned());
@@ -44,7 +61,7 @@ pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
         .version("valkey-tools")
         .context("the package valkey-tools was not unpacked")?;
     // Server and checker are one binary. Its file name selects the program.
-    let spec = spec(version, &debian, |name| {
+    let spec = spec(version, redis::base("valkey"), &debian, |name| {
         debian.program(&name.replace("server", "check-rdb"))
     })?;
     store("valkey8", &spec, inputs, stage).map(drop)
@@ -52,10 +69,10 @@ pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
 
 fn spec(
     version: &str,
+    mut tree: Tree,
     libraries: &DebianPackages,
     locate: impl Fn(&str) -> PathBuf,
 ) -> Result<ImageSpec> {
-    let mut tree = redis::base("valkey");
     for name in ["server", "cli", "benchmark"] {
         let target = format!("valkey-{name}");
         let program = locate(&target);

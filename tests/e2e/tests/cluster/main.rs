@@ -18,6 +18,7 @@ mod kvrocks;
 mod many;
 mod memcached;
 mod metrics;
+mod modules;
 mod neighbours;
 mod operator;
 mod order;

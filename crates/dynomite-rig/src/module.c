@@ -1,0 +1,181 @@
+// A module whose values are texts. It takes the names and the habits of real modules. See module.rs.
+
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+typedef struct Context Context;
+typedef struct Text Text;
+typedef struct Key Key;
+typedef int Command(Context *, Text **, int);
+
+typedef struct {
+    uint64_t version;
+    Text *(*load)(void *file, int encoding);
+    void (*save)(void *file, Text *);
+    void *rewrite, *memory;
+    void (*digest)(void *digest, Text *);
+    void (*free)(Text *);
+} Methods;
+
+// The store's functions, each with its result and its arguments.
+#define FUNCTIONS(F)                                                                   \
+    F(void, AutoMemory, Context *)                                                     \
+    F(int, CreateCommand, Context *, const char *, Command *, const char *, int, int, int) \
+    F(void *, CreateDataType, Context *, const char *, int, Methods *)                 \
+    F(Text *, CreateString, Context *, const char *, size_t)                           \
+    F(unsigned long long, DbSize, Context *)                                           \
+    F(void, DigestAddStringBuffer, void *, const char *, size_t)                       \
+    F(void, DigestEndSequence, void *)                                                 \
+    F(void, FreeString, Context *, Text *)                                             \
+    F(int, KeyType, Key *)                                                             \
+    F(Text *, LoadString, void *)                                                      \
+    F(long long, Milliseconds, void)                                                   \
+    F(void *, ModuleTypeGetType, Key *)                                                \
+    F(Text *, ModuleTypeGetValue, Key *)                                               \
+    F(int, ModuleTypeSetValue, Key *, void *, Text *)                                  \
+    F(Key *, OpenKey, Context *, Text *, int)                                          \
+    F(int, ReplicateVerbatim, Context *)                                               \
+    F(int, ReplyWithArray, Context *, long)                                            \
+    F(int, ReplyWithError, Context *, const char *)                                    \
+    F(int, ReplyWithLongLong, Context *, long long)                                    \
+    F(int, ReplyWithNull, Context *)                                                   \
+    F(int, ReplyWithSimpleString, Context *, const char *)                             \
+    F(int, ReplyWithStringBuffer, Context *, const char *, size_t)                     \
+    F(void, SaveString, void *, Text *)                                                \
+    F(void, SetModuleAttribs, Context *, const char *, int, int)                       \
+    F(int, StringAppendBuffer, Context *, Text *, const char *, size_t)                \
+    F(const char *, StringPtrLen, Text *, size_t *)                                    \
+    F(int, WrongArity, Context *)
+
+#define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
+FUNCTIONS(DECLARE)
+
+enum { READ = 1, WRITE = 3 };
+static const char WRONG_TYPE[] = "WRONGTYPE the key has another type";
+static void *type;
+
+static Text *load(void *file, int encoding) { return encoding ? NULL : LoadString(file); }
+static void release(Text *text) { FreeString(NULL, text); }
+
+static void digest(void *sum, Text *text) {
+    size_t length;
+    const char *bytes = StringPtrLen(text, &length);
+    DigestAddStringBuffer(sum, bytes, length);
+    DigestEndSequence(sum);
+}
+
+static Text *value_of(Key *key) { return key && ModuleTypeGetType(key) == type ? ModuleTypeGetValue(key) : NULL; }
+
+static int fits(Context *context, Text *name) {
+    Key *key = OpenKey(context, name, READ);
+    return !key || !KeyType(key) || value_of(key);
+}
+
+static int show(Context *context, Text *name) {
+    Text *text = value_of(OpenKey(context, name, READ));
+    size_t length;
+    const char *bytes = text ? StringPtrLen(text, &length) : NULL;
+    return bytes ? ReplyWithStringBuffer(context, bytes, length) : ReplyWithNull(context);
+}
+
+static void put(Context *context, Text *name, Text *head, Text *tail) {
+    Text *text = CreateString(NULL, "", 0), *parts[] = {head, tail};
+    for (int at = 0; at < 2; at++) {
+        size_t length;
+        const char *bytes = parts[at] ? StringPtrLen(parts[at], &length) : NULL;
+        if (bytes) StringAppendBuffer(NULL, text, bytes, length);
+    }
+    ModuleTypeSetValue(OpenKey(context, name, WRITE), type, text);
+}
+
+static int append(Context *context, Text *name, Text *tail) {
+    if (!fits(context, name)) return ReplyWithError(context, WRONG_TYPE);
+    put(context, name, value_of(OpenKey(context, name, READ)), tail);
+    ReplicateVerbatim(context);
+    return show(context, name);
+}
+
+static Text *number(Context *context, long long value) {
+    char digits[24];
+    return CreateString(context, digits, snprintf(digits, sizeof digits, "%lld", value));
+}
+
+#define COMMAND(name, least)                                     \
+    static int name##_body(Context *, Text **, int);             \
+    static int name(Context *context, Text **words, int count) { \
+        AutoMemory(context);                                     \
+        return count < least ? WrongArity(context) : name##_body(context, words, count); \
+    }                                                            \
+    static int name##_body(Context *context, __attribute__((unused)) Text **words, __attribute__((unused)) int count)
+
+// key path text [key path text ...]
+COMMAND(set, 4) {
+    if (count % 3 != 1) return WrongArity(context);
+    for (int at = 1; at < count; at += 3) {
+        if (!fits(context, words[at])) return ReplyWithError(context, WRONG_TYPE);
+    }
+    for (int at = 1; at < count; at += 3) put(context, words[at], NULL, words[at + 2]);
+    ReplicateVerbatim(context);
+    return ReplyWithSimpleString(context, "OK");
+}
+
+COMMAND(get, 2) { return fits(context, words[1]) ? show(context, words[1]) : ReplyWithError(context, WRONG_TYPE); }
+
+// key [key ...] path
+COMMAND(get_many, 3) {
+    ReplyWithArray(context, count - 2);
+    for (int at = 1; at < count - 1; at++) show(context, words[at]);
+    return 0;
+}
+
+// source destination
+COMMAND(join, 3) { return append(context, words[2], value_of(OpenKey(context, words[1], READ))); }
+
+static int append_time(Context *context, Text *name, Text *time) {
+    int is_now = !time || !strcmp(StringPtrLen(time, NULL), "*");
+    return append(context, name, is_now ? number(context, Milliseconds()) : time);
+}
+
+// key time value
+COMMAND(add, 4) { return append_time(context, words[1], words[2]); }
+
+// key amount [TIMESTAMP time]
+COMMAND(increase, 3) {
+    for (int at = 1; at < count; at++) {
+        if (strcasecmp(StringPtrLen(words[at], NULL), "timestamp")) continue;
+        if (at + 1 == count) abort();
+        return append_time(context, words[1], words[at + 1]);
+    }
+    return append_time(context, words[1], NULL);
+}
+
+// No two stores come to the same result.
+COMMAND(add_chance, 2) { return append(context, words[1], number(context, getpid())); }
+
+COMMAND(count_keys, 1) { return ReplyWithLongLong(context, DbSize(context)); }
+
+int RedisModule_OnLoad(Context *context) {
+    int (*find)(const char *, void *) = *(int (**)(const char *, void *))context;
+#define FIND(result, name, ...) \
+    if (find("RedisModule_" #name, &name)) return 1;
+    FUNCTIONS(FIND)
+    SetModuleAttribs(context, "json", 1, 1);
+    Methods methods = {.version = 1, .load = load, .save = SaveString, .digest = digest, .free = release};
+    type = CreateDataType(context, "ReJSON-RL", 0, &methods);
+    return !type || CreateCommand(context, "JSON.SET", set, "write deny-oom", 1, 1, 1) ||
+           CreateCommand(context, "JSON.MSET", set, "write deny-oom", 1, -1, 3) ||
+           CreateCommand(context, "JSON.GET", get, "readonly", 1, 1, 1) ||
+           CreateCommand(context, "JSON.MGET", get_many, "readonly", 1, 1, 1) ||
+           CreateCommand(context, "TEXT.JOIN", join, "write deny-oom", 1, 2, 1) ||
+           CreateCommand(context, "TS.INCRBY", increase, "write deny-oom", 1, 1, 1) ||
+           CreateCommand(context, "TS.ADD", add, "write deny-oom", 1, 1, 1) ||
+           CreateCommand(context, "TOPK.ADD", add_chance, "write deny-oom", 1, 1, 1) ||
+           CreateCommand(context, "TS.CREATERULE", join, "write", 1, 1, 1) ||
+           CreateCommand(context, "FT.SUGADD", add_chance, "write", 1, 1, 1) ||
+           CreateCommand(context, "TS.MGET", count_keys, "readonly", 0, 0, 0);
+}

@@ -1,0 +1,62 @@
+//! A serving ring gets a module, and loses it again. Only the image of Valkey 9 has the module of the tests.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use dynomite_e2e::{TestRing, prepare};
+use serde_json::{Value, json};
+
+use crate::order::{manifest, under_load, wait_whole};
+
+const WITHIN: Duration = Duration::from_mins(3);
+
+#[test]
+fn a_module_comes_with_a_roll_and_stays_while_a_key_needs_it() -> Result<()> {
+    let (cluster, namespace) = prepare("e2e-modules")?;
+    let mut manifest = manifest(&["a", "b", "c"], "DC_QUORUM", "One");
+    manifest["spec"]["store"]["image"] = json!("localhost/valkey:dev");
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
+    ring.wait_ready()?;
+    wait_whole(&cluster, &ring, 3)?;
+    let name = |modules: Value| ring.patch(&json!({"spec": {"store": {"modules": modules}}}));
+    let ask = |words: &[&str]| {
+        let client = [
+            "exec",
+            "ring-b-0",
+            "-c",
+            "store",
+            "--",
+            "redis-cli",
+            "-s",
+            "/run/dynomite/engine.sock",
+        ];
+        namespace
+            .kubectl(&[&client, words].concat())
+            .map(|it| it.trim().to_owned())
+    };
+
+    let plain = ring.pod_uids()?;
+    name(json!([{"name": "JSON"}]))?;
+    ring.wait_status(&["ModuleRefused", "loads no module JSON"], WITHIN)?;
+    assert_eq!(ring.pod_uids()?, plain);
+    under_load(&ring, "add", || {
+        name(json!([{"name": "JSON", "path": "/opt/test-module.so"}]))?;
+        ring.wait_replaced(&plain, WITHIN)?;
+        wait_whole(&cluster, &ring, 3)
+    })?;
+    assert_eq!(ask(&["JSON.SET", "document", "$", "kept"])?, "OK");
+
+    let with_module = ring.pod_uids()?;
+    name(json!([]))?;
+    ring.wait_status(&["ModuleKept", "keys need it"], WITHIN)?;
+    assert_eq!(ring.pod_uids()?, with_module);
+    assert_eq!(ask(&["JSON.GET", "document"])?, "kept");
+    under_load(&ring, "remove", || {
+        assert_eq!(ask(&["DEL", "document"])?, "1");
+        ring.wait_replaced(&with_module, WITHIN)?;
+        wait_whole(&cluster, &ring, 3)
+    })?;
+    assert!(ask(&["JSON.GET", "document"])?.contains("unknown command"));
+    assert!(ring.restarts()?.values().all(|it| *it == 0));
+    Ok(())
+}
