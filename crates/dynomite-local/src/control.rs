@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::recovery::{Replicas, Verdict};
+use crate::{NodeDir, Request, report};
 use anyhow::{Result, bail, ensure};
 use dynomite_api::contract::{Grant, NodeReport};
-use dynomite_local::recovery::{Replicas, Verdict};
-use dynomite_local::{NodeDir, Request, report};
 
 use crate::foreground::say;
 

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crate::{Supervisor, report};
 use anyhow::{Result, bail};
 use dynomite_api::contract::StoreKind;
-use dynomite_local::{Supervisor, report};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 /// The pauses between two looks at the nodes: while any of them does not serve, and otherwise.

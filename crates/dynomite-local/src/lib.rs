@@ -9,11 +9,15 @@
 //! - `node`: the running processes of a node, each under a `launcher`
 //! - `supervisor`: keeps nodes running, and stops them
 //! - `report`: what a node says about itself; `recovery`: which replica serves after all were down
+//! - `program`, `foreground`, `control`: the command line
 
+mod control;
+mod foreground;
 mod launcher;
 mod layout;
 mod node;
 mod node_dir;
+pub mod program;
 mod programs;
 pub mod recovery;
 pub mod report;

@@ -13,7 +13,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `main` | The command line of the program. |
+//! | `main`, `program` | The command line of the program. |
 //! | `verifier`, `export`, `key_relay` | The commands. |
 //! | `key_tools` | Lists archived writes, and brings back single keys. |
 //! | `replay` | Derives a backup for a point in time: stage, load, replay the log, upload. |
@@ -28,6 +28,7 @@ pub mod export;
 mod fixture;
 pub mod key_relay;
 pub mod key_tools;
+pub mod program;
 mod raw_snapshot;
 mod replay;
 mod scratch;

@@ -197,6 +197,8 @@ pub fn development_cargo(subcommand: &str) -> Command {
     let mut command = cargo();
     command
         .args([subcommand, "--workspace", "--features", "dynomite-api/crd"])
+        // Its programs would overwrite those of the same names.
+        .args(["--exclude", "dynomite-programs"])
         .env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     command
 }

@@ -17,7 +17,7 @@ use crate::stage::{Stage, Stages, say};
 use crate::{filesystem, process, workspace};
 
 /// The packages of the programs.
-pub(crate) const PACKAGES: [&str; 3] = ["dynomite-local", "dynomite-recovery", "dynomite-server"];
+const PACKAGES: [&str; 3] = ["dynomite-local", "dynomite-recovery", "dynomite-server"];
 const PROGRAM: &str = "dynomite-local";
 /// Their nodes have the addresses from 127.0.0.1 on.
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];

@@ -11,7 +11,6 @@ use workshop::stores;
 
 use super::page_script::PageScript;
 use crate::cluster::RunningCluster;
-use crate::demo::local_ring;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
 
@@ -96,7 +95,7 @@ pub(super) fn install_from_git(stage: &Stage) -> Result<PathBuf> {
     cargo
         .args(["install", "--locked", "--force", "--git"])
         .arg(format!("file://{}", workspace::root().display()))
-        .args(local_ring::PACKAGES)
+        .arg("dynomite-programs")
         .arg("--root")
         .arg(&root)
         .env("CARGO_TARGET_DIR", root.join("target"));

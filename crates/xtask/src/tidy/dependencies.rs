@@ -119,6 +119,10 @@ const TABLE: &[Allowed] = &[
     with_io("dynomite-server", &["dynomite-engine", "dynomite-protocol"]),
     with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
     with_io(
+        "dynomite-programs",
+        &["dynomite-local", "dynomite-recovery", "dynomite-server"],
+    ),
+    with_io(
         "dynomite-rig",
         &[
             "dynomite-api",

@@ -1,0 +1,93 @@
+//! The program in every pod of a ring. The crate `dynomite-sidecar` has `launch` and `run`.
+
+use std::io::IsTerminal as _;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand, ValueEnum};
+use dynomite_sidecar::{launch, run, site};
+use tracing_subscriber::EnvFilter;
+
+use crate::{export, key_relay, key_tools, verifier};
+
+#[derive(Debug, Parser)]
+#[command(name = "dynomite-sidecar", version, about)]
+struct Arguments {
+    /// How to write the log.
+    #[arg(
+        long,
+        global = true,
+        env = "DYNOMITE_LOG_FORMAT",
+        default_value = "text"
+    )]
+    log_format: LogFormat,
+    /// The log filter: a level, or directives as in `info,dynomite_sidecar::tunnel=debug`.
+    #[arg(long, global = true, env = "DYNOMITE_LOG", default_value = "info")]
+    log: String,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum LogFormat {
+    /// Lines for people.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start and stop one process of the node on the sidecar's order.
+    Launch(launch::Arguments),
+    /// Run the node's sidecar: health, warm-up, seeds, reports.
+    Run(run::Arguments),
+    /// Load backups into a scratch store and compare, as the operator asks.
+    Verify(site::PodArguments),
+    /// Write a backup to standard output: as Redis commands, or as a tar archive for Kvrocks.
+    Export(export::Arguments),
+    /// Pass a request of the kubectl plugin to the running sidecar.
+    Keys(site::PodArguments),
+}
+
+pub fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    if let Err(error) = start_log(&arguments) {
+        eprintln!("dynomite-sidecar: {error:#}");
+        return ExitCode::from(2);
+    }
+    let outcome = match arguments.command {
+        Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
+        Command::Run(arguments) => block_on(run::main(arguments, key_tools::serve)),
+        Command::Verify(pod) => block_on(verifier::main(pod.site())),
+        Command::Keys(pod) => key_relay::main(&pod.site()),
+        Command::Export(arguments) => block_on(export::main(&arguments)),
+    };
+    match outcome {
+        Ok(code) => code,
+        Err(error) => {
+            tracing::error!("{error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs a command in one thread: every container of a ring has at least one such process.
+fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build()?.block_on(command)
+}
+
+fn start_log(arguments: &Arguments) -> anyhow::Result<()> {
+    let filter = EnvFilter::try_new(&arguments.log)?;
+    let log = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr);
+    match arguments.log_format {
+        LogFormat::Text => log
+            .with_target(false)
+            .with_ansi(std::io::stderr().is_terminal())
+            .init(),
+        LogFormat::Json => log.json().flatten_event(true).init(),
+    }
+    Ok(())
+}

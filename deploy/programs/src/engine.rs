@@ -1,0 +1,5 @@
+//! The engine, for `cargo install`.
+
+fn main() -> std::process::ExitCode {
+    dynomite::main()
+}
