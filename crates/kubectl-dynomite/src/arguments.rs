@@ -430,6 +430,11 @@ pub(crate) enum Command {
         #[arg(long, default_value = "dynomite-system", value_parser = name)]
         operator_namespace: String,
     },
+    /// Show the versions of the plugin, the operator and the nodes, and what waits for an upgrade
+    Version {
+        #[command(flatten)]
+        target: Target,
+    },
 }
 
 impl Command {
@@ -465,6 +470,7 @@ impl Command {
             | Self::Maintenance { target, .. }
             | Self::Scale { target, .. }
             | Self::Obstacles { target }
+            | Self::Version { target }
             | Self::Pause { target }
             | Self::Hibernate { target, .. }
             | Self::Resume { target, .. }

@@ -87,6 +87,11 @@ impl Scrape {
             .collect()
     }
 
+    /// The version of the node's sidecar.
+    pub(crate) fn version(&self) -> Option<&str> {
+        label(self.samples("dynomite_node_info").next()?.0, "version")
+    }
+
     /// The part of the node for which its engine counts it as slow.
     pub(crate) fn slow_part(&self) -> Option<&str> {
         let mut parts = self.samples("dynomite_engine_order_slow");

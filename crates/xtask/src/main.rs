@@ -7,7 +7,7 @@
 //! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
 //! - `size`: lines of code and words of documentation
-//! - `crds`, `manifests`: generated files
+//! - `crds`, `manifests`, `version`: generated files
 //! - `book`: the manual as a site
 //! - `release`: the files of a release, and their signature
 //! - `bench`: starts the benchmarks of `dynomite-bench`
@@ -29,6 +29,7 @@ mod size;
 mod storage_services;
 mod suite;
 mod tidy;
+mod version;
 
 use std::process::ExitCode;
 
@@ -55,6 +56,11 @@ enum Command {
     Crds,
     /// Writes the plain manifests from the chart.
     Manifests,
+    /// Sets the version of the programs, the chart, the manifests and the guides.
+    Version {
+        /// The new version, such as 0.6.0.
+        number: String,
+    },
     /// Checks what compiler and clippy cannot: dependencies, names, wording, generated files, links.
     Tidy,
     /// Builds the manual into a site with search.
@@ -98,6 +104,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Release(arguments) => release::run(&arguments),
         Command::Crds => crds::run(),
         Command::Manifests => manifests::run(),
+        Command::Version { number } => version::set(&number),
         Command::Book => book::run(),
         Command::Tidy => tidy::run(),
         Command::Size { commit } => size::run(commit.as_deref()),

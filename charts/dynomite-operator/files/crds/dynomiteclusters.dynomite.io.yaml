@@ -3930,6 +3930,9 @@ spec:
                 description: The `metadata.generation` this status was made from.
                 format: int64
                 type: integer
+              operatorVersion:
+                description: The version of the operator. Releases before 0.5 leave it out.
+                type: string
               phase:
                 description: The state of a cluster in one word.
                 enum:

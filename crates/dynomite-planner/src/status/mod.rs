@@ -99,6 +99,7 @@ pub fn status(
     }
     DynomiteClusterStatus {
         observed_generation: Some(cluster.generation),
+        operator_version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         phase: Some(view.phase()),
         nodes: format!("{ready}/{}", ring.nodes.len()),
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
@@ -158,6 +159,7 @@ pub fn invalid_status(
     let mut status = resource.status.clone().unwrap_or_default();
     let generation = resource.metadata.generation;
     status.observed_generation = generation;
+    status.operator_version = Some(env!("CARGO_PKG_VERSION").to_owned());
     status.phase = Some(ClusterPhase::Stalled);
     let message = format!("the spec cannot be carried out: {violations}");
     let mut set = |of, value, message: &str| {

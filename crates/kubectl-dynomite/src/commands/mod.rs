@@ -17,6 +17,7 @@ mod size;
 mod status;
 mod suspension;
 mod top;
+mod version;
 mod writes;
 
 use std::process::ExitCode;
@@ -30,6 +31,9 @@ use crate::page;
 use crate::ring::Ring;
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
+    if let Command::Version { .. } = arguments.command {
+        version::show_own()?;
+    }
     let api = Kubernetes::connect(arguments.connection).await?;
     let ring = &find_ring(api, &arguments.command).await?;
     if let Some(ability) = needed_ability(&arguments.command) {
@@ -92,6 +96,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             ..
         } => size::scale(ring, nodes, allow_separate_keys, waiting).await,
         Command::Obstacles { .. } => obstacles::show(ring).await,
+        Command::Version { .. } => version::show(ring).await,
         Command::Restart { waiting, .. } => pods::restart(ring, waiting).await,
         Command::Replace {
             node,

@@ -336,6 +336,41 @@ fn logs_are_merged_by_time_and_followed_without_repeats() {
 }
 
 #[test]
+fn version_names_each_release_and_what_waits() {
+    const OWN: &str = env!("CARGO_PKG_VERSION");
+    let server = Server::healthy();
+    let said = server.expect("version", 0, "upgrade the older of the two");
+    assert!(
+        said.contains("Operator  0.4 or earlier\nNodes     0.4 or earlier: all"),
+        "{said}"
+    );
+
+    let wait =
+        json!({"step": "provision", "reason": "UpgradeAwaitsApproval", "message": "approve it"});
+    server.put(
+        RING,
+        &json!({"status": {"operatorVersion": OWN, "plan": [wait]}}),
+    );
+    assert!(
+        !server
+            .expect("version", 0, "Upgrade   approve it")
+            .contains("differ")
+    );
+
+    server.put(RING, &json!({"status": {"plan": []}}));
+    server.put(
+        &metrics_path("ring-dc1-a-0"),
+        &json!(recorded("metrics.txt").replace("0.1.0", OWN)),
+    );
+    let said = server.expect("version", 0, "not all nodes have the operator's version");
+    assert!(
+        said.contains(&format!("Nodes     {OWN}: ring-dc1-a-0\n")),
+        "{said}"
+    );
+    server.expect("version other", 1, "no ring named other");
+}
+
+#[test]
 fn the_report_drops_what_other_tools_have_put_into_objects() {
     let server = Server::healthy();
     server.put(

@@ -22,11 +22,11 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::stage::{Stage, Stages};
+use crate::version::VERSION;
 use crate::{cluster, image, process, suite, workspace};
 pub(crate) use rehearsal::rehearse;
 
 const NAME: &str = "dynomite-operator";
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHART: &str = "charts/dynomite-operator";
 
 /// The arguments of `cargo xtask release`.
@@ -43,7 +43,7 @@ pub(crate) struct ReleaseArguments {
 enum ReleaseStep {
     /// Checks that tag, crates and chart have one version, and that no dependency has an advisory.
     Check {
-        /// The tag of the release, such as v0.1.0.
+        /// The tag of the release, such as v0.5.0.
         #[arg(long)]
         tag: Option<String>,
     },
@@ -78,8 +78,7 @@ pub(crate) fn run(arguments: &ReleaseArguments) -> Result<()> {
     let mut stages = Stages::new();
     match &arguments.step {
         ReleaseStep::Check { tag } => {
-            let chart = fs::read_to_string(workspace::root().join(CHART).join("Chart.yaml"))?;
-            check_versions(tag.as_deref(), &chart)?;
+            check_versions(tag.as_deref())?;
             stages.run("advisories", suite::check_advisories)
         }
         ReleaseStep::Build { twice, engine_only } => {
@@ -108,21 +107,14 @@ pub(crate) fn run(arguments: &ReleaseArguments) -> Result<()> {
     }
 }
 
-fn check_versions(tag: Option<&str>, chart: &str) -> Result<()> {
+fn check_versions(tag: Option<&str>) -> Result<()> {
     if let Some(tag) = tag {
         ensure!(
             tag.strip_prefix('v') == Some(VERSION),
             "the tag is {tag}, but Cargo.toml has the version {VERSION}: tag v{VERSION}"
         );
     }
-    for field in ["version: ", "appVersion: "] {
-        let found = chart.lines().find_map(|line| line.strip_prefix(field));
-        ensure!(
-            found.map(|it| it.trim_matches('"')) == Some(VERSION),
-            "Chart.yaml differs from Cargo.toml: write `{field}{VERSION}`"
-        );
-    }
-    Ok(())
+    crate::tidy::check_version()
 }
 
 fn push(directory: &Path, key: &signature::SigningKey, stage: &Stage) -> Result<()> {
@@ -156,9 +148,7 @@ mod tests {
 
     #[test]
     fn tag_and_chart_must_have_the_version_of_the_crates() {
-        let chart = fs::read_to_string(workspace::root().join(CHART).join("Chart.yaml")).unwrap();
-        check_versions(Some(&format!("v{VERSION}")), &chart).unwrap();
-        check_versions(Some("v0.0.0"), &chart).unwrap_err();
-        check_versions(None, &chart.replace("appVersion: \"", "appVersion: \"9")).unwrap_err();
+        check_versions(Some(&format!("v{VERSION}"))).unwrap();
+        check_versions(Some("v0.0.0")).unwrap_err();
     }
 }

@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use crate::stage::Stages;
+use crate::version::{self, VERSION};
 use crate::{crds, workspace};
 use rust_source::Source;
 
@@ -68,8 +69,9 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
             report(&documented_annotations::check(&source, &pages?))
         }),
         stages.run("tidy: generated files", |stage| {
-            report(&stale(crds::generate(stage)?, &root))
+            report(&stale(crds::generate(stage)?, &root, "crds"))
         }),
+        stages.run("tidy: version", |_| check_version()),
     ];
     print_sizes(&sources);
     let failures: Vec<_> = checks
@@ -88,14 +90,23 @@ fn report(findings: &Findings) -> Result<()> {
     Ok(())
 }
 
+pub(crate) fn check_version() -> Result<()> {
+    let command = format!("version {VERSION}");
+    report(&stale(
+        version::files(VERSION)?,
+        &workspace::root(),
+        &command,
+    ))
+}
+
 /// The generated files that differ from the files on disk.
-fn stale(generated: BTreeMap<PathBuf, String>, root: &Path) -> Findings {
+fn stale(generated: BTreeMap<PathBuf, String>, root: &Path, command: &str) -> Findings {
     generated
         .into_iter()
         .filter(|(path, text)| fs::read_to_string(path).ok().as_ref() != Some(text))
         .map(|(path, _)| {
             let path = path.strip_prefix(root).unwrap_or(&path).display();
-            format!("{path} is not up to date: run `cargo xtask crds`")
+            format!("{path} is not up to date: run `cargo xtask {command}`")
         })
         .collect()
 }
@@ -152,7 +163,7 @@ mod tests {
         fs::write(root.join("edited.yaml"), "b").unwrap();
         let generated = ["same.yaml", "edited.yaml", "missing.yaml"]
             .map(|name| (root.join(name), "a".to_owned()));
-        let findings = stale(BTreeMap::from(generated), &root);
+        let findings = stale(BTreeMap::from(generated), &root, "crds");
         fs::remove_dir_all(&root).unwrap();
         assert_eq!(findings.len(), 2);
         assert!(findings[0].starts_with("edited.yaml is not up to date"));

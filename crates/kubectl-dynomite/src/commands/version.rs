@@ -1,0 +1,83 @@
+//! `version`: the releases of the plugin, the operator and the nodes.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+
+use crate::ring::Ring;
+use crate::{output, scrape};
+
+const OWN: &str = env!("CARGO_PKG_VERSION");
+/// The programs of all releases before 0.5 report this version.
+const UNNUMBERED: &str = "0.1.0";
+
+fn shown(version: &str) -> &str {
+    if version == UNNUMBERED {
+        "0.4 or earlier"
+    } else {
+        version
+    }
+}
+
+fn line(part: &str, text: &str) -> Result<()> {
+    output::sentence(&format!("{part:10}{text}"))
+}
+
+/// This line needs no cluster, so it comes before any error.
+pub(super) fn show_own() -> Result<()> {
+    line("Plugin", OWN)
+}
+
+pub(super) async fn show(ring: &Ring) -> Result<()> {
+    let Some(status) = ring.status() else {
+        return line("Operator", "? (it has not yet seen the ring)");
+    };
+    let operator = status.operator_version.as_deref().unwrap_or(UNNUMBERED);
+    line("Operator", shown(operator))?;
+
+    let scrapes = scrape::all(ring).await;
+    let mut nodes = BTreeMap::<Result<&str, &str>, Vec<&str>>::new();
+    for node in ring.nodes() {
+        let version = match scrapes.get(&node.name) {
+            Some(Ok(scrape)) => scrape.version().ok_or("its metrics name no version"),
+            Some(Err(why)) => Err(*why),
+            None => Err("it has no pod"),
+        };
+        nodes.entry(version).or_default().push(&node.name);
+    }
+    for (version, names) in &nodes {
+        let version = version.map_or_else(|why| format!("? ({why})"), |it| shown(it).to_owned());
+        let which = if nodes.len() == 1 {
+            format!("all {}", names.len())
+        } else {
+            names.join(", ")
+        };
+        line("Nodes", &format!("{version}: {which}"))?;
+    }
+    if let Some(image) = &ring.spec().dynomite.image {
+        line(
+            "Engines",
+            &format!("{image}, which spec.dynomite.image names"),
+        )?;
+    }
+
+    let approval = status
+        .plan
+        .iter()
+        .find(|it| it.reason == "UpgradeAwaitsApproval");
+    if let Some(wait) = approval {
+        line("Upgrade", &wait.message)?;
+    } else if nodes.keys().flatten().any(|it| *it != operator) {
+        line(
+            "Upgrade",
+            "not all nodes have the operator's version: `kubectl dynomite status` shows what their roll waits for",
+        )?;
+    }
+    if operator != OWN {
+        line(
+            "Upgrade",
+            "the plugin and the operator differ: upgrade the older of the two",
+        )?;
+    }
+    Ok(())
+}
