@@ -104,11 +104,9 @@ pub fn run(options: &ArchiveOptions, common: &Common) -> Result<()> {
         table(head, rows),
         circumstances()
     );
-    let page = common
-        .page()
-        .unless(options.interval.is_some() || options.writes.is_some());
     let replays = replay::measure(&programs, options.writes.unwrap_or(writes), rounds);
-    page.publish("archive", &format!("{section}\n{replays}"))
+    println!("\n{section}\n{replays}");
+    Ok(())
 }
 
 fn start_ring(programs: &Programs) -> SidecarRing {

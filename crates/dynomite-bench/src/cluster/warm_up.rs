@@ -63,9 +63,8 @@ pub fn run(&OperatorOptions { mebibytes }: &OperatorOptions, common: &Common) ->
     namespace.delete(Duration::from_mins(2))?;
     publish(common.page(), mebibytes, &rounds)?;
 
-    common
-        .page()
-        .publish("roll", &roll::measure(&cluster, mebibytes)?)
+    println!("\n{}", roll::measure(&cluster, mebibytes)?);
+    Ok(())
 }
 
 fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {

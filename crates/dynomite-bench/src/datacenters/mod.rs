@@ -114,8 +114,8 @@ pub fn run(
         of(&|it| it.catch_up) / 1e3,
         of(&|it| it.switchover.max)
     );
-    common.page().publish("datacenters", &section)?;
-    common.page().publish("local-writes", &local[0].summary)
+    println!("\n{}", local[0].summary);
+    common.page().publish("datacenters", &section)
 }
 
 impl DatacentersBench {

@@ -49,7 +49,7 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
          with {rate:.0} pipelined writes a second.\n",
         table(head, rows)
     );
-    common.page().publish("slow-leader", &section)?;
+    println!("\n{section}");
     ensure!(
         is_in_time,
         "a slow leader has held up its clients for more than {GOAL} s"

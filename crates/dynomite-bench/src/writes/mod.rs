@@ -135,8 +135,8 @@ pub fn run(options: &WritesOptions, common: &Common) -> Result<()> {
             Part::Capacity => capacity::run(bench)?,
             Part::Latency => latency::run(bench)?,
             Part::Failover => failover::run(bench)?,
-            Part::Wide => widths::run_writes(bench)?,
-            Part::Idle => widths::run_idle(bench)?,
+            Part::Wide => widths::run_writes(bench),
+            Part::Idle => widths::run_idle(bench),
         }
     }
     println!(

@@ -100,7 +100,7 @@ pub(super) fn run(bench: &WritesBench<'_>, settings: &Settings) -> Result<()> {
         rates(&labels, &costs)
     );
     match settings {
-        Settings::Bare => bench.page.publish("bare-requests", &figures)?,
+        Settings::Bare => println!("\n{figures}"),
         Settings::Readme(_) => {
             let picture = picture(bench.page, &labels, &costs)?;
             bench

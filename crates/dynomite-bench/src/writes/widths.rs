@@ -35,7 +35,7 @@ pub(super) fn parse(text: &str) -> Result<u32> {
     Ok(nodes)
 }
 
-pub(super) fn run_writes(bench: &WritesBench<'_>) -> Result<()> {
+pub(super) fn run_writes(bench: &WritesBench<'_>) {
     let mut costs = LOADS.map(|_| Samples::new());
     let labels = for_each_width(bench, |row, rings| {
         for round in 0..bench.rounds {
@@ -59,7 +59,7 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) -> Result<()> {
         "µs of a processor per write | {}",
         LOADS.map(|it| it.0).join(" | ")
     );
-    bench.page.publish("wide-writes", &table(&head, rows))?;
+    println!("\n{}", table(&head, rows));
     for ((load, _), costs) in LOADS.iter().zip(&costs) {
         bench.compare(
             &format!("{load}: µs of a processor"),
@@ -74,7 +74,6 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) -> Result<()> {
             |it| it.rate,
         );
     }
-    Ok(())
 }
 
 const IDLE_FIGURES: [&str; 4] = [
@@ -84,7 +83,7 @@ const IDLE_FIGURES: [&str; 4] = [
     "the largest engine, MiB",
 ];
 
-pub(super) fn run_idle(bench: &WritesBench<'_>) -> Result<()> {
+pub(super) fn run_idle(bench: &WritesBench<'_>) {
     let mut samples = Samples::new();
     let labels = for_each_width(bench, |row, rings| {
         thread::sleep(UNTIL_IDLE);
@@ -116,11 +115,10 @@ pub(super) fn run_idle(bench: &WritesBench<'_>) -> Result<()> {
         IDLE_FIGURES.join(" | "),
         labels[0]
     );
-    bench.page.publish("wide-idle", &table(&head, rows))?;
+    println!("\n{}", table(&head, rows));
     for (at, title) in IDLE_FIGURES.iter().enumerate() {
         bench.compare(title, &labels, &samples, |it| it[at]);
     }
-    Ok(())
 }
 
 fn widths<'a>(bench: &WritesBench<'a>) -> &'a [u32] {

@@ -226,7 +226,7 @@ fn a_store_accepts_some_request_for_each_of_its_writes_and_options() {
 fn the_manual_names_all_that_the_hunt_ignores() {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/consistency.md"
+        "/../../docs/reference/store-faults.md"
     );
     let page = std::fs::read_to_string(page).unwrap();
     for field in view::BOOKKEEPING.iter().chain(&["XPENDING"]) {
