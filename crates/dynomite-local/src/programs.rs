@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::StoreKind;
-use dynomite_protocol::store::{Ability, Module, ModuleFile};
+use dynomite_protocol::store::{Ability, Module, ModuleFile, log};
 
 use crate::NodeDir;
 use crate::node_dir::Link;
@@ -43,7 +44,7 @@ impl Programs {
         Ok(Self {
             sidecar: ours("dynomite-sidecar")?,
             engine: ours("dynomite")?,
-            modules: module_files(modules, kind_of(&store), node)?,
+            modules: module_files(modules, &store, node)?,
             store,
         })
     }
@@ -60,7 +61,7 @@ impl Programs {
 /// A node keeps its modules, because its files may need them.
 fn module_files(
     named: &[ModuleFile],
-    kind: StoreKind,
+    store: &Path,
     node: Option<&NodeDir>,
 ) -> Result<BTreeMap<Module, PathBuf>> {
     let mut files = BTreeMap::new();
@@ -73,16 +74,37 @@ fn module_files(
                 .collect(),
         };
         let Some(first) = paths.first() else { continue };
-        kind.require(Ability::Modules)?;
+        kind_of(store).require(Ability::Modules)?;
         let found = paths.iter().find(|it| is_program(it)).with_context(|| {
             format!(
-                "{} is missing, or not executable: give --module {module}=FILE",
+                "{} is missing or not executable: correct --module {module}=FILE, or use chmod +x",
                 first.display()
             )
         })?;
-        files.insert(module, std::path::absolute(found)?);
+        let file = std::path::absolute(found)?;
+        ensure!(
+            loaded_module(store, &file)? == Some(module),
+            "{} does not load {} as the module {module}: give --module {module}=FILE a build for that store",
+            store.display(),
+            file.display()
+        );
+        files.insert(module, file);
     }
     Ok(files)
+}
+
+/// Starts a store with the file. A second module, which cannot exist, ends that store.
+fn loaded_module(store: &Path, file: &Path) -> Result<Option<Module>> {
+    let dir = tempfile::tempdir()?;
+    let mut trial = Command::new(store);
+    trial
+        .args(["--port", "0", "--unixsocket", "socket", "--loadmodule"])
+        .arg(file);
+    let said = trial
+        .args(["--loadmodule", "/dev/null/end"])
+        .current_dir(&dir)
+        .output()?;
+    Ok(log::loaded_module(&String::from_utf8_lossy(&said.stdout)))
 }
 
 /// The kind of store, by the name of its program.

@@ -342,3 +342,22 @@ fn each_mistake_gets_an_error_that_says_what_to_do() {
     fs::write(node.join("desired.yaml"), "serve: maybe").unwrap();
     laptop.refuse("start", "correct dynomite-data/dc1-c-0/desired.yaml");
 }
+
+#[test]
+fn a_ring_tries_its_modules_and_remembers_them() {
+    let Some(mut laptop) = Laptop::with(stores::first()) else {
+        return;
+    };
+    let module = dynomite_rig::TestModule::build();
+    let file = module.file().display().to_string();
+    laptop.refuse(
+        &format!("start --module Bloom={file}"),
+        "as the module Bloom",
+    );
+    laptop.refuse("start --module JSON=none.so", "none.so is missing");
+    laptop.start(&format!("{} --module JSON={file}", any_port()));
+    laptop.client(0).expect("JSON.SET a $ 1", "+OK");
+    assert!(laptop.signal(Signal::TERM));
+    laptop.start("");
+    laptop.client(1).expect("JSON.GET a", "\"1\"");
+}

@@ -16,6 +16,10 @@ use super::{
 };
 use crate::limits::MAX_LEARNED_COMMANDS;
 
+/// Clients would take "unknown command" for a lasting error.
+const NO_MODULES_YET: &[u8] =
+    b"-LOADING Dynomite: Not executed: this node's store has yet to name its modules; try again, or use another node\r\n";
+
 /// Something that not every store can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreAbility {
@@ -43,6 +47,7 @@ pub(crate) struct Catalog {
     wording: Wording,
     has_touch: bool,
     has_redis_modules: bool,
+    is_greeted: bool,
 }
 
 /// The name of an element of the answer to `COMMAND`, in lower case.
@@ -118,6 +123,7 @@ impl Catalog {
             wording: Wording::default(),
             has_touch: false,
             has_redis_modules: false,
+            is_greeted: false,
         }
     }
 
@@ -127,6 +133,7 @@ impl Catalog {
 
     pub(crate) fn take_greeting(&mut self, greeting: &Greeting) {
         self.lacks.clear();
+        self.is_greeted = true;
         let Some(commands) = reply::elements(&greeting.commands) else {
             return;
         };
@@ -205,6 +212,9 @@ impl Catalog {
 
     pub(crate) fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let Some(command) = self.find(request.arg(0)) else {
+            if !self.is_greeted && is_of_module(request.arg(0)) {
+                return Err(Bytes::from_static(NO_MODULES_YET));
+            }
             return Err(self.wording.unknown(request));
         };
         if (!command.subcommands.is_empty() || matches!(command.class, Class::Refused(_)))
@@ -275,5 +285,12 @@ mod tests {
             let found = learned.find(name.as_bytes()).map(|it| it.class);
             assert_eq!(found, Some(class), "{name}");
         }
+    }
+
+    #[test]
+    fn a_modules_command_is_not_unknown_before_the_store_has_answered() {
+        let refusal =
+            Catalog::new(&Vocabulary::TABLE).command_of(&Request::from_args(&["BF.ADD", "a", "b"]));
+        assert!(refusal.unwrap_err().starts_with(b"-LOADING"));
     }
 }

@@ -6,7 +6,7 @@ use super::form::Form::{
     self, Double, EndsWith, List, ListOrEmptySet, Map, MapOfPairs, Pairs, Plain, Record, Set, Text,
     Tuple,
 };
-use super::{Shape, module_forms};
+use super::{Series, Shape, module_forms};
 use crate::command::Catalog;
 
 static MAP: Form = Map(&Plain);
@@ -57,11 +57,15 @@ pub(crate) fn shape_of(catalog: &Catalog, request: &Request) -> Shape {
     if name == b"exec" || name.ends_with(b"subscribe") {
         return Shape::Finished;
     }
-    let of_module =
-        || module_forms::form_of(&name, request).filter(|_| catalog.has_redis_modules());
+    let of_module = || {
+        catalog.has_redis_modules().then_some(())?;
+        let form = module_forms::form_of(&name, request).map(Shape::Typed);
+        form.or_else(|| Series::of(&name, request).map(Shape::Series))
+    };
     form_of(&name, request)
+        .map(Shape::Typed)
         .or_else(of_module)
-        .map_or(Shape::Plain, Shape::Typed)
+        .unwrap_or(Shape::Plain)
 }
 
 fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {

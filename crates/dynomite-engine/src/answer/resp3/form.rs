@@ -28,7 +28,7 @@ pub(crate) enum Form {
     Record(&'static [(&'static str, &'static Form)]),
     /// A list of pairs becomes a map.
     MapOfPairs,
-    /// The numbers 0 and 1.
+    /// The numbers 0 and 1, and -1 for a full filter.
     Boolean,
     /// Any value becomes the only element of a list.
     Wrapped,
@@ -36,8 +36,6 @@ pub(crate) enum Form {
     Named(&'static str),
     /// JSON text with a number, or with a list of numbers and nulls, becomes a list.
     JsonNumbers,
-    /// A list of time series, each with its key, its labels and its data, becomes a map. A range names its aggregators.
-    Series(&'static Form, Option<&'static [&'static str]>),
 }
 
 /// Forms may contain themselves, so neither a comparison nor a description goes into them.
@@ -128,7 +126,7 @@ impl Form {
 
     fn write_for_module(&self, out: &mut BytesMut, value: &Bytes) -> Option<()> {
         match (self, &value[..]) {
-            (Self::Boolean, b":0\r\n") => out.extend_from_slice(b"#f\r\n"),
+            (Self::Boolean, b":0\r\n" | b":-1\r\n") => out.extend_from_slice(b"#f\r\n"),
             (Self::Boolean, b":1\r\n") => out.extend_from_slice(b"#t\r\n"),
             (Self::Wrapped, _) if !reply::is_error(value) => {
                 sequence(out, b'*', std::slice::from_ref(value), |_| &Self::Plain);
@@ -149,23 +147,6 @@ impl Form {
                         Err(_) => [",", number, "\r\n"],
                     };
                     out.extend_from_slice(line.concat().as_bytes());
-                }
-            }
-            (Self::Series(data_form, aggregators), _) => {
-                let all = reply::elements(value)?;
-                write::aggregate(out, b'%', all.len());
-                for series in &all {
-                    let [key, labels, data] = &reply::elements(series)?[..] else {
-                        return None;
-                    };
-                    out.extend_from_slice(key);
-                    write::array(out, 2 + usize::from(aggregators.is_some()));
-                    Self::MapOfPairs.write(out, labels);
-                    if let Some(names) = aggregators {
-                        out.extend_from_slice(b"%1\r\n$11\r\naggregators\r\n");
-                        write::strings(out, names.iter().copied());
-                    }
-                    data_form.write(out, data);
                 }
             }
             _ => return None,

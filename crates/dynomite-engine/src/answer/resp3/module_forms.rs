@@ -3,31 +3,18 @@
 use dynomite_protocol::resp::Request;
 
 use super::form::Form::{
-    self, Boolean, Double, JsonNumbers, List, Map, MapOfPairs, Named, Plain, Record, Series, Set,
-    Wrapped,
+    self, Boolean, Double, JsonNumbers, List, Map, MapOfPairs, Named, Plain, Record, Set, Wrapped,
 };
 
 /// The time of a sample is an integer, which stays as it is.
-static DOUBLES: Form = List(&Double);
-static SAMPLES: Form = List(&DOUBLES);
+pub(super) static DOUBLES: Form = List(&Double);
+pub(super) static SAMPLES: Form = List(&DOUBLES);
 static SERIES: Form = Record(&[
     ("labels", &MapOfPairs),
     ("rules", &MapOfPairs),
     ("ignoreMaxValDiff", &Double),
     ("Chunks", &List(&Record(&[("bytesPerSample", &Double)]))),
 ]);
-static LAST_SAMPLES: Form = Series(&DOUBLES, None);
-
-const fn range(aggregators: &'static [&'static str]) -> Form {
-    Series(&SAMPLES, Some(aggregators))
-}
-
-#[rustfmt::skip]
-static RANGES: [Form; 16] = [
-    range(&[]), range(&["avg"]), range(&["sum"]), range(&["min"]), range(&["max"]), range(&["range"]),
-    range(&["count"]), range(&["first"]), range(&["last"]), range(&["std.p"]), range(&["std.s"]), range(&["var.p"]),
-    range(&["var.s"]), range(&["twa"]), range(&["countnan"]), range(&["countall"]),
-];
 
 pub(super) fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
     Some(match name {
@@ -51,22 +38,6 @@ pub(super) fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
         b"ts.range" | b"ts.revrange" => &SAMPLES,
         b"ts.info" => &SERIES,
         b"ts.queryindex" => &Set(&Plain),
-        b"ts.mget" => &LAST_SAMPLES,
-        b"ts.mrange" | b"ts.mrevrange" => return form_of_ranges(request),
         _ => return None,
     })
-}
-
-/// The RESP3 form of groups names their sources, which the store's answer lacks.
-fn form_of_ranges(request: &Request) -> Option<&'static Form> {
-    let place = |word| (3..request.len()).find(|&at| request.arg_is(at, word));
-    let aggregator = place("aggregation");
-    let fits = |form: &&Form| match (form, aggregator) {
-        (Series(_, Some([name])), Some(at)) => request.arg_is(at + 1, name),
-        (_, at) => at.is_none(),
-    };
-    RANGES
-        .iter()
-        .find(fits)
-        .filter(|_| place("groupby").is_none())
 }

@@ -142,7 +142,7 @@ fn answers_of_modules_get_the_types_that_redis_gives_them() {
         ("json.type k", "+QUEUED\r\n", "+QUEUED\r\n"),
         ("json.numincrby k $.* 1", "$12\r\n[2,2.5,null]\r\n", "*3\r\n:2\r\n,2.5\r\n_\r\n"),
         ("ts.get k", "*2\r\n:7\r\n+1.5\r\n", "*2\r\n:7\r\n,1.5\r\n"),
-        ("ts.mget filter a=b", "*1\r\n*3\r\n$1\r\nk\r\n*0\r\n*0\r\n", "%1\r\n$1\r\nk\r\n*2\r\n%0\r\n*0\r\n"),
+        ("cf.insert k items a", "*1\r\n:-1\r\n", "*1\r\n#f\r\n"),
     ];
     for (words, resp2, resp3) in cases {
         let words: Vec<&str> = words.split(' ').collect();
@@ -150,6 +150,30 @@ fn answers_of_modules_get_the_types_that_redis_gives_them() {
         assert_eq!(
             convert(&Bytes::from(resp2), Shape::Typed(form.unwrap())),
             resp3
+        );
+    }
+}
+
+#[test]
+fn several_time_series_get_the_words_of_their_request() {
+    const SERIES: &str = "*1 *3 $1 k *1 *2 $1 a $1 b *0";
+    #[rustfmt::skip]
+    let cases = [
+        ("ts.mget filter a=b", SERIES, "%1 $1 k *2 %1 $1 a $1 b *0"),
+        ("ts.mrange - + filter a=b", SERIES, "%1 $1 k *3 %1 $1 a $1 b %1 $11 aggregators *0 *0"),
+        ("ts.mrange - + aggregation MAX,min 5 filter a=b", SERIES,
+         "%1 $1 k *3 %1 $1 a $1 b %1 $11 aggregators *2 $3 max $3 min *0"),
+        ("ts.mrange - + filter a=b groupby a reduce sum", "*1 *3 $1 k *1 *2 $10 __source__ $3 e,t *0",
+         "%1 $1 k *4 %0 %1 $8 reducers *1 $3 sum %1 $7 sources *2 $1 e $1 t *0"),
+        ("ts.mrange - +", "-ERR", "-ERR"),
+    ];
+    let lines = |text: &str| Bytes::from(text.replace(' ', "\r\n") + "\r\n");
+    for (words, resp2, resp3) in cases {
+        let words: Vec<&str> = words.split(' ').collect();
+        let series = Series::of(words[0].as_bytes(), &Request::from_args(&words));
+        assert_eq!(
+            convert(&lines(resp2), Shape::Series(series.unwrap())),
+            lines(resp3)
         );
     }
 }

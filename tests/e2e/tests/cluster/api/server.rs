@@ -51,6 +51,7 @@ impl Refusal {
             "supported values",
             "must be of type",
             "give one of",
+            "name the module",
             "add it to",
             "add that store to",
         ];
