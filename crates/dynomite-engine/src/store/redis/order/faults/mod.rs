@@ -15,7 +15,7 @@ mod table;
 use dynomite_protocol::database::Database;
 use dynomite_protocol::hidden::Gist;
 use dynomite_protocol::resp::{Request, reply};
-use dynomite_protocol::store::Info;
+use dynomite_protocol::store::{Info, Module};
 
 use self::doubts::Doubts;
 use self::table::{FAULTS, Fault, Verdict};
@@ -119,13 +119,21 @@ impl Corrector {
     }
 }
 
+fn request_correction(info: &Info<'_>) -> Option<table::Rewrite> {
+    if info.modules().has(Module::TimeSeries) {
+        info.release().map(table::request_correction::<true>)
+    } else {
+        info.release().map(table::request_correction::<false>)
+    }
+}
+
 impl Redis {
     /// Corrects the requests of a store that begins to lead, and returns the corrector of its effects.
     pub(super) fn begin_corrections(&self, links: &mut StoreLinks, info: &Info<'_>) -> Corrector {
         if self.ignores_faults {
             return Corrector::default();
         }
-        let rewrite = info.release().map(table::request_correction);
+        let rewrite = request_correction(info);
         links.set_adapter(rewrite.map(|rewrite| Adapter {
             rewrite,
             needs_fence: |_| false,
@@ -215,8 +223,17 @@ mod tests {
             ("XADD s MINID ~ 5 * f v", false),
             ("XADD s MAXLEN 5 * adminId acked", false),
         ] {
-            let script = table::request_correction(release)(request(text).raw());
+            let script = table::request_correction::<false>(release)(request(text).raw());
             assert_eq!(script.is_some(), is_script, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_guarded_only_beside_time_series() {
+        for (module, is_script) in [("timeseries", true), ("ReJSON", false)] {
+            let info = format!("redis_version:8.8.0\r\nmodule:name={module},ver=1");
+            let rewrite = request_correction(&Info::parse(&info)).unwrap();
+            assert_eq!(rewrite(request("COPY a b").raw()).is_some(), is_script);
         }
     }
 

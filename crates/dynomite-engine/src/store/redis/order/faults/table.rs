@@ -217,15 +217,31 @@ pub(super) const FAULTS: &[Fault] = &[
 ];
 
 /// The faults that leave no usable effect, by release.
-pub(super) fn request_correction(release: Release) -> Rewrite {
+pub(super) fn request_correction<const HAS_TIME_SERIES: bool>(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
-        |it| rewrite([LIBRARY_GUARDS, MODULE_GUARDS], it)
+        |it| {
+            rewrite(
+                [LIBRARY_GUARDS, const { module_guards(HAS_TIME_SERIES) }],
+                it,
+            )
+        }
     } else if release.is_at_least(Valkey, (9, 1)) {
-        |it| rewrite([&[SILENT_GROWTH, KEY_WITH_NUL], MODULE_GUARDS], it)
+        |it| {
+            rewrite(
+                [
+                    &[SILENT_GROWTH, KEY_WITH_NUL],
+                    const { module_guards(HAS_TIME_SERIES) },
+                ],
+                it,
+            )
+        }
     } else if release.is_at_least(Valkey, (9, 0)) {
         |it| {
             rewrite(
-                [&[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER], MODULE_GUARDS],
+                [
+                    &[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER],
+                    const { module_guards(HAS_TIME_SERIES) },
+                ],
                 it,
             )
         }
@@ -234,7 +250,7 @@ pub(super) fn request_correction(release: Release) -> Rewrite {
             rewrite(
                 [
                     &[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
-                    MODULE_GUARDS,
+                    const { module_guards(HAS_TIME_SERIES) },
                 ],
                 it,
             )
@@ -244,7 +260,7 @@ pub(super) fn request_correction(release: Release) -> Rewrite {
             rewrite(
                 [
                     &[EMPTY_HASH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
-                    MODULE_GUARDS,
+                    const { module_guards(HAS_TIME_SERIES) },
                 ],
                 it,
             )
@@ -265,7 +281,21 @@ pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
 /// The faults of modules, which any release may load.
 pub(super) const MODULE_GUARDS: &[CallGuard] = &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE];
 
-type Rewrite = fn(&[u8]) -> Option<Request>;
+/// The guard for `COPY` makes a script of each such request, which other rings need not pay for.
+const fn module_guards(has_time_series: bool) -> &'static [CallGuard] {
+    if has_time_series {
+        &[
+            TIMED_INCREMENT,
+            TIMED_DECREMENT,
+            COMPACTION_RULE,
+            COPIED_SERIES,
+        ]
+    } else {
+        MODULE_GUARDS
+    }
+}
+
+pub(super) type Rewrite = fn(&[u8]) -> Option<Request>;
 
 /// `VADD` has no effect when it changes an existing element. So the element is removed and added again.
 /// A second element keeps the set, with its settings and its lifetime, in between.
@@ -408,6 +438,17 @@ const TIMED_DECREMENT: CallGuard = CallGuard {
     command: "ts.decrby",
     is_needed: |it| contains(it, ".decrby"),
     ..TIMED_INCREMENT
+};
+
+/// A copy of a series shares memory with its source, if that has no labels and was loaded from a file or a dump. A
+/// replica then frees that memory twice, also whenever it reads its append-only file.
+// Test: a_copy_is_guarded_only_beside_time_series, in `mod.rs`
+const COPIED_SERIES: CallGuard = CallGuard {
+    command: "copy",
+    is_needed: |_| true,
+    takes_requests: true,
+    body: "if a[1] and R.call('TYPE', a[1]).ok == 'TSDB-TYPE' then return fail('ERR Dynomite: COPY of a time series \
+        can crash the store: use DUMP and RESTORE') end return call(name, ...)",
 };
 
 /// `command/modules.rs` says why a ring refuses this command.
