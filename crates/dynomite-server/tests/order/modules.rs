@@ -69,6 +69,7 @@ fn what_a_ring_cannot_keep_safe_is_refused() {
             ),
             ("BF.ADD a b", "unknown command"),
             ("TS.INCRBY a 1 TIMESTAMP", "invalid timestamp"),
+            ("TOPK.ADD a b c\0d", "NUL byte"),
         ] {
             client.expect_error(request, words);
         }

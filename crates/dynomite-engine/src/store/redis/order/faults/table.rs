@@ -279,7 +279,13 @@ pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
 ];
 
 /// The faults of modules, which any release may load.
-pub(super) const MODULE_GUARDS: &[CallGuard] = &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE];
+pub(super) const MODULE_GUARDS: &[CallGuard] = &[
+    TIMED_INCREMENT,
+    TIMED_DECREMENT,
+    COMPACTION_RULE,
+    ITEM_WITH_NUL,
+    COUNTED_ITEM_WITH_NUL,
+];
 
 /// The guard for `COPY` makes a script of each such request, which other rings need not pay for.
 const fn module_guards(has_time_series: bool) -> &'static [CallGuard] {
@@ -288,6 +294,8 @@ const fn module_guards(has_time_series: bool) -> &'static [CallGuard] {
             TIMED_INCREMENT,
             TIMED_DECREMENT,
             COMPACTION_RULE,
+            ITEM_WITH_NUL,
+            COUNTED_ITEM_WITH_NUL,
             COPIED_SERIES,
         ]
     } else {
@@ -438,6 +446,21 @@ const TIMED_DECREMENT: CallGuard = CallGuard {
     command: "ts.decrby",
     is_needed: |it| contains(it, ".decrby"),
     ..TIMED_INCREMENT
+};
+
+/// A dump of a Top-K has each item only up to its first NUL, but with its whole length. The next write then reads
+/// beyond that item, and may crash.
+// Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
+const ITEM_WITH_NUL: CallGuard = CallGuard {
+    command: "topk.add",
+    is_needed: |it| contains(it, "topk.") && (it.contains(&0) || contains(it, "call")),
+    takes_requests: true,
+    body: "for i = 2, #a do if tostring(a[i]):find('%z') then return fail('ERR Dynomite: Top-K cannot save an item \
+        with a NUL byte: send it as text, such as hexadecimal digits') end end return call(name, ...)",
+};
+const COUNTED_ITEM_WITH_NUL: CallGuard = CallGuard {
+    command: "topk.incrby",
+    ..ITEM_WITH_NUL
 };
 
 /// A copy of a series shares memory with its source, if that has no labels and was loaded from a file or a dump. A
