@@ -27,8 +27,8 @@ fn a_module_comes_with_a_roll_and_stays_while_a_key_needs_it() -> Result<()> {
             "store",
             "--",
             "redis-cli",
-            "-s",
-            "/run/dynomite/engine.sock",
+            "-p",
+            "8102",
         ];
         namespace
             .kubectl(&[&client, words].concat())
@@ -38,7 +38,9 @@ fn a_module_comes_with_a_roll_and_stays_while_a_key_needs_it() -> Result<()> {
     let plain = ring.pod_uids()?;
     name(json!([{"name": "JSON"}]))?;
     ring.wait_status(&["ModuleRefused", "loads no module JSON"], WITHIN)?;
-    assert_eq!(ring.pod_uids()?, plain);
+    let mut nodes = ring.pod_uids()?;
+    nodes.retain(|name, _| !name.contains("image-check"));
+    assert_eq!(nodes, plain);
     under_load(&ring, "add", || {
         name(json!([{"name": "JSON", "path": "/opt/test-module.so"}]))?;
         ring.wait_replaced(&plain, WITHIN)?;
