@@ -183,8 +183,9 @@ fn show(reply: &Reply) -> String {
         Reply::Number(number) => number.to_string(),
         Reply::Text(text) => format!("{text:?}"),
         Reply::Error(text) => {
+            // `TS.RANGE` takes a key such as `count` for its option.
             assert!(
-                ["NOGROUP", "NotFound", "no such key"]
+                ["NOGROUP", "NotFound", "no such key", "TSDB: Couldn't parse"]
                     .iter()
                     .any(|it| text.contains(it)),
                 "a read failed: {text}"

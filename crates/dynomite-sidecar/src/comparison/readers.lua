@@ -268,7 +268,9 @@ local function prepare()
   end
   local is_huge = memory > ELEMENT_MAX and (read.length > 0 and memory / read.length > largest
     or not lengths[read.kind] and read.kind ~= 'TSDB-TYPE')
-  if not readers[read.kind] or is_huge and not read.by_name then
+  -- TS.RANGE takes a key such as `count` for its option.
+  local is_misread = read.kind == 'TSDB-TYPE' and redis.pcall('TS.RANGE', key, 0, 0, 'COUNT', 1).err
+  if not readers[read.kind] or is_misread or is_huge and not read.by_name then
     read.coverage, read.weight = 'outline', memory
   end
 end
