@@ -144,14 +144,16 @@ impl Arguments {
         if run.long {
             run.seed.get_or_insert_with(new_seed);
         }
-        // The shards have every cluster test, and the first upgrade has all tests of an upgrade.
+        // The shards have every cluster test.
         let is_ci = !run.long && self.filter.is_none() && self.from.is_none();
         jobs.retain(|job| job.shard.number.is_none() == is_ci);
         if !run.long || !self.parts.is_empty() || self.filter.is_some() {
-            let upgrade = self
-                .from
-                .as_ref()
-                .and_then(|_| jobs.iter().find_map(|it| it.shard.from));
+            // A commit that is no release gets the tests of the oldest release, which need no later feature.
+            let upgrade = self.from.as_deref().and_then(|from| {
+                let mut releases = jobs.iter().filter_map(|it| it.shard.from);
+                let own = releases.clone().find(|it| from.starts_with(it));
+                own.or(releases.next())
+            });
             let is_cluster = |part| matches!(part, Part::Api | Part::E2e) && self.wants(part);
             jobs.retain(|job| is_cluster(job.part) && job.shard.from == upgrade);
             return Ok(vec![Self { jobs, ..run }]);
@@ -256,15 +258,17 @@ mod tests {
             "chaos::ring_survives_chaos",
             "rescale::three",
             "earlier::a_ring_of",
+            "earlier::archive::both",
         ];
         for (options, expected) in [
-            ("lint unit", [0, 0, 0, 0]),
-            ("api", [1, 0, 0, 0]),
-            ("e2e", [1, 1, 0, 0]),
-            ("e2e --filter x", [1, 1, 1, 0]),
-            ("e2e --from abc", [0, 0, 0, 1]),
-            ("--long", [1, 1, 1, 4]),
-            ("--changed HEAD..HEAD", [0, 0, 0, 0]),
+            ("lint unit", [0, 0, 0, 0, 0]),
+            ("api", [1, 0, 0, 0, 0]),
+            ("e2e", [1, 1, 0, 0, 0]),
+            ("e2e --filter x", [1, 1, 1, 0, 0]),
+            ("e2e --from abc", [0, 0, 0, 1, 0]),
+            ("e2e --from 726f2ea1", [0, 0, 0, 1, 1]),
+            ("--long", [1, 1, 1, 4, 1]),
+            ("--changed HEAD..HEAD", [0, 0, 0, 0, 0]),
         ] {
             let jobs = runs(options).unwrap().into_iter().flat_map(|it| it.jobs);
             let jobs: Vec<_> = jobs.collect();

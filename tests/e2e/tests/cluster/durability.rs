@@ -15,7 +15,7 @@ use crate::order::{manifest, under_load, wait_whole};
 const WITHIN: Duration = Duration::from_mins(2);
 const RACKS: [&str; 3] = ["a", "b", "c"];
 
-fn wait_durable(ring: &TestRing<'_>) -> Result<()> {
+pub(crate) fn wait_durable(ring: &TestRing<'_>) -> Result<()> {
     wait_for("the ring to be durable", WITHIN, || {
         let durable = ring.condition(ConditionType::Durable.name())?;
         Ok(holds(durable.0 == "True", format!("{durable:?}")))

@@ -3,7 +3,7 @@
 //! All tests share one ring and one server.
 
 mod interrupted;
-mod point_in_time;
+pub(crate) mod point_in_time;
 mod policies;
 
 use std::sync::OnceLock;

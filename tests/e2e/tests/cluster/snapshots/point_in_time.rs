@@ -92,7 +92,7 @@ fn the_archive_of_a_restored_ring_outlives_all_its_volumes() -> Result<()> {
     Ok(())
 }
 
-fn wait_for_window(ring: &TestRing<'_>, after: Timestamp) -> Result<()> {
+pub(crate) fn wait_for_window(ring: &TestRing<'_>, after: Timestamp) -> Result<()> {
     wait_for("an open window", DONE_WITHIN, || {
         let (object, condition) = (ring.get()?, ring.condition("LogArchived")?);
         let windows = &object["status"]["backup"]["windows"];

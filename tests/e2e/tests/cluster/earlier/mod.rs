@@ -3,6 +3,8 @@
 //!
 //! If `DYNOMITE_E2E_RECORD` names a folder, the test also saves that release's documents there.
 
+mod archive;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -203,6 +205,15 @@ impl World<'_> {
         self.ring.wait_replaced(before, RENEWED_WITHIN)?;
         self.ring.wait_settled(PODS, DONE_WITHIN)
     }
+
+    /// Approves the image in this environment variable, and waits until all pods run it.
+    fn approve(&self, image: &str) -> Result<()> {
+        let annotations = json!({"dynomite.io/update-images": variable(image)?});
+        let pods = self.ring.pod_uids()?;
+        self.ring
+            .patch(&json!({"metadata": {"annotations": annotations}}))?;
+        self.renewed(&pods)
+    }
 }
 
 /// A ring with a file of users, if the earlier release knows users.
@@ -308,12 +319,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.stores_have_stray(first_place_of_stray()?)?;
 
     println!("the pods are renewed");
-    let pods = world.ring.pod_uids()?;
     let load = Load::new_keys(&world.ring, "renewed", 2)?;
-    let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
-    let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
-    world.ring.patch(&approved)?;
-    world.renewed(&pods)?;
+    world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     wait_ordered(&cluster, &world.ring, RENEWED_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
     no_write_is_lost(load)?;
@@ -347,17 +354,14 @@ fn go_back(world: &World<'_>) -> Result<()> {
     println!("back to the earlier release");
     wait_ordered(world.cluster, &world.ring, DONE_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
-    let (pods, before) = (world.ring.pod_uids()?, world.held()?);
+    let before = world.held()?;
     let load = Load::new_keys(&world.ring, "back", 2)?;
     world
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
     wait_primaries(&world.ring, PODS, DONE_WITHIN)?;
     Operator::earlier(world.cluster)?;
-    let image = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
-    let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
-    world.ring.patch(&approved)?;
-    world.renewed(&pods)?;
+    world.approve("DYNOMITE_E2E_EARLIER_IMAGE")?;
     no_write_is_lost(load)?;
     ensure!(world.held()?.keys > before.keys, "the writes are gone");
     world.stores_have_stray(StoreDatabase::of_backup(1).0)

@@ -1,0 +1,93 @@
+//! A ring with an archive and `durability: Disk` is upgraded and goes back. Both came with 0.4.
+
+use anyhow::{Result, ensure};
+use dynomite_e2e::data::DataDigest;
+use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::{DONE_WITHIN, PODS, World, manifest, no_write_is_lost};
+use crate::durability::wait_durable;
+use crate::snapshots::point_in_time::wait_for_window;
+
+/// A time without writes, and the ring's data at that time.
+type Moment = (Timestamp, DataDigest);
+
+impl World<'_> {
+    /// Notes the present, and writes further keys, which a restore of that time must take away.
+    fn moment(&self, later: &str) -> Result<Moment> {
+        let (held, now) = (self.held()?, Timestamp::now());
+        self.fill(later)?;
+        Ok((now, held))
+    }
+
+    fn goes_back_to(&self, name: &str, (time, held): Moment) -> Result<()> {
+        let begun = Timestamp::now();
+        let spec = json!({"cluster": "ring", "from": {"time": time.to_string()}});
+        self.completes("DynomiteRestore", name, &spec)?;
+        ensure!(self.held()? == held, "{name} brought something else");
+        wait_for_window(&self.ring, begun)
+    }
+
+    /// Kills all processes under load. The pods that follow have the same image.
+    fn outlives_a_crash(&self, name: &str) -> Result<()> {
+        let (pods, load) = (self.ring.pod_uids()?, Load::new_keys(&self.ring, name, 2)?);
+        self.fill(name)?;
+        harm::signal_all(pods.values(), "KILL")?;
+        let (own, namespace) = ("app.kubernetes.io/instance=ring", self.ring.namespace());
+        self.cluster
+            .kubectl(&["delete", "pod", "-l", own, "-n", namespace, "--now"])?;
+        self.renewed(&pods)?;
+        wait_durable(&self.ring)?;
+        no_write_is_lost(load)
+    }
+}
+
+#[test]
+fn both_releases_replay_one_log_and_keep_every_write_on_disk() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    Operator::earlier(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-earlier-archive")?;
+    let _storage = ObjectStorage::start(&cluster, &namespace)?;
+    let mut manifest = manifest()?;
+    manifest["spec"]["consistency"] =
+        json!({"read": "DC_QUORUM", "write": "DC_QUORUM", "durability": "Disk"});
+    manifest["spec"]["backup"]["log"] = json!({"intervalSeconds": 2});
+    let world = World {
+        cluster: &cluster,
+        ring: TestRing::manifest(&cluster, &namespace, &manifest.to_string())?,
+    };
+    let ring = &world.ring;
+    ring.wait_ready()?;
+    wait_durable(ring)?;
+    wait_for_window(ring, Timestamp::MIN)?;
+    world.fill("first")?;
+    let before_upgrade = world.moment("second")?;
+
+    println!("the upgrade");
+    let load = Load::new_keys(ring, "upgraded", 2)?;
+    Operator::ensure(&cluster)?;
+    ring.wait_status(&["UpgradeAwaitsApproval"], DONE_WITHIN)?;
+    ring.wait_settled(PODS, DONE_WITHIN)?;
+    world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
+    wait_durable(ring)?;
+    no_write_is_lost(load)?;
+    let after_upgrade = world.moment("third")?;
+    world.outlives_a_crash("crashed")?;
+    world.goes_back_to("log-of-both", after_upgrade)?;
+    world.goes_back_to("earlier-log", before_upgrade)?;
+    world.fill("fourth")?;
+
+    println!("back to the earlier release");
+    let load = Load::new_keys(ring, "back", 2)?;
+    Operator::earlier(&cluster)?;
+    world.approve("DYNOMITE_E2E_EARLIER_IMAGE")?;
+    world.runs_earlier_image()?;
+    wait_durable(ring)?;
+    no_write_is_lost(load)?;
+    let after_return = world.moment("fifth")?;
+    world.goes_back_to("later-base", after_return)?;
+
+    namespace.delete(DONE_WITHIN)?;
+    Operator::ensure(&cluster).map(drop)
+}
