@@ -73,6 +73,9 @@ impl Server {
     }
 }
 
+/// The UID of a restore that stays in the phase that a scenario has given it.
+pub(crate) const STANDING_RESTORE: &str = "standing-restore";
+
 /// Like the real operator, this applies nothing over an object that is not among those `seen` by the watches.
 pub(crate) fn act(
     kubernetes: &mut Kubernetes<'_>,
@@ -85,6 +88,9 @@ pub(crate) fn act(
         && kubernetes.metadata(object.kind(), object.name()).is_some()
     {
         return Err(CallRefused::Conflict);
+    }
+    if matches!(action, Action::WriteRestore { seen, .. } if seen.uid == STANDING_RESTORE) {
+        return Ok(());
     }
     kubernetes.act(action)
 }

@@ -9,6 +9,7 @@ use dynomite_lifecycle::{Event, ProcessCall, ProcessName};
 use dynomite_planner::{Cluster, Wait};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use crate::api_server::STANDING_RESTORE;
 use crate::store::VOLUME_FULL;
 use crate::time::{moment, ms};
 use crate::world::{RACKS, World};
@@ -144,15 +145,14 @@ impl World {
         self.say(format!("the ring is held: {}", phase.is_some()));
         let name = "restored".to_owned();
         let mut restore = DynomiteRestore::new(&name, DynomiteRestoreSpec::default());
-        restore.metadata.uid = Some("restore-uid".to_owned());
+        restore.metadata.uid = Some(STANDING_RESTORE.to_owned());
         "ring".clone_into(&mut restore.spec.cluster);
         let phase = phase.unwrap_or(RestorePhase::Aborted);
-        // The operator's annotation is set here, because the simulation drops its writes to
-        // restores.
+        // The operator runs no restore that has a status without its annotation.
         let end = if phase.is_final() { ",Aborted" } else { "" };
         let mark = (
             dynomite_api::annotations::ANNOTATION_BEGUN.to_owned(),
-            format!("restore-uid{end}"),
+            format!("{STANDING_RESTORE}{end}"),
         );
         restore.metadata.annotations = Some([mark].into());
         restore.status = Some(DynomiteRestoreStatus {
