@@ -225,8 +225,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.config.desired?.home?;
         let mut tally = self.life.log()?.tally_at(self.life.last());
         let term = self.role.leader().map(Leader::term).unwrap_or_default();
-        if tally.fork < term.epoch().start().counter && epoch::is_fork(&self.view(), term) {
-            (tally.fork, tally.fork_writes) = (term.epoch().start().counter, tally.writes);
+        if let Some(epoch) = epoch::fork(&self.view(), term)
+            && tally.fork < epoch.start().counter
+        {
+            (tally.fork, tally.fork_writes) = (epoch.start().counter, tally.writes);
         }
         Some(tally)
     }

@@ -217,13 +217,17 @@ pub(crate) fn request(view: &View) -> Option<Epoch> {
     })
 }
 
-/// Whether the first entry of this term begins an epoch without a seal. A home that promotes itself only goes on.
-pub(crate) fn is_fork(view: &View, term: Term) -> bool {
+/// The epoch that the first entry of this term begins without a seal. A home that promotes itself only goes on.
+pub(crate) fn fork(view: &View, term: Term) -> Option<Epoch> {
+    let forced = view.home().filter(|it| it.is_forced())?.epoch();
+    // An unelected term names no epoch, but the former home lacks its writes too.
+    let epoch = if term.is_elected() {
+        term.epoch()
+    } else {
+        mandate(view)?
+    };
     let last = last_elected(view).term;
     let was_home = last.epoch().home == view.remotes.own() && last.heir().is_none();
-    view.home()
-        .is_some_and(|it| it.is_forced() && it.epoch() == term.epoch())
-        && last.epoch() != term.epoch()
-        && !was_home
-        && inheritance(view).is_none()
+    (epoch == forced && last.epoch() != epoch && !was_home && inheritance(view).is_none())
+        .then_some(epoch)
 }

@@ -72,6 +72,10 @@ fn seeds_that_found_faults() {
         (Scenario::ForcedPromotion, 1_798_876_823),
         // All nodes are ready, while the leader of a durable ring still takes no writes.
         (Scenario::AllDeleted, 1_798_876_831),
+        // No store is killed, so every held node must keep its proof.
+        (Scenario::HeldRing, 1_799_039_279),
+        // The promoted ring takes writes before its first election.
+        (Scenario::ForcedPromotion, 1_799_039_281),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");

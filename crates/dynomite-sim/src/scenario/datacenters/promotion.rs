@@ -63,7 +63,11 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
             all.home_status(0)
                 .is_some_and(|it| it.undelivered_writes == count as u64)
         },
-    )?;
+    )
+    .map_err(|why| {
+        let counted = all.home_status(0).map(|it| it.undelivered_writes);
+        format!("{why}\nit counts {counted:?}")
+    })?;
     all.expect_kept(0, &undelivered)?;
     // The third datacenter may have had a last write that the heir lacked.
     all.ledger
