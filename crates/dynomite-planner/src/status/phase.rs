@@ -73,8 +73,11 @@ impl StatusInput<'_> {
         waits.filter(|wait| !wait.informs())
     }
 
+    /// A decision that ends an outage goes before all else that waits for a person.
     pub(super) fn stalling(&self) -> Option<&Wait> {
-        self.obstacles().find(|wait| wait.stalls())
+        let outages = [reason::NO_PROVEN_REPLICA, reason::AWAITING_ADMISSION];
+        let stalling = self.obstacles().filter(|wait| wait.stalls());
+        stalling.min_by_key(|wait| !outages.contains(&wait.reason()))
     }
 
     /// The main reason why the cluster is not as declared. In order: a wait for a person, a
@@ -82,7 +85,6 @@ impl StatusInput<'_> {
     pub(super) fn explanation(&self) -> Option<(String, String)> {
         let said = |wait: &Wait| (wait.reason().to_owned(), wait.message());
         let rank = |wait: &&Wait| match wait {
-            wait if wait.stalls() => 0,
             Wait::Blocked { .. } => 1,
             Wait::NodeFailed { .. }
             | Wait::DocumentRefused { .. }
@@ -92,7 +94,7 @@ impl StatusInput<'_> {
             _ => 3,
         };
         let worst = self.obstacles().min_by_key(rank);
-        if let Some(wait) = worst.filter(|wait| rank(wait) < 2) {
+        if let Some(wait) = self.stalling().or(worst.filter(|wait| rank(wait) < 2)) {
             return Some(said(wait));
         }
         if let Some(failure) = self.failures().next() {

@@ -316,6 +316,26 @@ fn full_volumes_wait_for_a_person() {
 }
 
 #[test]
+fn full_volumes_do_not_hide_the_decision_that_ends_an_outage() {
+    let mut world = durable();
+    for node in [A, B, C] {
+        world.kill(node);
+    }
+    world.blocked.extend([B, C].map(str::to_owned));
+    for _ in 0..100 {
+        world.pass();
+    }
+    finds(&mut world, A, FINDING_VOLUME_FULL);
+    assert!(world.reasons().contains(&FINDING_VOLUME_FULL));
+    world.publish(&world.plan());
+    let status = world.resource.status.as_ref().expect("it was published");
+    for of in [ConditionType::Stalled, ConditionType::Ready] {
+        let said = condition(&status.conditions, of).expect("it is set");
+        assert_eq!(said.reason, "NoProvenReplica");
+    }
+}
+
+#[test]
 fn a_node_without_room_for_its_copy_is_replaced_beside_another() {
     for (reason, is_allowed) in [(REASON_COPY_NOT_TAKEN, true), ("DonorUnavailable", false)] {
         let mut world = durable();
