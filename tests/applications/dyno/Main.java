@@ -51,8 +51,10 @@ public class Main {
 
     static DynoJedisClient connect(String name) {
         var pool = new ConnectionPoolConfigurationImpl(name)
-                .withTokenSupplier(TOKENS).withHashtag("{}").setLocalRack("dc1-a")
-                .setRetryPolicyFactory(new RetryNTimes.RetryFactory(1, true));
+                .withTokenSupplier(TOKENS).withHashtag("{}").setLocalRack("dc1-a");
+        // All racks lose their last pod together, and Dyno notices a closed connection only when it uses it.
+        int retries = SERVICES.length > 1 ? SERVICES.length * pool.getMaxConnsPerHost() : 1;
+        pool.setRetryPolicyFactory(new RetryNTimes.RetryFactory(retries, true));
         return new DynoJedisClient.Builder().withApplicationName(name).withDynomiteClusterName("ring")
                 .withHostSupplier(Main::hosts).withCPConfig(pool).build();
     }
