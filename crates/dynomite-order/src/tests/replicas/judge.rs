@@ -61,6 +61,12 @@ impl Judge {
         self.may_fork = true;
     }
 
+    /// No replica has a log any more, so a new history begins: see "Limits" in `docs/internals/consensus.md`.
+    pub(super) fn end_history(&mut self) {
+        self.allow_forks();
+        self.stores.clear();
+    }
+
     /// A recorded rejection costs the rejected command's key: see "A store rejects a write" in
     /// `docs/reference/recovery.md`. Later answers must agree with each other again.
     fn note_losses(&mut self, replica: &Replica<ListStore, Inert>) {

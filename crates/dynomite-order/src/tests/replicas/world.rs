@@ -490,6 +490,12 @@ impl World {
                     self.copy_if_needed(index);
                 }
             }
+            // `may_forget` cannot foresee that the last store gives up the repair of a rejected effect.
+            if self.nodes.iter().all(|it| it.replica.position().is_none())
+                && self.repairs_and_copies().1 > 0
+            {
+                self.judge.end_history();
+            }
             for (from, to, message, waits) in sent {
                 let connection = &mut self.nodes[to].incoming[from];
                 if connection.is_up {
