@@ -130,16 +130,20 @@ impl Election {
     }
 
     pub(crate) fn tick(&mut self, outlook: Outlook) {
+        // The best replica keeps its head start through the pause between two elections. Otherwise all replicas
+        // would campaign at its end, and a leader that has handed over could win again and again.
+        let is_open = self.may_campaign();
         self.backoff.tick();
         self.candidacy = self
             .candidacy
             .map(|it| it + 1)
             .filter(|it| *it < outlook.vote_ticks);
-        self.electable = streak(self.electable, outlook.could_win);
+        self.electable = streak(self.electable, outlook.could_win && is_open);
         self.leaderless = streak(self.leaderless, outlook.is_leaderless);
         self.without_majority = streak(self.without_majority, !outlook.has_quorum);
         self.successor = self
             .successor
-            .and_then(|(id, ticks)| Some((id, ticks.checked_sub(1)?)));
+            .filter(|_| outlook.is_leaderless)
+            .and_then(|(id, ticks)| Some((id, ticks.checked_sub(is_open.into())?)));
     }
 }

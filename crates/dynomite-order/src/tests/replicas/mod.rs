@@ -181,6 +181,16 @@ fn stops_power_cuts_and_old_volumes_lose_no_write() {
     }
 }
 
+/// After a series of elections, a leader hands over to the only replica that can merge the writes of a third.
+#[test]
+fn a_successor_wins_although_elections_must_pause() {
+    let (three, four) = (World::new(3, None), World::new(4, None));
+    let schedule = chosen(&three.faults_with_stops(), 1_799_039_552);
+    assert_eq!(play(three, &schedule), Ok(()));
+    let schedule = seeded(&four, 1_799_039_761);
+    assert_eq!(play(four, &schedule), Ok(()));
+}
+
 #[test]
 fn each_protection_of_the_volume_is_needed() {
     for protection in [Protection::Debt, Protection::Serial, Protection::SavedVote] {
