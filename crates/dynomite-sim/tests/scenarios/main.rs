@@ -211,7 +211,7 @@ fn stopped_by_hand() {
 
 #[test]
 fn rough_roll() {
-    seeds(Scenario::RoughRoll, &[1, 58, 74, 101]);
+    seeds(Scenario::RoughRoll, &[1, 18, 58, 74, 101]);
 }
 
 #[test]

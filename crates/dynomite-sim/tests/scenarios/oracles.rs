@@ -71,9 +71,10 @@ fn a_durable_ring_needs_each_of_its_rules() {
 
 #[test]
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
-    for without in [Without::Drain, Without::LoneWrites] {
+    // Only one seed in a dozen needs the planner's rule, and each change of the elections moves those seeds.
+    for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
         let expected = ["although nothing has failed"];
-        expect_among(1..10, Scenario::RoughRoll, without, &expected);
+        expect_among(seeds, Scenario::RoughRoll, without, &expected);
     }
 }
 
