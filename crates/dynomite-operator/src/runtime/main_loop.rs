@@ -16,8 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::flags::{Options, PullPolicy};
-use super::http;
 use super::lease::Election;
+use super::{http, server_version};
 use crate::context::Context;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
@@ -77,6 +77,10 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     );
     let serving = tokio::spawn(serving);
     let mut watching = tokio::spawn(join_all(running));
+    let asking = server_version::knows_same_zone(&client, API_DEADLINE);
+    let Some(knows_same_zone) = stop.run_until_cancelled(asking).await else {
+        return Ok(());
+    };
 
     let identity = identity(&options);
     let leadership = if options.leader_elect {
@@ -106,7 +110,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     };
     let reconciler = Reconciler::new(Context::new(
         client.clone(),
-        defaults(&options, knows_same_zone(&client).await),
+        defaults(&options, knows_same_zone),
         leadership,
         watches,
         metrics,
@@ -197,17 +201,6 @@ fn identity(options: &Options) -> String {
         format!("{}-{}", host.trim(), std::process::id())
     };
     options.identity.clone().unwrap_or_else(host)
-}
-
-/// An unknown version counts as too old.
-async fn knows_same_zone(client: &Client) -> bool {
-    match client.apiserver_version().await {
-        Ok(version) => dynomite_planner::knows_same_zone(&version.major, &version.minor),
-        Err(error) => {
-            tracing::warn!(%error, "the API server does not tell its version");
-            false
-        }
-    }
 }
 
 fn defaults(options: &Options, knows_same_zone: bool) -> Defaults {

@@ -5,3 +5,4 @@ pub mod http;
 pub mod lease;
 pub mod logging;
 pub mod main_loop;
+mod server_version;
