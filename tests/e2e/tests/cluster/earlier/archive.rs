@@ -1,8 +1,10 @@
 //! A ring with an archive and `durability: Disk` is upgraded and goes back. Both came with 0.4.
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::data::DataDigest;
-use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm};
+use dynomite_e2e::data::{self, DataDigest};
+use dynomite_e2e::{
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, holds, wait_for,
+};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -32,7 +34,11 @@ impl World<'_> {
     /// Kills all processes under load. The pods that follow have the same image.
     fn outlives_a_crash(&self, name: &str) -> Result<()> {
         let (pods, load) = (self.ring.pod_uids()?, Load::new_keys(&self.ring, name, 2)?);
-        self.fill(name)?;
+        let line = format!("EXISTS {name}:1:250\n");
+        wait_for("the load to write", DONE_WITHIN, || {
+            let count = data::ask_engine(self.cluster, &self.ring, "ring-dc1-a-0", &line)?;
+            Ok(holds(count.trim() == "1", count))
+        })?;
         harm::signal_all(pods.values(), "KILL")?;
         let (own, namespace) = ("app.kubernetes.io/instance=ring", self.ring.namespace());
         self.cluster
