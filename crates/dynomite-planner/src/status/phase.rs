@@ -6,7 +6,7 @@ use super::{Failure, StatusInput};
 use crate::capabilities::hibernation;
 use crate::plan::{Action, Planned, StepName};
 use crate::reason;
-use crate::ring::home;
+use crate::ring::{Node, home};
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 
 impl StatusInput<'_> {
@@ -47,11 +47,28 @@ impl StatusInput<'_> {
             .all(|node| self.serves(node))
             || self.obstacles().any(rolling)
             || self.changes().any(|p| p.action.disrupts())
+            || self.last_pod_rolls()
         {
             ClusterPhase::Updating
         } else {
             ClusterPhase::Degraded
         }
+    }
+
+    /// No step waits for the last pod of a roll, so only the previous status shows that its absence
+    /// was planned.
+    fn last_pod_rolls(&self) -> bool {
+        let Some(previous) = self.previous else {
+            return false;
+        };
+        let has_failed = |node: &Node<'_>| {
+            let uid = Some(node.pod_uid());
+            let mut before = previous.racks.iter().flat_map(|rack| &rack.nodes);
+            let was_ready = before.any(|it| it.ready && it.pod_uid.as_deref() == uid);
+            node.blocker.is_some() || node.host_is_down || was_ready && !node.terminating()
+        };
+        let mut missing = self.ring.nodes.iter().filter(|node| !self.serves(node));
+        previous.phase == Some(ClusterPhase::Updating) && !missing.any(has_failed)
     }
 
     /// The actions that change something.

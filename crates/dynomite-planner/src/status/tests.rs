@@ -98,6 +98,31 @@ fn a_lost_node_degrades_and_a_lost_quorum_is_said() {
     assert_eq!(status.tokens[0].headroom, -1);
 }
 
+#[test]
+fn a_roll_is_updating_until_its_last_pod_serves() {
+    let mut world = FakeCluster::settled(3, 1);
+    world.edit(|spec| spec.store.image.push_str("-other"));
+    let before = world.uids();
+    let mut phases = Vec::new();
+    for _ in 0..100 {
+        world.pass();
+        phases.extend(world.resource.status.as_ref().and_then(|it| it.phase));
+    }
+    phases.dedup();
+    assert!(world.uids().iter().all(|uid| !before.contains(uid)));
+    assert_eq!(phases, [ClusterPhase::Updating, ClusterPhase::Ready]);
+}
+
+#[test]
+fn a_node_that_fails_as_an_update_ends_degrades_the_ring() {
+    let mut world = FakeCluster::settled(3, 1);
+    world.crash_store("ring-a-0");
+    world.tick();
+    let status = world.resource.status.as_mut().expect("it was published");
+    status.phase = Some(ClusterPhase::Updating);
+    assert_eq!(published(&mut world).phase, Some(ClusterPhase::Degraded));
+}
+
 /// A node says that its store refuses writes.
 fn refuses(world: &mut FakeCluster, node: &str, reason: &str) {
     let Some(Seen::Known(report)) = world.observed.reports.get_mut(node) else {
