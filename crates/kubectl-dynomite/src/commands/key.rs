@@ -196,7 +196,9 @@ fn draw(location: &Location) -> String {
         Verdict::Differ => {
             "The replicas differ. Unless the key is being written, see docs/runbooks/replicas-differ.md."
         }
-        Verdict::TooLarge => "The value is too large to compare, or of an unknown type.",
+        Verdict::TooLarge => {
+            "The value is not compared, because it is above 1 MiB or 4,096 elements, or of an unknown type."
+        }
         Verdict::Unknown => "Not all replicas could be read, so they may differ.",
     };
     let rows = location.replicas.iter().map(|replica| {

@@ -19,6 +19,11 @@ fn shown(version: &str) -> &str {
     }
 }
 
+fn numbers(version: &str) -> Vec<u64> {
+    let parts = version.split(['.', '-']);
+    parts.map_while(|it| it.parse().ok()).collect()
+}
+
 fn line(part: &str, text: &str) -> Result<()> {
     output::sentence(&format!("{part:10}{text}"))
 }
@@ -73,10 +78,10 @@ pub(super) async fn show(ring: &Ring) -> Result<()> {
             "not all nodes have the operator's version: `kubectl dynomite status` shows what their roll waits for",
         )?;
     }
-    if operator != OWN {
+    if numbers(OWN) < numbers(operator) {
         line(
             "Upgrade",
-            "the plugin and the operator differ: upgrade the older of the two",
+            "the plugin is older than the operator: install the newest",
         )?;
     }
     Ok(())

@@ -339,11 +339,10 @@ fn logs_are_merged_by_time_and_followed_without_repeats() {
 fn version_names_each_release_and_what_waits() {
     const OWN: &str = env!("CARGO_PKG_VERSION");
     let server = Server::healthy();
-    let said = server.expect("version", 0, "upgrade the older of the two");
-    assert!(
-        said.contains("Operator  0.4 or earlier\nNodes     0.4 or earlier: all"),
-        "{said}"
-    );
+    let earlier = "Operator  0.4 or earlier\nNodes     0.4 or earlier: all";
+    assert!(!server.expect("version", 0, earlier).contains("Upgrade"));
+    server.put(RING, &json!({"status": {"operatorVersion": "0.100.0"}}));
+    server.expect("version", 0, "the plugin is older than the operator");
 
     let wait =
         json!({"step": "provision", "reason": "UpgradeAwaitsApproval", "message": "approve it"});
@@ -354,7 +353,7 @@ fn version_names_each_release_and_what_waits() {
     assert!(
         !server
             .expect("version", 0, "Upgrade   approve it")
-            .contains("differ")
+            .contains("older")
     );
 
     server.put(RING, &json!({"status": {"plan": []}}));
