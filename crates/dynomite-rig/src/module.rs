@@ -37,7 +37,10 @@ impl TestModule {
 
     /// A program that is this store with the module.
     pub fn within(&self, store: &Path) -> PathBuf {
-        let (script, file) = (self.0.join(store.file_name().unwrap()), self.file());
+        // Releases share the names of their programs, and the rig remembers a release by its path.
+        let script = self.0.join(store.strip_prefix("/").unwrap_or(store));
+        fs::create_dir_all(script.parent().unwrap()).unwrap();
+        let file = self.file();
         let text = format!(
             "#!/bin/sh\nexec '{}' \"$@\" --loadmodule '{}'\n",
             store.display(),

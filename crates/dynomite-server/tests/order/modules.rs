@@ -1,9 +1,12 @@
 //! Rings whose stores have a module.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dynomite_rig::{Groups, NEW, OLD, Reply, Shape, TestModule, eventually, stores, tag_of};
+use dynomite_rig::{
+    Connection, Groups, NEW, OLD, Reply, Shape, TestModule, eventually, stores, tag_of,
+};
 
 use crate::clients::grid::Grid;
 use crate::engine;
@@ -19,6 +22,13 @@ fn with_module(check: impl Fn(PathBuf)) {
     }
 }
 
+/// The names and versions of the modules, which each store lists in an order of its own.
+fn modules(client: &mut Connection) -> BTreeSet<String> {
+    let listed = client.ask(&["MODULE", "LIST"]);
+    let described = |it: &Reply| format!("{:?}", &it.list()[..4]);
+    listed.list().iter().map(described).collect()
+}
+
 #[test]
 fn commands_reach_the_nodes_of_their_keys() {
     with_module(|program| {
@@ -31,12 +41,13 @@ fn commands_reach_the_nodes_of_their_keys() {
             "JSON.SET {a} $ 1; JSON.SET {b} $ 2; SET {b}s 3; JSON.MSET {a}x $ 4 {a}y $ 5; TEXT.JOIN {a}x {a}y; \
              JSON.MGET {b} {a} none {b}s {a}y {b} $; JSON.MGET {a} {a}x $; JSON.MGET {a}; JSON.GET {b}s; \
              MULTI; JSON.SET {b}t $ 6; JSON.MGET {b} {b}t $; EXEC; \
-             EVAL return~redis.call('JSON.MGET',KEYS[1],KEYS[2],'$') 2 {a} {a}x; MODULE LIST"
+             EVAL return~redis.call('JSON.MGET',KEYS[1],KEYS[2],'$') 2 {a} {a}x"
         );
-        let without_path = |it: String| it.split("\"path\"").next().unwrap().to_lowercase();
         for node in [0, 5] {
-            let answers = without_path(grid.client(node).ask_text(&requests));
-            assert_eq!(answers, without_path(bare.ask_text(&requests)));
+            let mut client = grid.client(node);
+            let answers = client.ask_text(&requests).to_lowercase();
+            assert_eq!(answers, bare.ask_text(&requests).to_lowercase());
+            assert_eq!(modules(&mut client), modules(&mut bare));
         }
         let mut client = grid.client(0);
         client.expect_error(&format!("JSON.MSET {a} $ 0 {b} $ 0"), "CROSSSLOT");
