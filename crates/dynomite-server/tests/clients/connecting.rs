@@ -33,7 +33,12 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "+OK; +OK; +OK",
         );
         client.expect_error("CLIENT PAUSE 1", "CLIENT PAUSE is not supported: it would");
-        assert_eq!(client.ask_text("COMMAND INFO"), client.ask_text("COMMAND"));
+        let all = if stores::is_redis_6(&program) {
+            bare.ask_text("COMMAND INFO")
+        } else {
+            client.ask_text("COMMAND")
+        };
+        assert_eq!(client.ask_text("COMMAND INFO"), all);
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
         client.send_text("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
         assert_eq!(client.answers(3), ":2; +OK; \"5\"");

@@ -38,6 +38,7 @@ const INTENDED: &[(&str, Difference, &str)] = &[
     ("memory stats", Refused, "It has one store's numbers of keys and databases. INFO memory has its other figures."),
     ("stralgo, cluster keyslot", Refused, "Only one release has it outside a cluster, and it has no fixed keys or none."),
     ("client kill id 0", Refused, "Redis 6.2 disconnects every client for it."),
+    ("multi; client nosuch", Refused, "Redis 6.2 refuses it only within EXEC. A ring aborts the transaction, as later stores do."),
     ("scan 1", Refused, "A cursor names its node, so a made-up cursor is none."),
     ("post, host:", Refused, "Both close the connection. A ring says why."),
     ("acl list, acl getuser, acl cat", Figures, "Rules are in one form for all stores, and may name the commands of any."),
@@ -54,7 +55,7 @@ const INTENDED: &[(&str, Difference, &str)] = &[
     ("waitaof", Worded, "The ring's resource decides whether stores sync, and the error names its field."),
     ("evalsha, evalsha_ro, fcall, fcall_ro, function restore x x, function restore 1 1", Worded,
         "Of two mistakes, the engine names the one that keeps it from routing. Valkey shortens NOSCRIPT."),
-    ("client kill id, msetex, expire, pexpire, multi; client nosuch, multi; multi, multi; watch", Worded,
+    ("client kill id, msetex, expire, pexpire, multi; multi, multi; watch", Worded,
         "The stores differ among themselves, and a ring has the words of Redis 8."),
 ];
 

@@ -118,7 +118,7 @@ impl Scripts {
         request: &Request,
     ) -> JobOrAnswer {
         if request.arg_is(1, "exists") {
-            if request.len() == 2 {
+            if request.len() == 2 && !cx.catalog.wording().is_before_redis_7() {
                 return Err(wrong_arity(command.name));
             }
             return Err(self.exist(request));
