@@ -1,4 +1,4 @@
-//! The text of `kvrocks.conf`, with caches and buffers that fit the container's memory.
+//! The text of `kvrocks.conf`, with caches, buffers and files that fit the memory and the volume.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use dynomite_api::contract::StoreSettings;
 use dynomite_api::settings::{SettingError, check_listed};
 use dynomite_protocol::store::StoreKind;
+use dynomite_protocol::store::volume::reserve;
+use rustix::fs::statvfs;
 
 use crate::site::Site;
 
@@ -56,7 +58,10 @@ pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
         ("pidfile", site.store_private_socket().with_extension("pid")),
     ];
     lines.extend(paths.map(|(name, path)| (name, path.display().to_string())));
-    lines.extend(sizes(store.max_memory_bytes).map(|(name, size)| (name, size.to_string())));
+    let capacity =
+        statvfs(&site.data_dir).map_or(u64::MAX, |it| it.f_blocks.saturating_mul(it.f_frsize));
+    let sizes = sizes(store.max_memory_bytes, capacity);
+    lines.extend(sizes.map(|(name, size)| (name, size.to_string())));
     for (name, value) in &store.settings {
         check_listed(StoreKind::Kvrocks, name, value)?;
         lines.insert(name, value.clone());
@@ -69,13 +74,17 @@ pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
 }
 
 /// Splits a budget of memory. The rest of the container's limit is for requests and the page cache.
-fn sizes(budget_bytes: u64) -> [(&'static str, u64); 5] {
+///
+/// A compaction that does not fit fills the volume again every second, so it should fit into the reserve.
+/// It rewrites either four buffers and the base level, or one file and about ten of the next level.
+fn sizes(budget_bytes: u64, capacity_bytes: u64) -> [(&'static str, u64); 5] {
     let budget = match budget_bytes >> 20 {
         0 => DEFAULT_MIB,
         budget => budget,
     };
     let usable = budget.saturating_sub(OVERHEAD_MIB);
-    let buffer = (usable / 24).clamp(4, 64);
+    let room = reserve(capacity_bytes) >> 20;
+    let buffer = (usable / 24).min(room / 8).clamp(4, 64);
     // Kvrocks has no limit on the buffers of all column families together, but a full log flushes
     // them all. Small records take twice their logged size, and a flush keeps its buffers meanwhile.
     let log = 2 * buffer;
@@ -84,10 +93,13 @@ fn sizes(budget_bytes: u64) -> [(&'static str, u64); 5] {
         ("rocksdb.block_cache_size", cache),
         ("rocksdb.write_buffer_size", buffer),
         ("rocksdb.max_total_wal_size", log),
-        ("rocksdb.target_file_size_base", (4 * buffer).min(128)),
+        (
+            "rocksdb.target_file_size_base",
+            (4 * buffer).min(room / 12).clamp(1, 128),
+        ),
         (
             "rocksdb.max_bytes_for_level_base",
-            (16 * buffer).min(256) << 20,
+            (16 * buffer).min(room / 2).clamp(16, 256) << 20,
         ),
     ]
 }
@@ -99,8 +111,20 @@ mod tests {
     #[test]
     fn the_cache_gets_what_the_buffers_leave_of_the_budget() {
         for (budget, cache, buffer) in [(12, 8, 4), (83, 19, 4), (0, 320, 20), (10_000, 9456, 64)] {
-            let [(_, has_cache), (_, has_buffer), ..] = sizes(budget << 20);
+            let [(_, has_cache), (_, has_buffer), ..] = sizes(budget << 20, u64::MAX);
             assert_eq!((has_cache, has_buffer), (cache, buffer), "{budget}");
+        }
+    }
+
+    #[test]
+    fn a_compaction_fits_into_the_reserve() {
+        for capacity in [400 << 20, 1 << 30, 4 << 30, 1 << 40] {
+            for budget in [83 << 20, 0, 10 << 30] {
+                let [_, (_, buffer), _, (_, file), (_, base)] = sizes(budget, capacity);
+                let largest = ((4 * buffer) << 20) + base;
+                let largest = largest.max((11 * file) << 20);
+                assert!(largest <= reserve(capacity), "{budget} on {capacity}");
+            }
         }
     }
 
