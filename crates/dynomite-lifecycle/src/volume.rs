@@ -55,12 +55,28 @@ impl DataVolume {
         self.failure.as_deref()
     }
 
+    /// The volume once clients have written so many more bytes. The engine stops them at the reserve.
+    pub(crate) fn after_writes(&self, bytes: u64) -> Self {
+        let mut later = self.clone();
+        if let Some(used) = &mut later.used {
+            let spare = used.free_bytes.saturating_sub(reserve(used.capacity_bytes));
+            used.free_bytes -= bytes.min(spare);
+        }
+        later
+    }
+
     /// The free bytes that a rewrite needs, if the volume has fewer. It leaves half of the reserve to the store,
     /// which a full volume may end.
     pub(crate) fn lack_for_rewrite(&self, file: &AppendFile) -> Option<u64> {
         let used = self.used?;
         let needed = rewritten_bytes(file).saturating_add(reserve(used.capacity_bytes) / 2);
         (used.free_bytes < needed).then_some(needed)
+    }
+
+    /// Whether the new file fits, with nothing to spare.
+    pub(crate) fn holds_rewritten(&self, file: &AppendFile) -> bool {
+        self.used
+            .is_none_or(|it| it.free_bytes >= rewritten_bytes(file))
     }
 
     /// Whether a rewrite will soon no longer fit.

@@ -8,7 +8,7 @@ mod unloadable;
 use dynomite_api::contract::{ModuleUse, NodeDesired};
 use kept::KeepAside;
 use leaving_modules::LeavingModules;
-use rewrite::Rewrites;
+use rewrite::{Growth, Rewrites};
 use unloadable::UnloadableFiles;
 
 use crate::context::Context;
@@ -21,6 +21,7 @@ pub(crate) struct StoreFiles {
     /// What the check before the last start has found.
     unmended: Option<Unmended>,
     rewrites: Rewrites,
+    growth: Growth,
     modules: LeavingModules,
     keep_aside: KeepAside,
     /// Why the files could not be kept aside, and when the store starts again.

@@ -14,10 +14,12 @@ use crate::effect::Command;
 use crate::event::AppendFile;
 use crate::process::complains;
 use crate::time::after;
+use crate::volume::DataVolume;
 
 /// The pause after a rewrite has begun. It doubles until no rewrite is due, because each costs a fork.
 const PAUSE: Duration = Duration::from_secs(3);
 const PAUSE_LIMIT: Duration = Duration::from_mins(1);
+const SECOND: Duration = Duration::from_secs(1);
 /// A rewrite is not worth less than this.
 const LEAST_GAIN: u64 = 1 << 20;
 
@@ -25,6 +27,21 @@ const LEAST_GAIN: u64 = 1 << 20;
 pub(super) struct Rewrites {
     tries: u32,
     not_before: Timestamp,
+}
+
+/// The file's size at two recent moments, and the time for the next.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Growth(Option<([u64; 2], Timestamp)>);
+
+impl Growth {
+    /// The bytes that the file has gained in the last one or two seconds.
+    fn note(&mut self, now: Timestamp, bytes: u64) -> u64 {
+        let (sizes, next) = self.0.get_or_insert(([bytes; 2], now));
+        if *next <= now {
+            (*sizes, *next) = ([sizes[1], bytes], after(now, SECOND));
+        }
+        bytes.saturating_sub(sizes[0])
+    }
 }
 
 impl StoreFiles {
@@ -38,18 +55,35 @@ impl StoreFiles {
             return;
         };
         let rewrites = &mut self.rewrites;
-        let is_due = cx.volume.has_flaw()
-            || self.modules.await_rewrite()
-            || cx.volume.is_tight_for(&file) && may_shrink(&file);
-        if !is_due {
+        // The volume was measured up to a second ago, and clients go on writing during a rewrite.
+        let growth = self.growth.note(cx.now, file.bytes);
+        let soon = cx.volume.after_writes(growth.saturating_mul(2));
+        let is_due = |volume: &DataVolume| {
+            volume.has_flaw()
+                || self.modules.await_rewrite()
+                || volume.is_tight_for(&file) && may_shrink(&file)
+        };
+        if !is_due(&soon) {
             *rewrites = Rewrites::default();
         } else if rewrites.not_before <= cx.now
             && !complains(store)
             && !cx.outbox.is_busy()
             && cx.lack_for_rewrite().is_none()
+            && soon.holds_rewritten(&file)
         {
-            rewrites.not_before = after(cx.now, doubled(PAUSE, rewrites.tries, PAUSE_LIMIT));
-            rewrites.tries = rewrites.tries.saturating_add(1);
+            // A file that only grows fast needs its next rewrite soon, however well this one goes.
+            let (pause, tries) = if is_due(&cx.volume) {
+                (
+                    doubled(PAUSE, rewrites.tries, PAUSE_LIMIT),
+                    rewrites.tries.saturating_add(1),
+                )
+            } else {
+                (SECOND, 0)
+            };
+            *rewrites = Rewrites {
+                tries,
+                not_before: after(cx.now, pause),
+            };
             cx.command(Command::RewriteFiles);
         }
     }

@@ -288,6 +288,22 @@ fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
 }
 
 #[test]
+fn a_rewrite_leaves_room_for_the_writes_that_go_on() {
+    // The reserve has room for the smaller data, however fast clients write.
+    for (data, rewrites) in [(50, false), (4, true)] {
+        let mut world = with_file(1, 1, 1);
+        is_used(&mut world, 40);
+        world.steps(40);
+        let file = world.append_file.as_mut().expect("it has a file");
+        (file.bytes, file.data_bytes) = (50 << 20, data << 20);
+        world.steps(18);
+        assert_eq!(ordered(&world, "RewriteFiles") > 0, rewrites, "{data}");
+        world.steps(60);
+        assert!(ordered(&world, "RewriteFiles") > 0, "the writes have ended");
+    }
+}
+
+#[test]
 fn flawed_files_are_reported_and_serve_only_with_a_warning() {
     let mut world = World::new(desired());
     world.ring.reachable = false;
