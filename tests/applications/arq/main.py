@@ -3,8 +3,9 @@
 import asyncio
 import sys
 
-from arq import Worker, create_pool
+from arq import ArqRedis, Worker, create_pool
 from arq.connections import RedisSettings
+from arq.jobs import Job, JobStatus
 from redis import RedisError
 
 import contract
@@ -23,14 +24,21 @@ async def work() -> None:
                  handle_signals=False).async_run()
 
 
+async def enqueue(pool: ArqRedis, number: int) -> None:
+    # The id keeps a retry from enqueueing the job twice. A change of the leader fails the watch on
+    # that id, which arq takes for a duplicate.
+    while not await pool.enqueue_job("job", number, _job_id=str(number)):
+        if await Job(str(number), pool).status() != JobStatus.not_found:
+            return
+
+
 def main() -> None:
     contract.print_versions("arq", "redis")
     with asyncio.Runner() as runner, contract.worker(__file__, "worker"):
         pool = runner.run(create_pool(SETTINGS))
 
         def send(number: int) -> None:
-            # The id keeps a retry from enqueueing the job twice.
-            contract.retry(RedisError, lambda: runner.run(pool.enqueue_job("job", number, _job_id=str(number))))
+            contract.retry(RedisError, lambda: runner.run(enqueue(pool, number)))
 
         contract.run_jobs(send)
     contract.pause("finished")
