@@ -45,8 +45,7 @@ fn commands_reach_the_nodes_of_their_keys() {
         );
         for node in [0, 5] {
             let mut client = grid.client(node);
-            let answers = client.ask_text(&requests).to_lowercase();
-            assert_eq!(answers, bare.ask_text(&requests).to_lowercase());
+            assert_eq!(client.ask_text(&requests), bare.ask_text(&requests));
             assert_eq!(modules(&mut client), modules(&mut bare));
         }
         let mut client = grid.client(0);
