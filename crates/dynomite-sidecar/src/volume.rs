@@ -4,8 +4,9 @@ use std::fs::DirEntry;
 use std::io;
 use std::path::Path;
 
+use dynomite_lifecycle::VolumeUse;
 use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX, LOG_FOLDER};
-use rustix::fs::statvfs;
+use rustix::fs::{StatVfs, statvfs};
 
 use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
@@ -13,12 +14,33 @@ use crate::site::Site;
 /// Bytes of the volume that the store may need meanwhile.
 pub(crate) const SPARE: u64 = 64 << 20;
 
+/// How full the volume of `path` is.
+pub(crate) fn measure(path: &Path) -> io::Result<VolumeUse> {
+    let volume = statvfs(path)?;
+    Ok(VolumeUse {
+        percent: used_percent(&volume),
+        free_bytes: volume.f_bavail.saturating_mul(volume.f_frsize),
+        capacity_bytes: volume.f_blocks.saturating_mul(volume.f_frsize),
+    })
+}
+
+/// Counts as `df` does: the reserve for root is neither used nor available.
+fn used_percent(volume: &StatVfs) -> u64 {
+    let share = |all: u64, free: u64, available: u64| {
+        let used = all.saturating_sub(free);
+        // Some file systems count no inodes.
+        used.saturating_mul(100) / used.saturating_add(available).max(1)
+    };
+    let space = share(volume.f_blocks, volume.f_bfree, volume.f_bavail);
+    space.max(share(volume.f_files, volume.f_ffree, volume.f_favail))
+}
+
 /// The bytes that the data may take. The engine's backlog only saves time, so it counts as free, and is
 /// deleted if that makes room for `needed` bytes.
 pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
     // The store's folder is missing until the store has started.
-    let facts = statvfs(site.store_dir()).or_else(|_| statvfs(&site.data_dir))?;
-    let free = facts.f_bavail.saturating_mul(facts.f_frsize);
+    let volume = measure(&site.store_dir()).or_else(|_| measure(&site.data_dir))?;
+    let free = volume.free_bytes;
     let backlog = backlog_files(&site.data_dir);
     let sizes = backlog
         .iter()
@@ -83,6 +105,16 @@ mod tests {
     use std::fs::{File, create_dir_all};
 
     use super::*;
+
+    #[test]
+    fn the_scarcer_of_space_and_inodes_counts() {
+        let mut volume = statvfs(".").expect("a file system");
+        (volume.f_blocks, volume.f_bfree, volume.f_bavail) = (105, 25, 20);
+        for (inodes, free, expected) in [(0, 0, 80), (100, 90, 80), (100, 3, 97)] {
+            (volume.f_files, volume.f_ffree, volume.f_favail) = (inodes, free, free);
+            assert_eq!(used_percent(&volume), expected);
+        }
+    }
 
     #[test]
     fn the_backlog_makes_room_and_the_journal_does_not() {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use dynomite_api::contract::Persistence;
 use dynomite_lifecycle::{Event, VolumeUse};
-use rustix::fs::{StatVfs, statvfs};
 use tokio::sync::{mpsc, watch};
 
 use super::ballast;
@@ -14,6 +13,7 @@ use crate::driver_channels::SidecarView;
 use crate::rhythm;
 use crate::site::Site;
 use crate::store::Store;
+use crate::volume::measure;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this long, a volume that has not answered counts as failing.
@@ -112,12 +112,7 @@ pub async fn attend(
 }
 
 fn look(site: &Site, store: &dyn Store, saves: bool) -> io::Result<(VolumeUse, Event)> {
-    let volume = statvfs(&site.data_dir)?;
-    let used = VolumeUse {
-        percent: used_percent(&volume),
-        free_bytes: volume.f_bavail.saturating_mul(volume.f_frsize),
-        capacity_bytes: volume.f_blocks.saturating_mul(volume.f_frsize),
-    };
+    let used = measure(&site.data_dir)?;
     if saves {
         ballast::adjust(site, used);
     }
@@ -148,31 +143,5 @@ pub(super) async fn keep_up(
         writes.note(Writer::Upkeep, outcome.as_ref().err());
         (upkeep, has_failed) = (again, outcome.is_err());
         rhythm::wait(INTERVAL).await;
-    }
-}
-
-/// Counts as `df` does: the reserve for root is neither used nor available.
-fn used_percent(volume: &StatVfs) -> u64 {
-    let share = |all: u64, free: u64, available: u64| {
-        let used = all.saturating_sub(free);
-        // Some file systems count no inodes.
-        used.saturating_mul(100) / used.saturating_add(available).max(1)
-    };
-    let space = share(volume.f_blocks, volume.f_bfree, volume.f_bavail);
-    space.max(share(volume.f_files, volume.f_ffree, volume.f_favail))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_scarcer_of_space_and_inodes_counts() {
-        let mut volume = statvfs(".").expect("a file system");
-        (volume.f_blocks, volume.f_bfree, volume.f_bavail) = (105, 25, 20);
-        for (inodes, free, expected) in [(0, 0, 80), (100, 90, 80), (100, 3, 97)] {
-            (volume.f_files, volume.f_ffree, volume.f_favail) = (inodes, free, free);
-            assert_eq!(used_percent(&volume), expected);
-        }
     }
 }

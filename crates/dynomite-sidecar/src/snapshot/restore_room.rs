@@ -3,13 +3,12 @@
 use dynomite_api::contract::{RestoreOrder, RestorePart};
 use dynomite_snapshot::tar_stream;
 use dynomite_snapshot::token_ranges::Ownership;
-use rustix::fs::statvfs;
 
 use super::staging::ownership;
 use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
 use crate::store::StoreBackups;
-use crate::volume::{SPARE, bytes_below, make_room};
+use crate::volume::{SPARE, bytes_below, make_room, measure};
 
 /// The largest size of an empty store's files, bytes.
 const EMPTY: u64 = 64 << 10;
@@ -33,8 +32,8 @@ pub(super) fn for_restore(
 /// Checks that the volume has room for the restore of a tar stream. The load and the rollback link
 /// the tables, so the data needs its room only once.
 pub(super) fn for_tar(site: &Site, store: &dyn StoreBackups, data: u64) -> Result<(), JobFailure> {
-    let volume = statvfs(&site.data_dir).map_err(|error| unwritable(error.into()))?;
-    let reserve = store.reserve(volume.f_blocks.saturating_mul(volume.f_frsize));
+    let volume = measure(&site.data_dir).map_err(unwritable)?;
+    let reserve = store.reserve(volume.capacity_bytes);
     for_staging(
         site,
         data,

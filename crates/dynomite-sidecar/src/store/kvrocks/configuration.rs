@@ -7,9 +7,9 @@ use dynomite_api::contract::StoreSettings;
 use dynomite_api::settings::{SettingError, check_listed};
 use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::store::volume::reserve;
-use rustix::fs::statvfs;
 
 use crate::site::Site;
+use crate::volume::measure;
 
 pub(super) const NO_COMPACTION: &str = "rocksdb.disable_auto_compactions";
 pub(super) const EMPTY_BEFORE_COPY: &str = "slave-empty-db-before-fullsync";
@@ -58,8 +58,7 @@ pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
         ("pidfile", site.store_private_socket().with_extension("pid")),
     ];
     lines.extend(paths.map(|(name, path)| (name, path.display().to_string())));
-    let capacity =
-        statvfs(&site.data_dir).map_or(u64::MAX, |it| it.f_blocks.saturating_mul(it.f_frsize));
+    let capacity = measure(&site.data_dir).map_or(u64::MAX, |it| it.capacity_bytes);
     let sizes = sizes(store.max_memory_bytes, capacity);
     lines.extend(sizes.map(|(name, size)| (name, size.to_string())));
     for (name, value) in &store.settings {

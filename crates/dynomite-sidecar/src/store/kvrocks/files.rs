@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use dynomite_protocol::store::volume::reserve;
 
 use crate::site::Site;
-use crate::volume::{bytes_below, make_room};
+use crate::volume::{bytes_below, make_room, measure};
 
 pub(super) const DATABASE: &str = "db";
 /// Where a replica collects its donor's files.
@@ -66,10 +66,8 @@ impl Files {
                 File::options().write(true).open(path)?.set_len(0)?;
             }
         }
-        let volume = rustix::fs::statvfs(&self.directory)?;
-        let [free, capacity] =
-            [volume.f_bavail, volume.f_blocks].map(|it| it.saturating_mul(volume.f_frsize));
-        self.trim_archive(free, reserve(capacity))
+        let volume = measure(&self.directory)?;
+        self.trim_archive(volume.free_bytes, reserve(volume.capacity_bytes))
     }
 
     /// A peer needs the log since its checkpoint. Even then, the log gets only half of the room.
