@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
 
 use super::Part;
+use crate::{filesystem, workspace};
 
 pub(super) const TABLE: &str = "tests/jobs.txt";
 /// The module that needs an API server with our definitions, and no operator.
@@ -57,7 +58,8 @@ impl Job {
 }
 
 pub(super) fn all() -> Result<Vec<Job>> {
-    parse(include_str!("../../../../tests/jobs.txt"))
+    // The table is outside this crate's archive, so it cannot be compiled in.
+    parse(filesystem::read_text(&workspace::root().join(TABLE))?.leak())
 }
 
 fn parse(table: &'static str) -> Result<Vec<Job>> {
@@ -158,7 +160,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::{filesystem, workspace};
 
     #[test]
     fn a_shard_takes_40_minutes_at_most_and_all_take_five_hours() {

@@ -290,5 +290,8 @@ fn package(stage: &Stage) -> Result<()> {
     cargo.args(["--exclude", "dynomite-bench"]);
     // Verifying would otherwise replace the programs that other tests run.
     cargo.env("CARGO_TARGET_DIR", workspace::target().join("packaged"));
+    // An archive lacks the workspace's profiles, and Cargo's defaults would write 13 GiB.
+    cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
+    cargo.env("CARGO_INCREMENTAL", "0");
     process::run(&mut cargo, stage).map(drop)
 }
