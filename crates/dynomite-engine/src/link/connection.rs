@@ -399,7 +399,10 @@ impl Link {
                 }
                 match header.tag {
                     Tag::Order(state) => {
-                        self.offered_order = Some(state);
+                        let former = self.offered_order.replace(state);
+                        // Writes turn to this replica now. Reads that stayed away until the next
+                        // probe could miss the writes of their own connection.
+                        self.serving |= state == OrderState::Serving && former != Some(state);
                         if self.highest_sent.is_some() {
                             self.order = Some(state);
                             return Ok(Some(Heard::OrderState));

@@ -4,7 +4,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `testbed`, `clients`, `load` | the ring with its documents, and its clients |
-//! | `races`, `failures`, `heavy_requests`, `receipts`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
+//! | `beginning`, `races`, `failures`, `heavy_requests`, `receipts`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `idle` | the work of an idle ring, and its failures |
 //! | `archive` | the stamped entries in the backlogs |
@@ -13,6 +13,7 @@
 //! | `rescale/` | faults around the move of a range |
 
 mod archive;
+mod beginning;
 mod chaos;
 mod clients;
 mod cut;

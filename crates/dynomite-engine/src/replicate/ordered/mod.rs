@@ -223,9 +223,10 @@ impl Ordered {
         holding: Option<&Holding>,
     ) -> Option<Vec<PartId>> {
         let recorder = self.holders.recorder(cx.links.token_of(from)?, holding);
-        let returned =
-            self.routes
-                .take_reply(cx, from, reply, self.switch.is_agreed(), recorder)?;
+        let patience = |view: View<'_>| self.switch.patience(view);
+        let returned = self
+            .routes
+            .take_reply(cx, from, reply, patience, recorder)?;
         // The other engines have not begun: agree again only when all are heard.
         self.switch.withdraw();
         Some(returned)

@@ -18,7 +18,7 @@ use crate::interface::{LinkId, SessionId};
 use crate::job::Job;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
 use crate::link::{Links, OrderMessage, PartId};
-use crate::replicate::context::Context;
+use crate::replicate::context::{Context, View};
 use crate::ring::Ring;
 use crate::store::{ask_for_effects, is_block};
 
@@ -214,13 +214,13 @@ impl Routes {
     }
 
     /// Takes what a replica says about the requests that it was sent. Returns the parts that it has
-    /// given back because it has no order.
+    /// given back because it has no order, once they have waited for `patience`.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
         reply: Reply,
-        is_agreed: bool,
+        patience: impl Fn(View<'_>) -> Duration,
         mut note_answered: impl FnMut(&Context<'_>, PartId, &Operation),
     ) -> Option<Vec<PartId>> {
         let route = self.by_token.get_mut(&cx.links.token_of(from)?)?;
@@ -246,7 +246,7 @@ impl Routes {
             }
             // The replica has not yet heard all that this engine has. Other replicas may have begun,
             // and they would never execute a distributed write. So the next tick sends these again.
-            Reply::Returned(_) if is_agreed && now < route.since + PATIENCE => {
+            Reply::Returned(_) if now.saturating_sub(route.since) < patience(cx.view()) => {
                 route.give_up_local_writes(cx);
                 route.sent = 0;
             }

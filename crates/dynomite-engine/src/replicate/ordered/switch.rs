@@ -10,6 +10,7 @@
 //! arrive after the log has begun. The way back is a last entry in the log.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_order::{Beginning, Config, Store as _};
@@ -23,7 +24,10 @@ use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
 use crate::link::{Hello, Link, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
-use crate::session::{PeerSpeaks, Sessions};
+use crate::session::{Peer, PeerSpeaks, Sessions};
+
+/// How long an engine that has agreed waits for one that still distributes.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How the classical way uses the store. The order must know that before it takes the store over.
 #[derive(Debug, Clone, Copy)]
@@ -175,6 +179,24 @@ impl Switch {
             replica.store_mut().release();
         }
         begins
+    }
+
+    /// How long requests wait for a replica to begin its log, before this engine distributes them.
+    pub(super) fn patience(&self, view: View<'_>) -> Duration {
+        let is_plain = |(_, peer): (_, &Peer)| peer.speaks() == PeerSpeaks::Plain;
+        let is_any_classical = || {
+            view.links.local_peers().any(Link::is_earlier_engine)
+                || view.sessions.peers().any(is_plain)
+                || self.hellos.values().any(|(it, _)| !it.agreed)
+        };
+        if !self.agreed {
+            Duration::ZERO
+        } else if is_any_classical() {
+            PATIENCE
+        } else {
+            // An engine whose hello is only missing may have begun its log already.
+            Duration::MAX
+        }
     }
 
     /// Whether every connected engine of the datacenter has sent such a hello.
