@@ -58,7 +58,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         is_fed: follows_feed(info),
         all_keys: info.all_keys(),
         durable: !info.awaits_rewrite(),
-        needs_restart: false,
+        needs_restart: has_stale_error(info),
         applied_position: StoredPosition::Unread,
         changes: info.number("rdb_changes_since_last_save"),
         saving: info.flag("rdb_bgsave_in_progress"),
@@ -101,6 +101,15 @@ fn link(info: &Info<'_>) -> ReplicaLink {
 fn failed_append(info: &Info<'_>) -> Option<String> {
     (info.flag("aof_enabled") && info.text("aof_last_write_status") == "err")
         .then(|| "MISCONF Errors writing to the AOF file".to_owned())
+}
+
+/// Only an append that succeeds ends the error of one that has failed. A rewrite can take the failed write from
+/// the buffer, and the store then refuses all writes although its files have all its data.
+fn has_stale_error(info: &Info<'_>) -> bool {
+    failed_append(info).is_some()
+        && !info.awaits_rewrite()
+        && info.number("aof_buffer_length") == 0
+        && info.number("aof_current_size") == info.number("aof_base_size")
 }
 
 /// A full store refuses writes, but PING does not show that.
@@ -244,6 +253,27 @@ mod tests {
             assert_eq!((sight.facts.keys, sight.facts.other_keys), (7, other_keys));
             assert_eq!(donor(&info, None).expect("is an INFO").keys, 7);
             assert!(!sight.empty);
+        }
+    }
+
+    #[test]
+    fn only_an_error_that_has_outlasted_a_rewrite_needs_a_restart() {
+        let stale = "run_id:a\r\nrole:master\r\naof_enabled:1\r\naof_rewrite_scheduled:0\r\n\
+                     aof_last_bgrewrite_status:ok\r\naof_last_write_status:err\r\n\
+                     aof_current_size:2447\r\naof_base_size:2447\r\naof_buffer_length:0\r\n";
+        let needs_restart = |text: &str| {
+            let sight = store(&Info::parse(text), None).expect("is an INFO");
+            sight.needs_restart
+        };
+        assert!(needs_restart(stale));
+        for (from, to) in [
+            ("last_write_status:err", "last_write_status:ok"),
+            ("bgrewrite_status:ok", "bgrewrite_status:err"),
+            ("scheduled:0", "scheduled:1"),
+            ("buffer_length:0", "buffer_length:31"),
+            ("current_size:2447", "current_size:2478"),
+        ] {
+            assert!(!needs_restart(&stale.replace(from, to)), "{to}");
         }
     }
 
