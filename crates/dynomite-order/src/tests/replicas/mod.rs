@@ -192,6 +192,13 @@ fn a_successor_wins_although_elections_must_pause() {
 }
 
 #[test]
+fn a_leader_gets_its_majority_from_two_replicas_that_both_need_a_copy() {
+    let world = World::lasting(4, None);
+    let schedule = chosen(&world.faults_with_stops(), 1_799_070_989);
+    assert_eq!(play(world, &schedule), Ok(()));
+}
+
+#[test]
 fn each_protection_of_the_volume_is_needed() {
     for protection in [Protection::Debt, Protection::Serial, Protection::SavedVote] {
         let world = World::lasting(3, Some(protection));

@@ -572,11 +572,10 @@ impl World {
             self.nodes[index].incoming[*donor].is_up
                 && (self.needs_copy(index) || own.apart && rank(&self.facts(*donor)) > rank(&own))
         };
-        if let Some(copy) = self
-            .others(index)
-            .filter(helps)
-            .find_map(|it| self.copy_of(it))
-        {
+        let mut donors: Vec<_> = self.others(index).filter(helps).collect();
+        // Two replicas that are too far behind would copy each other for ever. The operator names them last, too.
+        donors.sort_by_key(|it| rank(&self.facts(*it)) == rank(&own));
+        if let Some(copy) = donors.into_iter().find_map(|it| self.copy_of(it)) {
             self.load_copy(index, copy);
         }
     }
