@@ -88,21 +88,6 @@ fn own_network() -> Command {
     network
 }
 
-/// Installs the programs of the last commit, and returns their directory.
-pub(super) fn install_from_git(stage: &Stage) -> Result<PathBuf> {
-    let root = workspace::target().join("installed");
-    let mut cargo = process::cargo();
-    cargo
-        .args(["install", "--locked", "--force", "--git"])
-        .arg(format!("file://{}", workspace::root().display()))
-        .arg("dynomite-programs")
-        .arg("--root")
-        .arg(&root)
-        .env("CARGO_TARGET_DIR", root.join("target"));
-    process::run(&mut cargo, stage)?;
-    Ok(root.join("bin"))
-}
-
 /// The reader of one page, with a temporary home directory.
 struct Reader {
     script: PageScript,

@@ -13,7 +13,7 @@ use workshop::prebuilt::KUBECTL;
 use super::environment::promtool;
 use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
-use super::{Part, Run, chart, checkov, deny, guides, luacheck, workflows};
+use super::{Part, Run, chart, checkov, deny, distribution, guides, luacheck, workflows};
 use crate::stage::Stage;
 use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
 
@@ -232,10 +232,10 @@ impl Run<'_> {
             self.note("release of a tiny program", rehearsed);
         }
         if self.wants(Part::Package) {
-            self.stage("cargo package", package);
+            self.stage("cargo package", distribution::package);
         }
         if self.wants(Part::Install)
-            && let Some(programs) = self.stage("cargo install", guides::install_from_git)
+            && let Some(programs) = self.stage("cargo install", distribution::install_from_git)
         {
             self.plain_guides(&programs);
         }
@@ -281,17 +281,4 @@ fn clippy(stage: &Stage) -> Result<()> {
         "warnings",
     ]);
     process::run(&mut command, stage).map(drop)
-}
-
-fn package(stage: &Stage) -> Result<()> {
-    let mut cargo = process::cargo();
-    cargo.args(["package", "--workspace", "--allow-dirty"]);
-    // It depends on crates that are never published.
-    cargo.args(["--exclude", "dynomite-bench"]);
-    // Verifying would otherwise replace the programs that other tests run.
-    cargo.env("CARGO_TARGET_DIR", workspace::target().join("packaged"));
-    // An archive lacks the workspace's profiles, and Cargo's defaults would write 13 GiB.
-    cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
-    cargo.env("CARGO_INCREMENTAL", "0");
-    process::run(&mut cargo, stage).map(drop)
 }

@@ -4,6 +4,7 @@
 //! - `test_programs`: builds and runs the test programs
 //! - `urgency`: their share of the processors
 //! - `local_checks`: lints and unit tests, with `deny`, `luacheck`, `chart`, `checkov` and `workflows`
+//! - `distribution`: `cargo package` and `cargo install`
 //! - `guides`: the first pages of the manual, each as a `page_script`
 //! - `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
 //! - `tally`, `times`, `failure_report`: the results
@@ -13,6 +14,7 @@ mod chart;
 mod checkov;
 mod cluster_jobs;
 mod deny;
+mod distribution;
 mod environment;
 mod failure_report;
 mod guides;

@@ -1,0 +1,64 @@
+//! Builds our crates as users get them: from their archives, and from the repository.
+//!
+//! Cargo takes such a crate for unchanged as long as its version is. So each build first removes our own
+//! crates from its caches, and keeps only the dependencies.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use crate::image::BuildDirectories;
+use crate::stage::Stage;
+use crate::{filesystem, process, workspace};
+
+pub(super) fn package(stage: &Stage) -> Result<()> {
+    // Verifying would otherwise replace the programs that other tests run.
+    let target = workspace::target().join("packaged");
+    clean(&target, "dev")?;
+    remove_unpacked_archives()?;
+    let mut cargo = process::cargo();
+    cargo.args(["package", "--workspace", "--allow-dirty"]);
+    // It depends on crates that are never published.
+    cargo.args(["--exclude", "dynomite-bench"]);
+    cargo.env("CARGO_TARGET_DIR", target);
+    // An archive lacks the workspace's profiles, and Cargo's defaults would write 13 GiB.
+    cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
+    cargo.env("CARGO_INCREMENTAL", "0");
+    process::run(&mut cargo, stage).map(drop)
+}
+
+/// Installs the programs of the last commit, and returns their directory.
+pub(super) fn install_from_git(stage: &Stage) -> Result<PathBuf> {
+    let root = workspace::target().join("installed");
+    let target = root.join("target");
+    clean(&target, "release")?;
+    let mut cargo = process::cargo();
+    cargo
+        .args(["install", "--locked", "--force", "--git"])
+        .arg(format!("file://{}", workspace::root().display()))
+        .arg("dynomite-programs")
+        .arg("--root")
+        .arg(&root)
+        .env("CARGO_TARGET_DIR", target);
+    process::run(&mut cargo, stage)?;
+    Ok(root.join("bin"))
+}
+
+fn clean(target: &Path, profile: &str) -> Result<()> {
+    let mut cargo = process::cargo();
+    cargo.args(["clean", "--workspace", "--profile", profile]);
+    process::read(cargo.env("CARGO_TARGET_DIR", target)).map(drop)
+}
+
+/// Cargo unpacks the archives from a registry on the disk, whose folder has no host before its dash.
+fn remove_unpacked_archives() -> Result<()> {
+    let home = BuildDirectories::of_checkout().cargo_home;
+    let ours = concat!("dynomite-protocol-", env!("CARGO_PKG_VERSION"));
+    for registry in filesystem::list(&home.join("registry/src")).unwrap_or_default() {
+        let name = registry.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with('-') && registry.join(ours).exists() {
+            filesystem::remove_directory(&registry)?;
+        }
+    }
+    Ok(())
+}
