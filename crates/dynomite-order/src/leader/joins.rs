@@ -12,6 +12,7 @@ use crate::log::{Entry, Log};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::repair;
+use crate::state::Source;
 use crate::store::{Dialect, EffectFormat, Failure, Store};
 
 /// A request to join that needs the leader's store.
@@ -29,6 +30,7 @@ impl Leader {
         peer: &Peer,
         mut join: Join,
         log: &Log,
+        source: Source,
         out: &mut Outbox,
     ) {
         let Some(shift) = peer.clock_shift() else {
@@ -43,10 +45,10 @@ impl Leader {
             .push(Progress::new(peer.id(), join.attempt, common));
         if join.keys.is_empty() {
             let until = if join.has_suffix { log.last() } else { common };
-            self.welcome(&join, until, Some(Bytes::new()), log, out);
+            self.welcome(&join, until, Some(Bytes::new()), log, source, out);
         } else if self.term.heir().is_some() {
             // A repair may write, and nothing is written after a seal.
-            self.welcome(&join, common, None, log, out);
+            self.welcome(&join, common, None, log, source, out);
         } else {
             join.acknowledged = format.shifted(&join.acknowledged, shift);
             self.repairs.push_back(Repair {
@@ -108,6 +110,7 @@ impl Leader {
         ticket: u64,
         values: Option<Bytes>,
         log: &Log,
+        source: Source,
         out: &mut Outbox,
     ) -> Option<Entry> {
         if self.repair_requests.awaits(ticket) {
@@ -118,7 +121,7 @@ impl Leader {
         let is_meant = |it: &Repair| it.join.attempt == Attempt(ticket);
         let at = self.repairs.iter().position(is_meant)?;
         let repair = self.repairs.remove(at)?;
-        self.welcome(&repair.join, repair.dumped_at?, values, log, out);
+        self.welcome(&repair.join, repair.dumped_at?, values, log, source, out);
         None
     }
 
@@ -129,6 +132,7 @@ impl Leader {
         until: LogIndex,
         values: Option<Bytes>,
         log: &Log,
+        source: Source,
         out: &mut Outbox,
     ) {
         let mut followers = self.followers.iter_mut();
@@ -144,7 +148,9 @@ impl Leader {
         if let Some(values) = values.filter(|_| log.reaches(join.common)) {
             let entries = log.between(join.common.number, until);
             (welcome.entries, welcome.values) = (entries.cloned().collect(), values);
-            if join.copied_at > LogIndex::ZERO {
+            // A new copy may have a few ids, such as those of merged writes. The follower would take them for
+            // all ids, and could then lead and execute a retry again.
+            if join.copied_at > LogIndex::ZERO && source.detects_duplicates() {
                 welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
             }
             welcome.earlier = join.lacks.and_then(|(committed, first)| {

@@ -132,7 +132,7 @@ pub(crate) struct Welcome {
     pub history: u64,
     /// The repair is too large: the replica needs a copy.
     pub too_large: bool,
-    /// The last request id of each coordinator, up to [`Join::copied_at`].
+    /// The last request id of each coordinator, up to [`Join::copied_at`]. A leader that is a new copy sends none.
     pub origins: Vec<(u64, u64)>,
     pub entries: Vec<Entry>,
     /// Commands that give the suffix's keys their values after these entries.

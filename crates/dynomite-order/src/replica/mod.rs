@@ -258,7 +258,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                     && !log.has_effects_after(self.driver.applied())
                 {
                     let format = self.driver.store().effect_format();
-                    leader.handle_join(format, peer, *join, log, &mut self.out);
+                    leader.handle_join(format, peer, *join, log, self.source, &mut self.out);
                 }
             }
             (Body::Forward(attempt, operations), Role::Leader(leader))

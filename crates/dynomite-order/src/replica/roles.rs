@@ -229,7 +229,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             log.prepend(self.now.since_start, &start, earlier.collect());
         }
         log.learn_ids(self.now.since_start, &welcome.origins);
-        // A leader that is a new copy itself has no ids to send, and says that it is unfit.
+        // A leader that is a new copy itself sends no ids, and says that it is unfit.
         let is_fit = self.group[from]
             .status()
             .is_some_and(|it| it.state.store.fit);

@@ -146,3 +146,27 @@ fn receipts_among_seeded_faults_lose_no_write() {
         }
     }
 }
+
+/// Replica 2 resumes, leads without the request ids, and merges a write of replica 1. That write's id is all
+/// that the leaders know when replica 1 joins as a copy. Replica 1 then leads, and gets the retries of replica 0.
+#[test]
+fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
+    let mut world = World::lasting(3, None).with_receipts();
+    world.load();
+    world.run(4).unwrap();
+    let schedule = [
+        (Fault::Stop(0), 1),
+        (Fault::Delay(2, 0), FAILOVER),
+        (Fault::MendAll, 1),
+        (Fault::Delay(1, 0), 8),
+        (Fault::Standby(2), 5),
+        (Fault::Isolate(1), 8),
+        (Fault::Stop(2), 1),
+        (Fault::FreezeStore(1), 22),
+        (Fault::MendAll, 25),
+        (Fault::Stop(1), 1),
+        (Fault::MendAll, 8),
+        (Fault::Delay(0, 1), 1),
+    ];
+    assert_eq!(play(world, &schedule), Ok(()));
+}
