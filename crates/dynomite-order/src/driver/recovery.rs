@@ -64,6 +64,12 @@ impl Recovery {
         (self.damage, self.suffix_values) = (None, None);
     }
 
+    /// Whether the store has yet to execute the repair of an uncommitted suffix.
+    #[cfg(test)]
+    pub(crate) fn repairs_suffix(&self) -> bool {
+        self.suffix_values.is_some()
+    }
+
     pub(crate) fn cannot_repeat(&self) -> bool {
         self.cannot_repeat
     }

@@ -26,6 +26,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         })
     }
 
+    #[cfg(test)]
+    pub(crate) fn repairs_suffix(&self) -> bool {
+        self.driver.recovery().repairs_suffix()
+    }
+
     pub(super) fn handle_rejection(&mut self) {
         // The applied position has passed the rejected effect.
         self.change_data_id(0);

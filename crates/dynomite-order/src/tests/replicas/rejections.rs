@@ -111,3 +111,25 @@ fn rejections_among_seeded_faults_lose_no_write() {
         }
     }
 }
+
+/// Replica 2 salvages its store, joins again, and rejects the repair of that suffix. It must copy as soon as its
+/// leader is gone, so a restart of the leader would take the second of the two stores with the last commits.
+#[test]
+fn a_store_that_rejects_the_repair_of_its_suffix_counts_as_lost_with_its_leader() {
+    for loss in [Fault::Restart(0), Fault::CrashStore(0), Fault::Isolate(0)] {
+        for rounds in 0..8 {
+            let schedule = [
+                (Fault::MendAll, 3),
+                (Fault::Freeze(1), 1),
+                (Fault::LoseKey, 1),
+                (Fault::Standby(2), 8),
+                (Fault::Mend(2, 0), 3),
+                (Fault::Standby(0), rounds),
+                (loss, 2),
+                (Fault::Isolate(1), FAILOVER),
+            ];
+            let outcome = play(World::new(3, None), &schedule);
+            assert_eq!(outcome, Ok(()), "{schedule:?}");
+        }
+    }
+}

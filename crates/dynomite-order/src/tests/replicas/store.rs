@@ -108,6 +108,14 @@ impl ListStore {
             && matches!(self.phase, StorePhase::Following | StorePhase::Leading)
     }
 
+    /// Whether its open work ends in a rejection.
+    pub(super) fn will_reject(&self) -> bool {
+        let mut store = self.clone();
+        store.work();
+        let mut events = store.events.iter();
+        events.any(|it| matches!(it, StoreEvent::Rejected))
+    }
+
     /// A store that has loaded the present data.
     pub(super) fn saved(&self) -> Self {
         Self {
