@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::order::LogIndex;
+use dynomite_protocol::order::{EntryId, LogIndex};
 
 use super::channel::Channel;
 use crate::follower::Lag;
 use crate::interface::{Attempt, CallerId, Now, Operation, Uptime, in_messages, streak};
 use crate::limits::DEAD_CHANNEL;
-use crate::log::{Cursor, Log};
+use crate::log::{Cursor, Log, Run};
 use crate::message::{Body, Subscribe};
 use crate::output::Outbox;
 
@@ -31,6 +31,8 @@ pub(crate) struct Reader {
     /// The replicas that cannot continue the log after this cursor.
     refused_at: Option<Cursor>,
     lacking: Vec<CallerId>,
+    /// The first entry of each suffix that was dropped because the home lacks it.
+    void: Vec<EntryId>,
     /// Ticks since a replica of the home last served.
     without_home: u32,
 }
@@ -80,6 +82,24 @@ impl Reader {
         }
         self.lacking.push(from);
         self.subscription.take_if(|it| it.source == from);
+    }
+
+    /// The log has dropped its entries from `first` on, so the search for a source begins again.
+    pub(crate) fn note_void_suffix(&mut self, first: Option<EntryId>) {
+        let mut void = std::mem::take(&mut self.void);
+        void.extend(first);
+        *self = Self {
+            void,
+            ..Self::default()
+        };
+    }
+
+    /// Whether this run begins with an entry that was dropped as void. A backlog keeps the commits that a
+    /// forced promotion has undone, and its replica cannot tell them from the others.
+    pub(crate) fn is_void(&self, run: &Run) -> bool {
+        run.entries
+            .first()
+            .is_some_and(|it| self.void.contains(&it.id))
     }
 
     pub(crate) fn note_beacon(&mut self, now: Now, channel: &Channel) {

@@ -64,15 +64,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             (Body::Piece(piece), Role::Reader(reader))
                 if reader.attempt_at(caller) == piece.attempt =>
             {
-                reader.note_piece();
-                self.handle_piece(caller, *piece);
+                if reader.is_void(&piece.run) {
+                    reader.note_refusal(caller, piece.run.after);
+                    self.must_review = true;
+                } else {
+                    reader.note_piece();
+                    self.handle_piece(caller, *piece);
+                }
             }
             (Body::Direct(attempt, number, answers), Role::Reader(reader))
                 if reader.attempt_at(caller) == attempt =>
             {
                 self.pending.note_direct_answers(number, answers);
             }
-            (Body::Lacks(after), Role::Reader(reader)) => {
+            // The refusal of another position would make the reader forget who has refused the present one.
+            (Body::Lacks(after), Role::Reader(reader)) if self.life.ends_at(after) => {
                 reader.note_refusal(caller, after);
                 self.must_review = true;
             }
@@ -136,13 +142,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn drop_void_suffix(&mut self) {
         if self.driver.applied() == self.life.last()
             && let Some(common) = reading::before_void_suffix(&self.view())
-            && let Some(log) = self.life.log_mut()
+            && let (Role::Reader(reader), Some(log)) = (&mut self.role, self.life.log_mut())
         {
+            reader.note_void_suffix(log.after(common.number).next().map(|it| it.id));
             log.truncate(common);
             self.driver
                 .repair(log, common.number, Bytes::new(), Bytes::new());
             self.notify(Event::StoreRewound);
-            self.role = Role::Reader(Reader::default());
         }
     }
 

@@ -306,6 +306,18 @@ fn forced_promotions_end_with_one_home_and_equal_stores() {
     play_seeds(true);
 }
 
+/// The heir commits its first entry and is outbid. Its backlog still has that entry when it is the home again.
+#[test]
+fn a_reader_leaves_a_source_whose_backlog_has_void_entries() -> Result<(), Violation> {
+    use Trouble::{Force, Local, Switch};
+    Globe::new([3, 3, 1], true, None).play(&[
+        (Switch(1), 25),
+        (Force(0), 3),
+        (Local(2, Fault::Freeze(0)), 25),
+        (Switch(1), 48),
+    ])
+}
+
 #[test]
 fn a_switchover_fails_no_request_and_copies_nothing() -> Result<(), Violation> {
     let mut globe = Globe::new([3, 3, 1], true, None);
