@@ -89,8 +89,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn ask_for_repair(&mut self, is_idle: bool) {
         let view = self.view();
         let is_stranded = epoch::mandate(&view).is_none() && !view.may_follow();
+        let awaits_join = self.role.follower().is_some_and(|it| !it.has_joined());
         if self.lag.is_too_far() || is_stranded || self.life.log().is_some_and(Log::has_ended) {
             self.give_up_repair("no leader has the entries around it");
+        } else if awaits_join && epoch::mandate(&view).is_none() {
+            // A damaged store joins no leader. A former reader without the seal must not salvage either: a shorter
+            // log could end in an earlier epoch of its datacenter, which would let it campaign.
+            self.give_up_repair("its datacenter has become the home before the repair");
         } else if let Some((leader, status)) = self.repairing_leader() {
             if !status.repairs_rejections {
                 self.give_up_repair("the leader's engine is too old to repair single keys");
@@ -102,7 +107,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
             if self.keeps_confirmed_entries() {
                 // A damaged store joins no leader, and any leader that it may follow has those entries.
-                if self.role.follower().is_some_and(|it| !it.has_joined()) {
+                if awaits_join {
                     return self.give_up_repair("the leader has changed before the repair");
                 }
                 if !self.is_beyond_repair() {

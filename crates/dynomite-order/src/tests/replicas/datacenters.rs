@@ -393,6 +393,19 @@ fn an_heir_whose_slow_stores_reject_the_last_effect_copies_the_former_home() -> 
     Ok(())
 }
 
+/// The reader loses its channels before it gets the repair entry, and so misses the seal too.
+#[test]
+fn a_damaged_reader_recovers_when_its_datacenter_becomes_the_home() -> Result<(), Violation> {
+    use Trouble::{Local, Mend, Partition, Switch, Unplug};
+    Globe::new([3, 3, 1], false, None).play(&[
+        (Partition(1), 2),
+        (Local(1, Fault::Abort(2)), 3),
+        (Mend, 2),
+        (Unplug((1, 2)), 8),
+        (Switch(1), 25),
+    ])
+}
+
 #[test]
 fn a_leader_that_was_frozen_in_a_repair_soon_repairs_again() -> Result<(), Violation> {
     use Trouble::{Local, Switch, Unplug};
