@@ -4,7 +4,7 @@
 //! needs a copy, or is apart from the best leader      -> behind: it is renewed
 //! in sync, but began the order with other data        -> behind: a copy makes the stores equal
 //! not in sync, or does not follow the best leader     -> cut off: nothing is taken down meanwhile
-//! no replica leads                                    -> in doubt
+//! no replica leads, or it leads with an older log     -> in doubt
 //! the token follows a home                            -> behind if it needs a copy, else in sync
 //! ```
 
@@ -68,6 +68,12 @@ impl<'n> Member<'n> {
 
     fn follows(&self, leader: &Self) -> bool {
         self.facts.role == OrderRole::Follower && self.facts.leader == leader.rack
+    }
+
+    /// Whether this leader was cut off while the others had a leader, which has stepped down since.
+    fn is_overtaken(&self, members: &[Self]) -> bool {
+        let is_ahead = |it: &Self| !it.follows(self) && it.position.elected > self.position.elected;
+        !self.facts.majority && members.iter().any(is_ahead)
     }
 
     fn has_other_base(&self, leader: &Self) -> bool {
@@ -185,7 +191,8 @@ pub(super) fn judge<'n, 'a: 'n>(
     let judged = members.iter().map(|own| {
         let is_best = best.is_some_and(|best| best.name == own.name);
         let differs = best.is_some_and(|best| own.has_other_base(best));
-        let standing = best.map_or(Standing::Unsure, |best| own.standing(best));
+        let reference = best.filter(|best| !(is_best && best.is_overtaken(&members)));
+        let standing = reference.map_or(Standing::Unsure, |best| own.standing(best));
         // A follower lags under every burst of writes. That must not change the nodes' documents.
         let follows = best.is_some_and(|best| own.follows(best));
         let is_cut_off = matches!(standing, Standing::CutOff(_)) && !follows;
@@ -392,6 +399,19 @@ mod tests {
             );
             assert!(ring.sync.trails(B) && !ring.sync.trails(C));
             assert_eq!(world.reasons(), ["NodeCutOff"]);
+        }
+    }
+
+    #[test]
+    fn a_leader_without_a_majority_may_lack_the_writes_of_a_later_term() {
+        for (counter, may_lack) in [(0, false), (2, true)] {
+            let world = world(|name, facts, position| {
+                facts.majority = false;
+                if name != A {
+                    (facts.role, position.elected.term.counter) = (OrderRole::Waiting, counter);
+                }
+            });
+            assert_eq!(sync(&world).may_lack(A, B), may_lack);
         }
     }
 

@@ -1,6 +1,8 @@
 //! Decides whether a node or a removed rack may leave now, also to copy writes that it missed. A
 //! datacenter has one disruption at a time.
 
+use jiff::{SignedDuration, Timestamp};
+
 use super::older_store::copy_helps;
 use super::refusal::{self, of_gap};
 use super::roll::survives_restart;
@@ -10,6 +12,9 @@ use crate::ring::write_order::leads;
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
+
+/// How long a token without a majority waits for a pod that ends or starts.
+const RESTART: SignedDuration = SignedDuration::from_mins(1);
 
 /// Whether a node may leave now.
 ///
@@ -138,7 +143,12 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
 /// Every running replica must be ready. Between two attempts to copy, a renewed node looks like any
 /// other node that is down, and a silent node may be under renewal. A replica whose pod is on its
 /// way is awaited too, because a roll may just have deleted it.
-pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+pub fn may_renew(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+    now: Timestamp,
+) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     let peers = || others().filter(|other| other.token == node.token);
     copy_helps(cluster, ring, node)?;
@@ -149,7 +159,11 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return Err(LeaveRefusal::OtherBehind { other });
     }
     if is_needed_for_majority(cluster, ring, node) {
-        return has_room(ring, node);
+        // That replica copies the leader by itself, and two copies at once would leave the writes on one volume.
+        return match peers().find(|peer| is_restarting(peer, now)) {
+            Some(peer) => Err(refusal::node_down(peer)),
+            None => has_room(ring, node),
+        };
     }
     let is_awaited = |peer: &Node<'_>| peer.address().is_some() || peer.is_on_its_way();
     if let Some(peer) = peers().find(|peer| is_awaited(peer) && !peer.ready()) {
@@ -192,6 +206,19 @@ fn is_needed_for_majority(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -
         && with_data().count() < cluster.required()
         && with_data().all(Node::ready)
         && with_data().any(leads)
+}
+
+/// Whether a node's pod is being replaced, and can be expected back soon.
+fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
+    let is_recent = node.pod.is_none_or(|pod| {
+        let meta = &pod.metadata;
+        let since = meta
+            .deletion_timestamp
+            .as_ref()
+            .or(meta.creation_timestamp.as_ref());
+        since.is_some_and(|it| now.duration_since(it.0) < RESTART)
+    });
+    is_recent && node.is_on_its_way() && (node.terminating() || !node.has_proof())
 }
 
 /// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses

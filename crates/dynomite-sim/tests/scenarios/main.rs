@@ -76,6 +76,10 @@ fn seeds_that_found_faults() {
         (Scenario::HeldRing, 1_799_039_279),
         // The promoted ring takes writes before its first election.
         (Scenario::ForcedPromotion, 1_799_039_281),
+        // The only rack that stays is cut off, and still leads in an old term.
+        (Scenario::RacksChange, 1_799_073_575),
+        // The leader of a durable ring crashes while a roll replaces a follower.
+        (Scenario::Roll, 1_799_073_575),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");

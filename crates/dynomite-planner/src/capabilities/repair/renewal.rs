@@ -146,7 +146,7 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
 
 /// Whether a node can be spared, and no comparison has to come first.
 fn is_spared_and_compared(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    safety::may_renew(pass.cluster, pass.ring, node)?;
+    safety::may_renew(pass.cluster, pass.ring, node, pass.now)?;
     if pass.compared.goes_first(node.token) {
         return Err(LeaveRefusal::ComparedFirst);
     }
