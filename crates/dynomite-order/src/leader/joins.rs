@@ -12,7 +12,6 @@ use crate::log::{Entry, Log};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::repair;
-use crate::state::Source;
 use crate::store::{Dialect, EffectFormat, Failure, Store};
 
 /// A request to join that needs the leader's store.
@@ -30,7 +29,6 @@ impl Leader {
         peer: &Peer,
         mut join: Join,
         log: &Log,
-        source: Source,
         out: &mut Outbox,
     ) {
         let Some(shift) = peer.clock_shift() else {
@@ -45,10 +43,10 @@ impl Leader {
             .push(Progress::new(peer.id(), join.attempt, common));
         if join.keys.is_empty() {
             let until = if join.has_suffix { log.last() } else { common };
-            self.welcome(&join, until, Some(Bytes::new()), log, source, out);
+            self.welcome(&join, until, Some(Bytes::new()), log, out);
         } else if self.term.heir().is_some() {
             // A repair may write, and nothing is written after a seal.
-            self.welcome(&join, common, None, log, source, out);
+            self.welcome(&join, common, None, log, out);
         } else {
             join.acknowledged = format.shifted(&join.acknowledged, shift);
             self.repairs.push_back(Repair {
@@ -110,7 +108,6 @@ impl Leader {
         ticket: u64,
         values: Option<Bytes>,
         log: &Log,
-        source: Source,
         out: &mut Outbox,
     ) -> Option<Entry> {
         if self.repair_requests.awaits(ticket) {
@@ -121,7 +118,7 @@ impl Leader {
         let is_meant = |it: &Repair| it.join.attempt == Attempt(ticket);
         let at = self.repairs.iter().position(is_meant)?;
         let repair = self.repairs.remove(at)?;
-        self.welcome(&repair.join, repair.dumped_at?, values, log, source, out);
+        self.welcome(&repair.join, repair.dumped_at?, values, log, out);
         None
     }
 
@@ -132,7 +129,6 @@ impl Leader {
         until: LogIndex,
         values: Option<Bytes>,
         log: &Log,
-        source: Source,
         out: &mut Outbox,
     ) {
         let mut followers = self.followers.iter_mut();
@@ -148,9 +144,7 @@ impl Leader {
         if let Some(values) = values.filter(|_| log.reaches(join.common)) {
             let entries = log.between(join.common.number, until);
             (welcome.entries, welcome.values) = (entries.cloned().collect(), values);
-            // A new copy may have a few ids, such as those of merged writes. The follower would take them for
-            // all ids, and could then lead and execute a retry again.
-            if join.copied_at > LogIndex::ZERO && source.detects_duplicates() {
+            if join.copied_at > LogIndex::ZERO {
                 welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
             }
             welcome.earlier = join.lacks.and_then(|(committed, first)| {

@@ -12,7 +12,7 @@ mod roles;
 
 use std::time::Duration;
 
-use dynomite_protocol::order::{LossCause, Term};
+use dynomite_protocol::order::{LogIndex, LossCause, Term};
 
 use crate::announced::Announced;
 use crate::driver::Driver;
@@ -252,13 +252,18 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let peer = &mut self.group[from];
         match (body, &mut self.role) {
             (Body::Status(status), _) => self.handle_status(from, *status),
-            (Body::Join(join), Role::Leader(leader)) => {
+            (Body::Join(mut join), Role::Leader(leader)) => {
                 // A follower counts its leader as a holder of all entries. It asks again.
                 if let Some(log) = self.life.log()
                     && !log.has_effects_after(self.driver.applied())
                 {
                     let format = self.driver.store().effect_format();
-                    leader.handle_join(format, peer, *join, log, self.source, &mut self.out);
+                    // A new copy may have a few ids, such as those of merged writes. The follower would take them for
+                    // all ids, and could then lead and execute a retry again.
+                    if !self.source.detects_duplicates() {
+                        join.copied_at = LogIndex::ZERO;
+                    }
+                    leader.handle_join(format, peer, *join, log, &mut self.out);
                 }
             }
             (Body::Forward(attempt, operations), Role::Leader(leader))

@@ -191,8 +191,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             };
         }
         if let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log())
-            && let Some(entry) =
-                leader.handle_dump(self.now, ticket, values, log, self.source, &mut self.out)
+            && let Some(entry) = leader.handle_dump(self.now, ticket, values, log, &mut self.out)
         {
             self.write_entry(entry, None);
         }
