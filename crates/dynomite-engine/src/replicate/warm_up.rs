@@ -8,7 +8,6 @@ use super::classical::Capture;
 use super::context::{Context, View};
 use crate::interface::{Committed, CutId, CutRefused, NotCaptured, NotCounted, Now, RunState};
 use crate::link::Link;
-use crate::session::PeerSpeaks;
 
 impl Replication {
     /// Writes that were held back leave as soon as the new state and the store let them; in STANDBY
@@ -96,11 +95,7 @@ fn check_counted(view: View<'_>) -> Result<(), NotCounted> {
         let name = format!("{}:{} of rack {}", peer.host, peer.port, peer.rack);
         return Err(NotCounted(name));
     }
-    if view
-        .sessions
-        .peers()
-        .any(|(_, peer)| peer.speaks() == PeerSpeaks::Plain)
-    {
+    if view.sessions.has_plain_peer() {
         let name = "an engine that is connected to this one".to_owned();
         return Err(NotCounted(name));
     }

@@ -181,6 +181,12 @@ impl Sessions {
             .filter_map(|(id, session)| Some((id, session.peer()?)))
     }
 
+    /// Whether an engine that does not number its writes is connected to this one.
+    pub(crate) fn has_plain_peer(&self) -> bool {
+        self.peers()
+            .any(|(_, peer)| peer.speaks() == PeerSpeaks::Plain)
+    }
+
     pub(crate) fn is_store(&self, id: SessionId) -> bool {
         self.get(id).is_some_and(Session::is_store)
     }

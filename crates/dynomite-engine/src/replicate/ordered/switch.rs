@@ -24,7 +24,7 @@ use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
 use crate::link::{Hello, Link, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
-use crate::session::{Peer, PeerSpeaks, Sessions};
+use crate::session::{PeerSpeaks, Sessions};
 
 /// How long an engine that has agreed waits for one that still distributes.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -183,10 +183,9 @@ impl Switch {
 
     /// How long requests wait for a replica to begin its log, before this engine distributes them.
     pub(super) fn patience(&self, view: View<'_>) -> Duration {
-        let is_plain = |(_, peer): (_, &Peer)| peer.speaks() == PeerSpeaks::Plain;
         let is_any_classical = || {
             view.links.local_peers().any(Link::is_earlier_engine)
-                || view.sessions.peers().any(is_plain)
+                || view.sessions.has_plain_peer()
                 || self.hellos.values().any(|(it, _)| !it.agreed)
         };
         if !self.agreed {
