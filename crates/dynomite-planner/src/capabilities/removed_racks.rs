@@ -231,6 +231,41 @@ mod tests {
         assert_eq!(world.losses(), [(super::LossReason::WritesDropped, 1)]);
     }
 
+    /// Rack `c` was cut off: it lacks a write of the majority, and has more writes of its own.
+    fn only_a_after_a_partition() -> FakeCluster {
+        let majority = || source(20, &[(4, 7)], None);
+        let minority = source(20, &[(9, 9)], None);
+        only_a("ring-b-0", [majority(), majority(), minority])
+    }
+
+    fn assert_the_majority_won(world: &FakeCluster) {
+        assert_eq!(world.uids().len(), 1);
+        let received = world.lives["ring-a-0"].received.clone();
+        let received = received.expect("it numbers");
+        let gaps = received.sources().values().flat_map(|it| &it.missing);
+        assert_eq!(gaps.collect::<Vec<_>>(), [&(4, 7)]);
+    }
+
+    #[test]
+    fn the_minority_does_not_win_when_a_rack_of_the_majority_is_retired() {
+        let mut world = only_a_after_a_partition();
+        world.settle();
+        assert_the_majority_won(&world);
+    }
+
+    #[test]
+    fn the_minority_does_not_win_while_a_leaving_node_of_the_majority_is_silent() {
+        let mut world = only_a_after_a_partition();
+        world.mute.push("ring-b-0".to_owned());
+        world.tick();
+        for _ in 0..10 {
+            world.pass();
+        }
+        world.mute.clear();
+        world.settle();
+        assert_the_majority_won(&world);
+    }
+
     #[test]
     fn a_rack_stays_until_the_others_have_its_data_in_their_files() {
         let mut world = replace_all(3, &["z"]);

@@ -316,7 +316,8 @@ impl SyncState {
         }
         let majority = declared / 2 + 1;
         let of_majority = |x: usize| lacks_of_many(replicas, x, majority, |_| false);
-        let Some(reference) = reference(&lacks, of_majority) else {
+        let counts = |x: usize| replicas[x].counts();
+        let Some(reference) = reference(&lacks, counts, of_majority) else {
             return;
         };
         let whole = lacks[reference].iter().all(|missed| *missed == 0);
@@ -385,6 +386,15 @@ struct Replica<'a> {
     rack: &'a str,
     report: &'a NodeReport,
     received: &'a Received,
+}
+
+impl Replica<'_> {
+    /// Whether its rack counts for quorums. Without a list, every rack does.
+    fn counts(&self) -> bool {
+        let held = self.report.desired.as_ref();
+        let list = held.and_then(|it| it.quorum_racks.as_deref());
+        list.is_none_or(|racks| racks.is_empty() || racks.iter().any(|it| it == self.rack))
+    }
 }
 
 /// The writes that a node lacks of another node.
@@ -497,7 +507,15 @@ fn up_to(source: &Source, last: u64) -> Source {
 /// The replica that the others copy; `None` for an empty list. In order of preference it lacks
 /// nothing, lacks the fewest writes of a majority (these were acknowledged), belongs to the largest
 /// group of equal replicas, lacks the fewest writes, or comes first.
-pub(super) fn reference(lacks: &[Vec<u64>], of_majority: impl Fn(usize) -> u64) -> Option<usize> {
+///
+/// A replica that does not count for quorums is never chosen if it lacks writes of one that does.
+/// Leaving racks stop counting and then go one by one, so those that are left no longer show which
+/// writes a majority had.
+fn reference(
+    lacks: &[Vec<u64>],
+    counts: impl Fn(usize) -> bool,
+    of_majority: impl Fn(usize) -> u64,
+) -> Option<usize> {
     let total = |x: usize| lacks[x].iter().fold(0_u64, |a, b| a.saturating_add(*b));
     if let Some(whole) = (0..lacks.len()).find(|x| total(*x) == 0) {
         return Some(whole);
@@ -507,7 +525,11 @@ pub(super) fn reference(lacks: &[Vec<u64>], of_majority: impl Fn(usize) -> u64) 
         let equal = others.filter(|y| lacks[x][*y] == 0 && lacks[*y][x] == 0);
         equal.count()
     };
-    (0..lacks.len()).min_by_key(|x| (of_majority(*x), std::cmp::Reverse(equal_to(*x)), total(*x)))
+    let is_eligible =
+        |x: &usize| counts(*x) || (0..lacks.len()).all(|y| !counts(y) || lacks[*x][y] == 0);
+    (0..lacks.len())
+        .filter(is_eligible)
+        .min_by_key(|x| (of_majority(*x), std::cmp::Reverse(equal_to(*x)), total(*x)))
 }
 
 #[cfg(test)]

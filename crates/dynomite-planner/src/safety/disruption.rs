@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::older_store::copy_helps;
 use super::refusal::{self, of_gap};
 use super::roll::survives_restart;
-use crate::ring::handover::have_all;
+use crate::ring::handover::{Gap, have_all};
 use crate::ring::quorum_racks::Headroom;
 use crate::ring::write_order::leads;
 use crate::ring::{Node, Ring};
@@ -169,6 +169,7 @@ pub fn may_renew(
     if let Some(peer) = peers().find(|peer| is_awaited(peer) && !peer.ready()) {
         return Err(refusal::node_down(peer));
     }
+    is_judged_by_all(ring, node)?;
     no_partition(ring, node)?;
     has_room(ring, node)?;
     let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
@@ -194,6 +195,18 @@ pub fn may_renew(
     // The majority loses nothing with this node, and may come back only through the copy.
     let is_ready = |other: &Node<'_>| Some(other.ready());
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
+}
+
+/// Refuses a classical copy that drops writes while a leaving replica cannot be asked. With that
+/// replica, they may be the writes of a majority.
+fn is_judged_by_all(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    let drops = ring.sync.behind(&node.name).is_some_and(|it| it.drops > 0);
+    if !drops || ring.sync.is_ordered(&node.name) {
+        return Ok(());
+    }
+    let mut leaving = ring.leaving.iter().filter(|it| it.token == node.token);
+    let doubt = leaving.find_map(|it| Some(Gap::InDoubt(it, it.in_doubt()?)));
+    doubt.map_or(Ok(()), |gap| Err(of_gap(&gap)))
 }
 
 /// Whether only a copy to this node gives its token a majority again. In a durable ring, a leader that has crashed

@@ -80,6 +80,8 @@ fn seeds_that_found_faults() {
         (Scenario::RacksChange, 1_799_073_575),
         // The leader of a durable ring crashes while a roll replaces a follower.
         (Scenario::Roll, 1_799_073_575),
+        // A rack of the majority is retired, and the rack that stays copies the minority.
+        (Scenario::RacksChange, 1_799_073_632),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");
