@@ -14,6 +14,8 @@ use crate::store::EffectFormat;
 pub(crate) enum Stage {
     /// It waits for a repair entry, and asks for it again in so many ticks.
     Asking(u32),
+    /// The leader is gone, and the store executes that leader's values for an uncommitted suffix again.
+    Undoing,
     /// The leader is gone, and the store reads its own values under this ticket.
     Salvaging(u64),
     /// The store executes the repair entry, or the salvaged values.

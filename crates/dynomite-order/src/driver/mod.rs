@@ -128,7 +128,9 @@ impl<S: Store> Driver<S> {
     pub(crate) fn read_progress(&mut self) {
         if self.damage().is_none() {
             self.applied = self.store.applied().unwrap_or(self.applied);
-            self.recovery.note_applied(self.applied);
+            if self.store.is_idle() {
+                self.recovery.note_idle();
+            }
             self.receipts.note_applied(self.applied);
             self.applied_position
                 .note_progress(self.applied, self.store.is_idle());
@@ -222,7 +224,7 @@ impl<S: Store> Driver<S> {
             |own: &Self| own.fed < log.last() || own.applied_position.is_owed(label, own.fed);
         let awaits_cut = !self.waiting_cuts.is_empty() || !self.asked_cuts.is_empty();
         match self.store.phase() {
-            StorePhase::Following if awaits_cut || self.damage().is_some() => {}
+            StorePhase::Following if awaits_cut || self.recovery.withholds_entries() => {}
             StorePhase::Following if self.collects_until().is_some() => {}
             StorePhase::Following if owes(self) => {
                 while owes(self) && self.receipts.barrier().is_none_or(|it| self.fed < it) {
@@ -303,7 +305,7 @@ impl<S: Store> Driver<S> {
         (self.applied, self.fed) = (common, last);
         self.receipts = Receipts::after(last);
         let marking = self.applied_position.lower(log, common);
-        self.recovery.note_suffix_repair(last, &values);
+        self.recovery.note_suffix_repair(&values);
         self.store.feed(vec![commands, values], last, marking);
     }
 

@@ -20,8 +20,9 @@ const BETWEEN_WARNINGS: Duration = Duration::from_secs(5);
 pub(crate) struct Recovery {
     /// Until the damage is repaired, the store gets no further entry and confirms none.
     damage: Option<Damage>,
-    /// The leader's values for the keys of an uncommitted suffix, until the store has this entry.
-    suffix_values: Option<(LogIndex, Bytes)>,
+    /// The leader's values for the keys of an uncommitted suffix, until the store is known to have them. It gets
+    /// no later entry meanwhile, so it may get them again.
+    suffix_values: Option<Bytes>,
     counts: Rejections,
     /// The store has rejected an effect of a newer store.
     cannot_repeat: bool,
@@ -48,12 +49,23 @@ impl Recovery {
         Some(())
     }
 
-    pub(super) fn note_suffix_repair(&mut self, last: LogIndex, values: &Bytes) {
-        self.suffix_values = (!values.is_empty()).then(|| (last, values.clone()));
+    fn enter(&mut self, stage: Stage) {
+        if let Some(damage) = &mut self.damage {
+            damage.enter(stage);
+        }
     }
 
-    pub(super) fn note_applied(&mut self, applied: LogIndex) {
-        self.suffix_values.take_if(|(last, _)| *last <= applied);
+    pub(super) fn note_suffix_repair(&mut self, values: &Bytes) {
+        self.suffix_values = (!values.is_empty()).then(|| values.clone());
+    }
+
+    /// The store has executed all that it was sent, and has rejected nothing.
+    pub(super) fn note_idle(&mut self) {
+        self.suffix_values = None;
+    }
+
+    pub(super) fn withholds_entries(&self) -> bool {
+        self.damage.is_some() || self.suffix_values.is_some()
     }
 
     pub(super) fn note_copy(&mut self) {
@@ -62,12 +74,6 @@ impl Recovery {
 
     pub(super) fn abandon(&mut self) {
         (self.damage, self.suffix_values) = (None, None);
-    }
-
-    /// Whether the store has yet to execute the repair of an uncommitted suffix.
-    #[cfg(test)]
-    pub(crate) fn repairs_suffix(&self) -> bool {
-        self.suffix_values.is_some()
     }
 
     pub(crate) fn cannot_repeat(&self) -> bool {
@@ -105,7 +111,7 @@ impl<S: Store> Driver<S> {
     /// An error says why no repair can help.
     pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
         match self.damage().map(Damage::stage) {
-            Some(Stage::Repairing) => return Err("also the values of its keys"),
+            Some(Stage::Undoing | Stage::Repairing) => return Err("also the values of its keys"),
             Some(_) => return Ok(()),
             None => {}
         }
@@ -126,9 +132,10 @@ impl<S: Store> Driver<S> {
             return;
         };
         // The values for an uncommitted suffix are in no entry, and may be what the store has rejected.
-        let earlier = self.recovery.suffix_values.take().map(|(_, values)| values);
+        let earlier = self.recovery.suffix_values.take();
         let effects = shortcut(self.store.effect_format(), log, span, number);
-        self.feed_values(earlier.into_iter().chain(effects).collect(), number);
+        let effects = earlier.into_iter().chain(effects).collect();
+        self.feed_values(Stage::Repairing, effects, number);
     }
 
     /// Sends the damaged store the rest of the log, whose keys are then in doubt too. Returns whether there was
@@ -146,6 +153,20 @@ impl<S: Store> Driver<S> {
         Some(true)
     }
 
+    /// Sends the damaged store the values for an uncommitted suffix again, if it may have rejected them. No entry
+    /// names that suffix any more, so a salvage would miss its keys. Returns whether there were such values.
+    pub(crate) fn begin_undo(&mut self) -> bool {
+        let Some(values) = self.recovery.suffix_values.take() else {
+            return false;
+        };
+        self.feed_values(Stage::Undoing, vec![values], self.fed);
+        true
+    }
+
+    pub(crate) fn finish_undo(&mut self) {
+        self.recovery.enter(Stage::Asking(0));
+    }
+
     /// Asks the store for its own values of the damaged keys. Returns false if other keys may have changed too.
     pub(crate) fn begin_salvage(&mut self, log: &Log, ticket: u64) -> bool {
         let Some(damage) = &mut self.recovery.damage else {
@@ -155,7 +176,7 @@ impl<S: Store> Driver<S> {
         let mut units = log
             .within(damage.span())
             .flat_map(|it| format.units(&it.effects));
-        if self.recovery.suffix_values.is_some() || units.any(|it| it.unbounded) {
+        if units.any(|it| it.unbounded) {
             return false;
         }
         tracing::warn!(
@@ -172,13 +193,11 @@ impl<S: Store> Driver<S> {
     pub(crate) fn feed_salvaged(&mut self, checked: LogIndex, values: Bytes) {
         self.store.rewind_to(checked);
         self.receipts = Receipts::after(checked + 1);
-        self.feed_values(vec![values], checked + 1);
+        self.feed_values(Stage::Repairing, vec![values], checked + 1);
     }
 
-    fn feed_values(&mut self, effects: Vec<Bytes>, number: LogIndex) {
-        if let Some(damage) = &mut self.recovery.damage {
-            damage.enter(Stage::Repairing);
-        }
+    fn feed_values(&mut self, stage: Stage, effects: Vec<Bytes>, number: LogIndex) {
+        self.recovery.enter(stage);
         self.fed = number;
         self.store.feed(effects, number, Marking::Keep);
     }

@@ -26,11 +26,6 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         })
     }
 
-    #[cfg(test)]
-    pub(crate) fn repairs_suffix(&self) -> bool {
-        self.driver.recovery().repairs_suffix()
-    }
-
     pub(super) fn handle_rejection(&mut self) {
         // The applied position has passed the rejected effect.
         self.change_data_id(0);
@@ -75,6 +70,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         match (damage.stage(), log.repair_of(damage.span())) {
             (Stage::Asking(_), None) => self.ask_for_repair(is_idle),
             (Stage::Asking(_), Some(number)) if is_idle => self.driver.feed_repair(log, number),
+            (Stage::Undoing, _) if is_idle => {
+                self.driver.finish_undo();
+                self.advance_repair();
+            }
             (Stage::Repairing, _) if is_idle => {
                 self.driver.finish_repair();
                 // Files that were saved meanwhile have an applied position without its data.
@@ -105,6 +104,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.out.send_to(leader, Body::Repair(request));
             }
         } else if is_idle && self.role.reader().is_none() && epoch::mandate(&view).is_some() {
+            if self.driver.begin_undo() {
+                return;
+            }
             if self.keeps_confirmed_entries() {
                 // A damaged store joins no leader, and any leader that it may follow has those entries.
                 if awaits_join {
@@ -126,7 +128,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 .log()
                 .is_some_and(|log| self.driver.begin_salvage(log, ticket))
             {
-                self.give_up_repair("its leader is gone in the middle of a flush or a repair");
+                self.give_up_repair("its leader is gone in the middle of a flush");
             }
         }
     }

@@ -112,24 +112,49 @@ fn rejections_among_seeded_faults_lose_no_write() {
     }
 }
 
-/// Replica 2 salvages its store, joins again, and rejects the repair of that suffix. It must copy as soon as its
-/// leader is gone, so a restart of the leader would take the second of the two stores with the last commits.
+/// Replica 2 has salvaged its store, and has its leader's repair of that suffix before it. That repair has an effect
+/// that no store accepts. Only these two replicas have the last commits.
+fn before_repair_of_suffix() -> Result<World, Violation> {
+    let mut world = World::new(3, None);
+    for (fault, rounds) in [
+        (Fault::MendAll, 3),
+        (Fault::Freeze(1), 1),
+        (Fault::LoseKey, 1),
+        (Fault::Standby(2), 8),
+        (Fault::Mend(2, 0), 3),
+    ] {
+        world.inject(fault);
+        world.load();
+        world.run(rounds)?;
+    }
+    Ok(world)
+}
+
 #[test]
-fn a_store_that_rejects_the_repair_of_its_suffix_counts_as_lost_with_its_leader() {
+fn a_store_that_rejects_the_repair_of_its_suffix_outlives_its_leader() -> Result<(), Violation> {
+    let world = before_repair_of_suffix()?;
     for loss in [Fault::Restart(0), Fault::CrashStore(0), Fault::Isolate(0)] {
         for rounds in 0..8 {
             let schedule = [
-                (Fault::MendAll, 3),
-                (Fault::Freeze(1), 1),
-                (Fault::LoseKey, 1),
-                (Fault::Standby(2), 8),
-                (Fault::Mend(2, 0), 3),
                 (Fault::Standby(0), rounds),
                 (loss, 2),
                 (Fault::Isolate(1), FAILOVER),
             ];
-            let outcome = play(World::new(3, None), &schedule);
-            assert_eq!(outcome, Ok(()), "{schedule:?}");
+            assert_eq!(play(world.clone(), &schedule), Ok(()), "{schedule:?}");
         }
     }
+    Ok(())
+}
+
+#[test]
+fn a_store_that_rejects_the_values_for_its_suffix_twice_is_copied() -> Result<(), Violation> {
+    for (times, copies) in [(1, 0), (2, 1)] {
+        let mut world = before_repair_of_suffix()?;
+        world.replica(2).store_mut().rejects_values = times;
+        world.inject(Fault::Isolate(0));
+        world.run(FAILOVER)?;
+        world.recover()?;
+        assert_eq!(world.repairs_and_copies().1, copies, "{times}");
+    }
+    Ok(())
 }

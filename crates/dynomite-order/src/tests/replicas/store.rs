@@ -95,6 +95,8 @@ pub(super) struct ListStore {
     pub(super) loses_key: bool,
     /// It rejects all of the next appends that it is fed at once, as a store aborts a transaction.
     pub(super) aborts: bool,
+    /// So many times, it rejects all that it is fed together with the value of a key.
+    pub(super) rejects_values: u32,
     pub rank: u64,
     jobs: Vec<Job>,
     events: VecDeque<StoreEvent>,
@@ -106,14 +108,6 @@ impl ListStore {
         self.is_idle()
             && !self.has_events()
             && matches!(self.phase, StorePhase::Following | StorePhase::Leading)
-    }
-
-    /// Whether its open work ends in a rejection.
-    pub(super) fn will_reject(&self) -> bool {
-        let mut store = self.clone();
-        store.work();
-        let mut events = store.events.iter();
-        events.any(|it| matches!(it, StoreEvent::Rejected))
     }
 
     /// A store that has loaded the present data.
@@ -167,6 +161,12 @@ impl ListStore {
                         && effects.chunks(2).all(|it| it[1] != 0) =>
                 {
                     (self.aborts, self.applied) = (false, number);
+                    self.events.push_back(StoreEvent::Rejected);
+                }
+                Job::Feed(effects, number, _)
+                    if self.rejects_values > 0 && effects.chunks(2).any(|it| it[1] == 0) =>
+                {
+                    (self.rejects_values, self.applied) = (self.rejects_values - 1, number);
                     self.events.push_back(StoreEvent::Rejected);
                 }
                 Job::Feed(effects, number, marking) => {

@@ -122,18 +122,6 @@ impl Node {
             self.replica.configure(Config { desired, ..config });
         }
     }
-
-    /// Whether its store rejects the repair of a suffix, which may still be on its way. The loss of its leader
-    /// then costs this store too: see "Rejected effects" in `docs/internals/consensus.md`.
-    fn cannot_salvage(&self) -> bool {
-        let mut replica = self.replica.clone();
-        for (from, connection) in (0..).zip(&self.incoming) {
-            for message in &connection.messages {
-                replica.receive(CallerId(from), message.clone());
-            }
-        }
-        replica.repairs_suffix() && (replica.view().is_damaged || replica.store().will_reject())
-    }
 }
 
 fn peer(index: usize) -> PeerId {
@@ -334,10 +322,8 @@ impl World {
 
     /// The guarantee ends when a majority has forgotten.
     fn may_forget(&self, a: usize) -> bool {
-        let forgets = |b: &usize| {
-            let node = &self.nodes[*b];
-            !self.facts(*b).admitted || node.replica.config().leaves || node.cannot_salvage()
-        };
+        let forgets =
+            |b: &usize| !self.facts(*b).admitted || self.nodes[*b].replica.config().leaves;
         self.others(a).filter(forgets).count() < self.size / 2
     }
 
