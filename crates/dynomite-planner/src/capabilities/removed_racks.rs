@@ -9,7 +9,7 @@ use crate::plan::{Action, Pass, Step, delete_seen};
 use crate::ring::Node;
 use crate::spec::ObjectKind;
 use crate::turns::racks::is_leaving;
-use crate::wait::Wait;
+use crate::wait::{LeaveRefusal, Wait};
 use crate::{reason, safety};
 
 /// Deletes at most one rack in a pass. Its volumes stay, so that a removal by mistake can be
@@ -28,7 +28,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     if pass.is_moving() || pass.underway.moves_range() {
         return step;
     }
-    if let Err(refusal) = safety::may_do_without(pass.cluster, pass.ring) {
+    if let Err(refusal) = may_retire(pass) {
         step.wait(Wait::RackStays { set: name, refusal });
         return step;
     }
@@ -43,6 +43,18 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
         }
     }
     step
+}
+
+/// Only a comparison gives the racks that stay all writes of a majority, if no replica has them all.
+fn may_retire(pass: &Pass<'_>) -> Result<(), LeaveRefusal> {
+    safety::may_do_without(pass.cluster, pass.ring)?;
+    let leaving = || pass.ring.leaving.iter();
+    // A comparison needs all replicas, and a rack may be removed because it never comes back.
+    let can_compare = |token| leaving().all(|it| it.token != token || it.ready());
+    if leaving().any(|it| pass.compared.goes_first(it.token) && can_compare(it.token)) {
+        return Err(LeaveRefusal::ComparedFirst);
+    }
+    Ok(())
 }
 
 fn give_up_writes(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
@@ -84,7 +96,7 @@ pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::Source;
+    use dynomite_api::contract::{CompareReport, CompareTally, Source};
 
     use crate::fake_cluster::{FakeCluster, Life};
     use crate::wait::Wait;
@@ -264,6 +276,25 @@ mod tests {
         world.mute.clear();
         world.settle();
         assert_the_majority_won(&world);
+    }
+
+    #[test]
+    fn racks_stay_until_scattered_writes_are_compared() {
+        let has = |gap| source(20, &[(gap, gap)], None);
+        let mut world = only_a("ring-b-0", [has(1), has(2), has(3)]);
+        for life in world.lives.values_mut() {
+            life.compare = Some(CompareReport::default());
+        }
+        world.tick();
+        for _ in 0..10 {
+            world.pass();
+        }
+        assert_eq!(world.uids().len(), 3);
+        assert!(world.reasons().contains(&"ComparedFirst"));
+        world.ends_comparison("ring-a-0", CompareTally::default(), None);
+        world.settle();
+        assert_eq!(world.uids().len(), 1);
+        assert_eq!(world.losses(), []);
     }
 
     #[test]

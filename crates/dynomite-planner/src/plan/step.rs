@@ -221,7 +221,7 @@ pub(crate) struct NextComparison {
     pub(crate) round: Option<Round>,
     /// When the next comparison is due, where none is under way.
     pub(crate) due: Option<Timestamp>,
-    /// Tokens that are to be compared before a node of them is renewed.
+    /// Tokens that are to be compared before a node of them is renewed or retired.
     pub(crate) first: BTreeSet<Token>,
 }
 
@@ -230,7 +230,7 @@ impl NextComparison {
         self.round.is_some()
     }
 
-    /// Whether a token is to be compared before a node of it is renewed.
+    /// Whether a token is to be compared before a node of it is renewed or retired.
     pub(crate) fn goes_first(&self, token: Token) -> bool {
         self.first.contains(&token)
     }

@@ -37,7 +37,7 @@ pub(crate) const CHECKING_IMAGES: &str = "CheckingImages";
 pub(crate) const CHECKING_SIZE: &str = "CheckingSize";
 /// The clock of a node is more than a second off the clocks of its replicas.
 pub(crate) const CLOCK_DIFFERS: &str = "ClockDiffers";
-/// No replica of a token has all writes, so their keys are compared before a node copies.
+/// No replica of a token has all writes, so their keys are compared before a node copies or a rack goes.
 pub(crate) const COMPARED_FIRST: &str = "ComparedFirst";
 /// The kubelet cannot create a container.
 pub(crate) const CONTAINER_NOT_CREATED: &str = "ContainerNotCreated";

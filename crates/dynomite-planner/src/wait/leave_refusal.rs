@@ -92,7 +92,7 @@ impl fmt::Display for LeaveRefusal {
                 "the store of node {other} is full, so a copy would miss the next writes as well: give it more memory, let keys expire, or set maxmemory-policy to evict keys"
             ),
             Self::ComparedFirst => f.write_str(
-                "no replica of its token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
+                "no replica of the token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
             ),
             Self::UpgradedFirst => f.write_str(
                 "its store is too old to follow the leader, so its pod gets the new image first",
