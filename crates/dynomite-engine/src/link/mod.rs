@@ -554,6 +554,25 @@ impl Links {
         }
     }
 
+    /// Dials a peer that has just connected to this node. It may soon serve, and would miss the writes
+    /// that are sent while its link waits for the next attempt.
+    pub(crate) fn dial_back(&mut self, now: Now, hello: &Hello) {
+        let is_caller = |link: &Link| {
+            let peer = link.peer().filter(|_| link.same_dc);
+            peer.is_some_and(|it| u64::from(it.token.0) == hello.token && it.rack == hello.rack)
+        };
+        for id in self.ids_where(is_caller) {
+            if let Some(link) = self.get_mut(id) {
+                // An attempt from before the peer's start may be under way, and fail.
+                link.backoff = PEER_RETRY_MIN;
+                if let LinkState::Down { retry_at } = &mut link.state {
+                    *retry_at = now.since_start;
+                }
+            }
+            self.connect_if_due(now, id);
+        }
+    }
+
     /// Reconnects the peer with this host name, or `all` peers.
     pub(crate) fn reset(&mut self, now: Now, name: &str) -> Result<(), UnknownPeer> {
         let chosen = self.ids_where(|link| {

@@ -99,6 +99,7 @@ impl Replication {
     ) {
         match message {
             OrderMessage::Hello(hello) => {
+                cx.links.dial_back(cx.now, &hello);
                 self.ordered.take_hello(cx, id, hello);
                 self.review_order(cx);
                 cx.sessions

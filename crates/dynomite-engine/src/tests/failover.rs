@@ -6,7 +6,7 @@ use dynomite_protocol::consistency::Consistency;
 
 use super::world::{TIMEOUT, World, ring};
 use crate::RunState;
-use crate::limits::{BEHIND_MAX, SUSPECT_AFTER_MAX, TICK};
+use crate::limits::{BEHIND_MAX, PEER_RETRY_MAX, PEER_RETRY_MIN, SUSPECT_AFTER_MAX, TICK};
 
 const PASSING: Duration = Duration::from_millis(200);
 
@@ -198,6 +198,18 @@ fn a_node_that_comes_back_is_used_again_and_its_missed_writes_are_known() {
     assert_eq!(world.once(0, "SET k2 v"), "+OK\r\n");
     assert_eq!(world.holders("k2"), [0, 1]);
     assert_eq!(missed(&world), 1);
+}
+
+#[test]
+fn a_node_that_starts_late_is_dialled_at_once_and_misses_no_write() {
+    let mut world = ring(3, 1);
+    world.kill(2);
+    // The others now wait longest between their attempts.
+    world.pass(2 * PEER_RETRY_MAX);
+    world.start(2);
+    world.pass(PEER_RETRY_MIN);
+    world.once(0, "SET k v");
+    assert_eq!(world.holders("k"), [0, 1, 2]);
 }
 
 #[test]

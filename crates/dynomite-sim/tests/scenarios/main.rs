@@ -82,6 +82,8 @@ fn seeds_that_found_faults() {
         (Scenario::Roll, 1_799_073_575),
         // A rack of the majority is retired, and the rack that stays copies the minority.
         (Scenario::RacksChange, 1_799_073_632),
+        // A new ring serves while an engine still waits to dial its last replica again.
+        (Scenario::TwoLeaders, 1_799_073_608),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");
