@@ -54,12 +54,15 @@ pub(crate) fn mandate(view: &View) -> Option<Epoch> {
         || last.epoch() == known
         || last.epoch().home == own && last.heir().is_none()
         || !view.protections.has(Protection::Seal);
-    inheritance(view).or((known.home == own && continues).then_some(known))
+    // A new copy goes on reading until the former home has sent it the request ids. As a leader it could
+    // get them from nobody, and would fail the writes of one timeout.
+    let inherited = inheritance(view).filter(|_| view.source.detects_duplicates());
+    inherited.or((known.home == own && continues).then_some(known))
 }
 
 /// The epoch that begins because the log ends with a committed seal for this datacenter. The former home
 /// cannot take a seal back, so the heir takes over even if its desired state has moved on.
-fn inheritance(view: &View) -> Option<Epoch> {
+pub(super) fn inheritance(view: &View) -> Option<Epoch> {
     let (seal, known, home) = (last_elected(view), in_force(view), view.remotes.own());
     let number = seal.term.epoch().number + 1;
     let inherits = seal.term.heir() == Some(home)

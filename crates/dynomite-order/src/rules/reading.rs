@@ -88,8 +88,10 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
         return false;
     };
-    sources(view)
-        .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
+    // An heir with the seal has every write, even if the former home has lost its data since.
+    epoch::inheritance(view).is_none()
+        && sources(view)
+            .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
         && (!sources(view).any(|it| reader.can_continue(it, log))
             || sources(view)
                 .filter_map(Channel::position)

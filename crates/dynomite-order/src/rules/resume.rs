@@ -46,7 +46,9 @@ fn has_caught_up(view: &View) -> bool {
         .peekable();
     match view.role {
         // The log ends with the seal, and no leader can come before the heir's replicas serve.
-        Role::Waiting if epoch::awaits_first_leader(view) => view.phase == StorePhase::Following,
+        Role::Waiting | Role::Reader(_) if epoch::awaits_first_leader(view) => {
+            view.phase == StorePhase::Following
+        }
         // A copy of that leader would destroy writes that only these files may still have.
         Role::Waiting => {
             // A majority without this replica has all committed writes, and could not fetch the others.

@@ -84,6 +84,8 @@ fn seeds_that_found_faults() {
         (Scenario::RacksChange, 1_799_073_632),
         // A new ring serves while an engine still waits to dial its last replica again.
         (Scenario::TwoLeaders, 1_799_073_608),
+        // The heir copies the sealed home, and would lead without its request ids.
+        (Scenario::Databases, 1_799_073_675),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");

@@ -393,6 +393,26 @@ fn an_heir_whose_slow_stores_reject_the_last_effect_copies_the_former_home() -> 
     Ok(())
 }
 
+#[test]
+fn an_heir_that_copies_the_sealed_home_fails_no_write() -> Result<(), Violation> {
+    let mut globe = Globe::new([3, 3, 1], false, None);
+    globe.inject(Trouble::Switch(1));
+    while (0..3).all(|index| globe.facts((0, index)).role == HomeRole::Home) {
+        globe.run(1)?;
+    }
+    globe.inject(Trouble::Partition(1));
+    globe.run(FAILOVER)?;
+    for index in 0..3 {
+        assert_eq!(globe.facts((1, index)).role, HomeRole::TakingOver);
+        let copy = globe.sides[0].copy_of(index).unwrap();
+        globe.sides[1].load_copy(index, copy);
+    }
+    globe.inject(Trouble::Mend);
+    globe.run_until(|it| it.facts((1, 0)).role == HomeRole::Home)?;
+    let id = globe.sides[1].judged_by(&mut globe.judge, |it| it.submit(0, true, true));
+    globe.run_until(|it| it.judge.has_succeeded(id))
+}
+
 /// The reader loses its channels before it gets the repair entry, and so misses the seal too.
 #[test]
 fn a_damaged_reader_recovers_when_its_datacenter_becomes_the_home() -> Result<(), Violation> {
