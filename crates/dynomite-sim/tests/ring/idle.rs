@@ -32,7 +32,8 @@ fn trusts(world: &Testbed, node: usize, peer: usize) -> bool {
 
 #[test]
 fn the_work_of_an_idle_node_does_not_grow_with_the_ring() {
-    const SECONDS: u32 = 5;
+    // Single seconds differ by a sixth, so a short count depends on when it begins.
+    const SECONDS: u32 = 20;
     for (tokens, most_messages, most_commands) in [(1, 47, 8), (6, 56, 10)] {
         let mut world = idle_ring(3, tokens);
         let count = |world: &mut Testbed| {
