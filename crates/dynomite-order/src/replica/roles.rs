@@ -54,6 +54,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if election::is_superseded(&self.view()) {
             self.step_down();
         }
+        // A former leader on standby follows nobody. Its name could outrank the next leader's own successor.
+        if self.view().hears_leader() {
+            self.election.name_successor(None);
+        }
         self.follow_best_leader();
         self.review_reader();
         if self.life.log().is_some_and(Log::has_ended) {

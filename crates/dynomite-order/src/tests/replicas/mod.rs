@@ -191,6 +191,14 @@ fn a_successor_wins_although_elections_must_pause() {
     assert_eq!(play(four, &schedule), Ok(()));
 }
 
+/// A leader that stops has named its successor, which then hands over to the only replica that can merge.
+#[test]
+fn a_successor_is_named_only_until_the_next_leader_is_known() {
+    let world = World::lasting(4, None);
+    let schedule = chosen(&world.faults_with_stops(), 1_799_081_403);
+    assert_eq!(play(world, &schedule), Ok(()));
+}
+
 #[test]
 fn a_leader_gets_its_majority_from_two_replicas_that_both_need_a_copy() {
     let world = World::lasting(4, None);
