@@ -45,6 +45,11 @@ impl Desired {
             .is_some_and(|it| it.log.is_durable && it.keeps_position())
     }
 
+    /// Whether the ring has no leaders, so that the engine refuses to resume.
+    pub(crate) fn is_classical(&self) -> bool {
+        self.get().is_some_and(|it| it.order.is_classical())
+    }
+
     pub(crate) fn health(&self) -> HealthSettings {
         self.get().map(|it| it.health.clone()).unwrap_or_default()
     }

@@ -231,7 +231,7 @@ fn continue_log(cx: &mut Context, until: Timestamp, is_asked: bool) -> Option<Op
         return Some(OpeningCause::Resumption);
     }
     match facts.and_then(|it| it.resumption.as_ref()) {
-        None if cx.now < until => cx.command(Command::Resume),
+        None if cx.now < until && !cx.desired.is_classical() => cx.command(Command::Resume),
         Some(Resumption::Running { .. }) if cx.now < until => {}
         _ if is_fed => cx.command(Command::Detach),
         _ => return Some(OpeningCause::InSync),

@@ -37,6 +37,9 @@ impl WarmUp {
             Some(Resumption::Running { .. }) => Outcome::Stay,
             Some(Resumption::CaughtUp { done }) => Outcome::Resumed(done),
             Some(Resumption::Refused { why }) => Outcome::NotResumed(why),
+            None if cx.desired.is_classical() => {
+                Outcome::NotResumed("its ring no longer has leaders".to_owned())
+            }
             None if elapsed(cx.now, self.progress.at) < RESUME_LIMIT => ask(cx, Command::Resume),
             None => Outcome::NotResumed("its engine has not begun to resume".to_owned()),
         }

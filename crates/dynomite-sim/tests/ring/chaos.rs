@@ -412,7 +412,9 @@ fn the_order_begins_and_ends_under_random_faults() {
         });
         (!is_done).then(|| format!("seed {seed}: {}", world.report()))
     };
-    expect_none(seeds(0..SEEDS).step_by(16).filter_map(failure).collect());
+    // With the last seed, the order ends just as a node is about to resume.
+    let all = seeds(0..SEEDS).step_by(16).chain([1_799_087_063]);
+    expect_none(all.filter_map(failure).collect());
 }
 
 #[test]
