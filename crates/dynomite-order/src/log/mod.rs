@@ -388,14 +388,7 @@ impl Log {
         terms: &[EntryId],
         leads: Option<Term>,
     ) -> Option<EntryId> {
-        let shared = self.terms.iter().rev().find_map(|own| {
-            if Some(own.term) == leads {
-                return Some(*own);
-            }
-            let theirs = terms.iter().find(|run| run.term == own.term)?;
-            Some(*own.min(theirs))
-        });
-        shared.filter(|id| id.number >= first.max(self.first))
+        last_shared(&self.terms, terms, leads).filter(|id| id.number >= first.max(self.first))
     }
 
     pub(crate) fn append(&mut self, now: Duration, entry: Entry) {
@@ -515,6 +508,22 @@ impl Log {
             !is_old
         });
     }
+}
+
+/// The last entry that two logs share, by the last entries of their terms. The `other` log may have grown in the
+/// term `leads`.
+pub(crate) fn last_shared(
+    one: &[EntryId],
+    other: &[EntryId],
+    leads: Option<Term>,
+) -> Option<EntryId> {
+    one.iter().rev().find_map(|own| {
+        if Some(own.term) == leads {
+            return Some(*own);
+        }
+        let theirs = other.iter().find(|run| run.term == own.term)?;
+        Some(*own.min(theirs))
+    })
 }
 
 /// The coordinator and the id of each request that has its answer in this entry.

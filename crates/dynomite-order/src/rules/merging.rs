@@ -12,7 +12,7 @@ use crate::group::Peer;
 use crate::interface::{NodeId, Now, Protection, Uptime};
 use crate::leader::Leader;
 use crate::limits::{ALONE, MERGE, TICK};
-use crate::log::Log;
+use crate::log::{Log, last_shared};
 use crate::message::Status;
 use crate::view::View;
 
@@ -21,6 +21,24 @@ fn shared_with(log: &Log, peer: &Status, first: LogIndex) -> Option<LogIndex> {
     let is_related = peer.position?.history == log.history();
     let common = log.common_with(first, &peer.terms, None);
     common.filter(|_| is_related).map(|it| it.number)
+}
+
+/// Whether a peer's last writes are an unelected leader's. A status does not count the acknowledged writes, because
+/// that takes a search of the log.
+fn ends_unelected(peer: &Status) -> bool {
+    peer.position.is_some_and(|it| it.last > it.elected.number)
+}
+
+/// Whether a peer has writes of its own that the elected leader cannot merge. It cannot follow that leader, so
+/// it would never succeed it.
+fn is_stranded(view: &View, peer: &Status) -> bool {
+    let is_out_of_reach = |leader: &Status| {
+        let leads = leader.state.leads().filter(|it| it.is_elected());
+        let shared = last_shared(&peer.terms, &leader.terms, leads);
+        leads.is_some() && shared.is_none_or(|it| it.number < leader.first)
+    };
+    let mut statuses = view.group.peers().filter_map(Peer::heard);
+    ends_unelected(peer) && statuses.any(is_out_of_reach)
 }
 
 /// The follower that must lead, so that the own writes can be merged.
@@ -36,6 +54,7 @@ pub(crate) fn wanted_leader(view: &View) -> Option<NodeId> {
             && it.state.leads().is_none()
             && view.lag.is_repairable_in(it.state.promised)
             && shared_with(log, it, it.first).is_some()
+            && !is_stranded(view, it)
     });
     able.next().map(|it| it.state.id)
 }

@@ -200,6 +200,13 @@ fn a_successor_is_named_only_until_the_next_leader_is_known() {
 }
 
 #[test]
+fn replicas_that_cannot_join_the_leader_do_not_wait_for_each_other_to_lead() {
+    let world = World::lasting(4, None);
+    let schedule = chosen(&world.faults_with_stops(), 1_799_081_137);
+    assert_eq!(play(world, &schedule), Ok(()));
+}
+
+#[test]
 fn a_leader_gets_its_majority_from_two_replicas_that_both_need_a_copy() {
     let world = World::lasting(4, None);
     let schedule = chosen(&world.faults_with_stops(), 1_799_070_989);
