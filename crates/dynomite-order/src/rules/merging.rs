@@ -93,7 +93,7 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     view.group.peers().any(|peer| {
         let is_apart = |it: &Status| {
             let has_more = it.position.is_some_and(|at| {
-                at.unconfirmed > 0 && shared_with(log, it, LogIndex::ZERO) < Some(at.last)
+                ends_unelected(it) && shared_with(log, it, LogIndex::ZERO) < Some(at.last)
             });
             has_more && (term.is_none() || it.state.leads() != term)
         };

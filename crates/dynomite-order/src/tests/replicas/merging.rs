@@ -62,3 +62,21 @@ fn a_copy_gets_the_entries_that_a_merge_needs() {
         Ok(false)
     );
 }
+
+#[test]
+fn a_replica_that_is_heard_again_is_awaited_until_its_writes_are_merged() -> Result<(), Violation> {
+    let mut world = World::new(3, None);
+    world.inject(Fault::Isolate(2));
+    world.run(FAILOVER)?;
+    let item = world.submit(2, true, false);
+    world.run(8)?;
+    world.inject(Fault::MendAll);
+    world.inject(Fault::FreezeStore(2));
+    world.run(12)?;
+    assert!(!has_item(&mut world, 0, item));
+    assert!(world.facts(0).awaits_writes);
+    world.recover()?;
+    assert!(has_item(&mut world, 0, item));
+    assert!((0..3).all(|it| !world.facts(it).awaits_writes));
+    Ok(())
+}
