@@ -45,7 +45,7 @@ impl Desired {
             .is_some_and(|it| it.log.is_durable && it.keeps_position())
     }
 
-    /// Whether the ring has no leaders, so that the engine refuses to resume.
+    /// Whether the ring has no leaders, so that no resumption can begin or end.
     pub(crate) fn is_classical(&self) -> bool {
         self.get().is_some_and(|it| it.order.is_classical())
     }

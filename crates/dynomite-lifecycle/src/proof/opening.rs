@@ -230,9 +230,10 @@ fn continue_log(cx: &mut Context, until: Timestamp, is_asked: bool) -> Option<Op
     if facts.is_some_and(|it| it.position.is_some()) {
         return Some(OpeningCause::Resumption);
     }
+    let has_hope = cx.now < until && !cx.desired.is_classical();
     match facts.and_then(|it| it.resumption.as_ref()) {
-        None if cx.now < until && !cx.desired.is_classical() => cx.command(Command::Resume),
-        Some(Resumption::Running { .. }) if cx.now < until => {}
+        None if has_hope => cx.command(Command::Resume),
+        Some(Resumption::Running { .. }) if has_hope => {}
         _ if is_fed => cx.command(Command::Detach),
         _ => return Some(OpeningCause::InSync),
     }

@@ -34,12 +34,12 @@ impl WarmUp {
         }
         let facts = cx.order_facts().filter(|_| is_asked);
         match facts.and_then(|it| it.resumption.clone()) {
-            Some(Resumption::Running { .. }) => Outcome::Stay,
             Some(Resumption::CaughtUp { done }) => Outcome::Resumed(done),
             Some(Resumption::Refused { why }) => Outcome::NotResumed(why),
-            None if cx.desired.is_classical() => {
+            _ if cx.desired.is_classical() => {
                 Outcome::NotResumed("its ring no longer has leaders".to_owned())
             }
+            Some(Resumption::Running { .. }) => Outcome::Stay,
             None if elapsed(cx.now, self.progress.at) < RESUME_LIMIT => ask(cx, Command::Resume),
             None => Outcome::NotResumed("its engine has not begun to resume".to_owned()),
         }

@@ -412,8 +412,9 @@ fn the_order_begins_and_ends_under_random_faults() {
         });
         (!is_done).then(|| format!("seed {seed}: {}", world.report()))
     };
-    // With the last seed, the order ends just as a node is about to resume.
-    let all = seeds(0..SEEDS).step_by(16).chain([1_799_087_063]);
+    // With these seeds, the order ends just before a node resumes, and while it does.
+    let found = [1_799_087_063, 1_799_088_791];
+    let all = seeds(0..SEEDS).step_by(16).chain(found);
     expect_none(all.filter_map(failure).collect());
 }
 
