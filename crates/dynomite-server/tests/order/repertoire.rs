@@ -14,7 +14,9 @@ pub struct Repertoire {
 pub const REPERTOIRES: [Repertoire; 9] = [
     Repertoire {
         add: "redis.call('APPEND', KEYS[1], 'twenty bytes of text')",
-        cases: "MGET a a a a a a a a; APPEND a x; BITFIELD a INCRBY u8 # 1; BITOP XOR b a original; \
+        // With 32 keys, no follower begins the read, and then passes it on because its store is silent.
+        cases: "MGET a a a a a a a a b b b b b b b b b b b b b b b b b b b b b b b b; \
+            APPEND a x; BITFIELD a INCRBY u8 # 1; BITOP XOR b a original; \
             DECR b; DECRBY b 2; GETDEL a; GETEX a EX 9000; GETSET a x; INCR b; INCRBY b 2; \
             INCRBYFLOAT b 0.1; MSET ..., DEL ...; MSETNX ..., UNLINK ...; PSETEX a 9000000 x; \
             SET a x GET; SETBIT a # 1; SETEX a 9000 x; SETNX b x; SETRANGE b # x; \
