@@ -22,13 +22,24 @@ use crate::{Membership, Protection, identify};
 /// Faults, each with the rounds until the next.
 type Schedule = Vec<(Fault, u32)>;
 
-fn play(mut world: World, schedule: &[(Fault, u32)]) -> Result<(), Violation> {
+fn after(mut world: World, schedule: &[(Fault, u32)]) -> Result<World, Violation> {
     for &(fault, rounds) in schedule {
         world.inject(fault);
         world.load();
         world.run(rounds)?;
     }
-    world.recover()
+    Ok(world)
+}
+
+fn play(world: World, schedule: &[(Fault, u32)]) -> Result<(), Violation> {
+    after(world, schedule)?.recover()
+}
+
+/// Plays the faults and stops of this seed at four replicas with volumes.
+fn play_with_four_volumes(seed: u64) -> Result<(), Violation> {
+    let world = World::lasting(4, None);
+    let schedule = chosen(&world.faults_with_stops(), seed);
+    play(world, &schedule)
 }
 
 fn seeded(world: &World, seed: u64) -> Schedule {
@@ -194,23 +205,17 @@ fn a_successor_wins_although_elections_must_pause() {
 /// A leader that stops has named its successor, which then hands over to the only replica that can merge.
 #[test]
 fn a_successor_is_named_only_until_the_next_leader_is_known() {
-    let world = World::lasting(4, None);
-    let schedule = chosen(&world.faults_with_stops(), 1_799_081_403);
-    assert_eq!(play(world, &schedule), Ok(()));
+    assert_eq!(play_with_four_volumes(1_799_081_403), Ok(()));
 }
 
 #[test]
 fn replicas_that_cannot_join_the_leader_do_not_wait_for_each_other_to_lead() {
-    let world = World::lasting(4, None);
-    let schedule = chosen(&world.faults_with_stops(), 1_799_081_137);
-    assert_eq!(play(world, &schedule), Ok(()));
+    assert_eq!(play_with_four_volumes(1_799_081_137), Ok(()));
 }
 
 #[test]
 fn a_leader_gets_its_majority_from_two_replicas_that_both_need_a_copy() {
-    let world = World::lasting(4, None);
-    let schedule = chosen(&world.faults_with_stops(), 1_799_070_989);
-    assert_eq!(play(world, &schedule), Ok(()));
+    assert_eq!(play_with_four_volumes(1_799_070_989), Ok(()));
 }
 
 #[test]

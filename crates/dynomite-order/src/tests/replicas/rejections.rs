@@ -2,7 +2,7 @@
 
 use super::judge::Violation;
 use super::world::{FAILOVER, Fault, World};
-use super::{Schedule, chosen, play, seeds};
+use super::{Schedule, after, chosen, play, seeds};
 use crate::Protection;
 
 fn leader(world: &World) -> usize {
@@ -115,19 +115,14 @@ fn rejections_among_seeded_faults_lose_no_write() {
 /// Replica 2 has salvaged its store, and has its leader's repair of that suffix before it. That repair has an effect
 /// that no store accepts. Only these two replicas have the last commits.
 fn before_repair_of_suffix() -> Result<World, Violation> {
-    let mut world = World::new(3, None);
-    for (fault, rounds) in [
+    let schedule = [
         (Fault::MendAll, 3),
         (Fault::Freeze(1), 1),
         (Fault::LoseKey, 1),
         (Fault::Standby(2), 8),
         (Fault::Mend(2, 0), 3),
-    ] {
-        world.inject(fault);
-        world.load();
-        world.run(rounds)?;
-    }
-    Ok(world)
+    ];
+    after(World::new(3, None), &schedule)
 }
 
 #[test]
