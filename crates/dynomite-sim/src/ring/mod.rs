@@ -8,6 +8,7 @@ mod archiver;
 mod bucket;
 mod channels;
 mod clients;
+mod comparison;
 mod faults;
 mod health;
 mod launcher;

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 
 use super::archiver::Archiver;
 use super::channels::add_remote_donors;
+use super::comparison::Comparer;
 use super::health::Checks;
 use super::network::Part;
 use super::snapshot::SnapshotJob;
@@ -28,6 +29,7 @@ pub(super) struct Sidecar {
     pub(super) outline: Outline,
     pub(super) checks: Checks,
     pub(super) tunnel: Tunnel,
+    pub(super) comparer: Comparer,
     pub(super) archiver: Option<Archiver>,
     pub(super) snapshot: Option<SnapshotJob>,
     pub(super) staging: Option<Staging>,
@@ -67,6 +69,7 @@ impl Ring {
             life,
             checks: Checks::default(),
             tunnel: Tunnel::default(),
+            comparer: Comparer::default(),
             archiver: None,
             snapshot: None,
             staging: None,
@@ -226,6 +229,7 @@ impl Ring {
         self.archive(node, self.nodes[node].exited);
         self.take_snapshot(node, false);
         self.stage(node);
+        self.compare(node);
     }
 
     /// Carries out a command. Returns the answer, unless it comes later.
@@ -331,6 +335,7 @@ impl Ring {
             return None;
         }
         let pod = &mut self.nodes[node];
+        let compare = pod.compare_report();
         let sidecar = pod.sidecar.as_mut()?;
         sidecar.heard_at = Some(self.now);
         let (life, clock) = (&sidecar.life, shown(self.now, sidecar.clock_ms));
@@ -357,6 +362,7 @@ impl Ring {
             last_warm_up: outline.last_warm_up,
             rescale: outline.rescale,
             saved_copy: outline.saved_copy,
+            compare,
             archive: sidecar.archiver.as_ref().map(Archiver::report),
             snapshot: sidecar.snapshot.as_ref().map(|it| it.report.clone()),
             restore: outline

@@ -150,7 +150,7 @@ impl Value {
         }
     }
 
-    fn dump(&self) -> String {
+    pub(crate) fn dump(&self) -> String {
         let joined = |items: &VecDeque<String>| Vec::from(items.clone()).join(",");
         match self {
             Self::Text(text) => format!("T{text}"),

@@ -23,6 +23,7 @@ use self::databases::{Effect, database};
 pub(crate) use self::keyspace::execute_alone;
 use self::keyspace::{Expiry, bulk, is_write, ok};
 pub use self::keyspace::{Item, Keys, Value};
+use crate::key_name;
 use crate::random::Random;
 
 pub(crate) const FEED_PORT: u16 = 22123;
@@ -226,6 +227,23 @@ impl Store {
         for effect in effects {
             self.propagate(&[effect]);
         }
+    }
+
+    /// The sidecar gives a key another replica's value, or deletes the key. Returns whether the store has done so.
+    pub(crate) fn rewrite(&mut self, name: &str, item: Option<Item>) -> bool {
+        let (database, key) = key_name::split(name);
+        let value = item.map(|it| (it.expires.unwrap_or(0).to_string(), it.value.dump()));
+        let words = match &value {
+            Some((expires, dump)) => vec!["RESTORE", key, expires, dump, "REPLACE", "ABSTTL"],
+            None => vec!["DEL", key],
+        };
+        let (selected, mut effects) = (database.in_store().0 as usize, Vec::new());
+        let is_done = self.refusal.is_none()
+            && self.is_primary()
+            && (self.run(selected, Expiry::Delete, &words, &mut effects)).is_ok();
+        self.changes += u64::from(is_done);
+        self.propagate(&effects);
+        is_done
     }
 
     pub(crate) fn accept(&mut self, id: usize) {
