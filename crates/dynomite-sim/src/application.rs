@@ -2,20 +2,26 @@
 //!
 //! It increments each key `w…` once, so a lost write and a repeated write both show in any mode. It
 //! reads those keys back. Where the ring promises linearizability, it also races for shared keys.
+//! With leaders at `DC_ONE`, it appends to shared lists and streams instead.
 
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
+use dynomite_api::contract::{ConsistencyLevel, OrderRole};
+use dynomite_api::crd::WriteOrder;
+use dynomite_engine::Engine;
 use dynomite_protocol::consistency::Consistency;
 
 use crate::history::regions::{Origin, Regions};
-use crate::history::{Mix, send_pipeline};
+use crate::history::{Mix, Sequences, Write, send_pipeline};
+use crate::oracle::Promise;
 use crate::ring::Reply;
 use crate::world::{World, WorldConfig};
 
 pub(crate) struct Application {
-    /// The racing requests; `None` once the ring does not promise a linearizable history.
+    /// The racing requests; `None` while the ring does not promise a linearizable history.
     pub(crate) races: Option<Mix>,
+    pub(crate) sequences: Option<Sequences>,
     /// The requests of datacenters with local writes. Their judge also takes the keys `w…`.
     pub(crate) regions: Option<Regions>,
     /// The connections to each node.
@@ -25,18 +31,22 @@ pub(crate) struct Application {
     pub(crate) writes: usize,
 }
 
-/// A request for a key `w…` that has no reply yet.
+/// A request for a key `w…` or a sequence that has no reply yet.
 struct Call {
     operation: usize,
     node: usize,
-    is_quorum: bool,
+    promise: Promise,
+}
+
+fn mix(config: &WorldConfig) -> Mix {
+    config.grows_to.map_or_else(Mix::default, |_| Mix::wide())
 }
 
 impl Application {
     pub(crate) fn new(config: &WorldConfig) -> Self {
-        let mix = config.grows_to.map_or_else(Mix::default, |_| Mix::wide());
         Self {
-            races: (config.quorum && !config.classical).then_some(mix),
+            races: (config.quorum && !config.classical).then(|| mix(config)),
+            sequences: (!config.quorum && !config.classical).then(Sequences::default),
             regions: None,
             pools: BTreeMap::new(),
             open: Vec::new(),
@@ -64,6 +74,28 @@ impl World {
         }
     }
 
+    /// The data may not continue the racing requests so far, so further requests get new keys.
+    pub(crate) fn begin_history(&mut self) {
+        self.ring.end_history();
+        self.application.races.iter_mut().for_each(Mix::forget_keys);
+    }
+
+    /// Stops the racing requests, because the spec is about to promise no linearizable history.
+    pub(crate) fn pause_races(&mut self) {
+        self.application.races = None;
+        self.begin_history();
+    }
+
+    /// Lets requests race again if the spec promises that they may. The ring must have settled.
+    pub(crate) fn resume_races(&mut self) {
+        let levels = &self.server.resource.spec.consistency;
+        let is_promised =
+            levels.write != ConsistencyLevel::DcOne && levels.order != Some(WriteOrder::Classical);
+        if is_promised && self.application.races.is_none() {
+            self.application.races = Some(mix(&self.config));
+        }
+    }
+
     pub(crate) fn call(&mut self, client: usize, request: &str) -> usize {
         let operation = self.ring.call(client, request);
         if let Some(regions) = &mut self.application.regions {
@@ -83,10 +115,11 @@ impl World {
         let Some(token) = self.ring.group_of(&key) else {
             return;
         };
-        self.send("INCR", &key, token);
+        self.send(&format!("INCR {key}"), token);
         if let Some(earlier) = self.key_to_read(token) {
-            self.send("GET", &earlier, token);
+            self.send(&format!("GET {earlier}"), token);
         }
+        self.append();
         // Two requests at one moment race.
         for _ in 0..2 {
             if let Some((_, client)) = self.connection()
@@ -105,32 +138,62 @@ impl World {
         }
     }
 
+    fn append(&mut self) {
+        let endpoints = self.endpoints();
+        let sequences = self.application.sequences.as_mut();
+        if let Some((node, request)) =
+            sequences.and_then(|it| it.request(&mut self.ring, &endpoints))
+        {
+            self.send_to(node, &request);
+        }
+    }
+
+    fn endpoints(&self) -> Vec<usize> {
+        let listed = |node: &usize| self.in_endpoints(&self.ring.nodes[*node].name);
+        self.own().filter(listed).collect()
+    }
+
+    fn any_endpoint(&mut self) -> Option<usize> {
+        let endpoints = self.endpoints();
+        self.random.pick(&endpoints).copied()
+    }
+
     /// A random node of the Service, and an idle connection to that node.
     pub(crate) fn connection(&mut self) -> Option<(usize, usize)> {
-        let listed = |node: &usize| self.in_endpoints(&self.ring.nodes[*node].name);
-        let endpoints: Vec<usize> = self.own().filter(listed).collect();
-        let node = *self.random.pick(&endpoints)?;
+        let node = self.any_endpoint()?;
+        Some((node, self.idle_client(node)))
+    }
+
+    fn idle_client(&mut self, node: usize) -> usize {
         let pool = self.application.pools.entry(node).or_default();
         if let Some(idle) = pool.iter().find(|client| self.ring.is_idle(**client)) {
-            return Some((node, *idle));
+            return *idle;
         }
         let client = self.ring.client(node);
         pool.push(client);
-        Some((node, client))
+        client
     }
 
-    fn send(&mut self, command: &str, key: &str, token: Token) {
-        let Some((node, client)) = self.connection() else {
-            return self.oracle.experience.note(token, self.now, false);
+    fn send(&mut self, request: &str, token: Token) {
+        match self.any_endpoint() {
+            Some(node) => self.send_to(node, request),
+            None => self.oracle.experience.note(token, self.now, false),
+        }
+    }
+
+    fn send_to(&mut self, node: usize, request: &str) {
+        let report = self.ring.nodes[node].engine().map(Engine::report);
+        let promise = Promise {
+            is_quorum: (report.as_ref())
+                .is_some_and(|it| it.write_consistency != Consistency::DcOne),
+            is_classical: report.is_some_and(|it| it.order.role == OrderRole::Classical),
         };
-        let engine = self.ring.nodes[node].engine();
-        let is_quorum =
-            engine.is_some_and(|it| it.report().write_consistency != Consistency::DcOne);
-        let operation = self.call(client, &format!("{command} {key}"));
+        let client = self.idle_client(node);
+        let operation = self.call(client, request);
         self.application.open.push(Call {
             operation,
             node,
-            is_quorum,
+            promise,
         });
     }
 
@@ -140,7 +203,7 @@ impl World {
         let Some(reply) = operation.reply.as_ref().filter(|_| is_own) else {
             return self.application.open.push(call);
         };
-        let (is_write, key) = (operation.word(0) == "INCR", operation.word(1).to_owned());
+        let (is_write, key) = (operation.word(0) != "GET", operation.word(1).to_owned());
         let Some(token) = self.ring.group_of(&key) else {
             return;
         };
@@ -150,11 +213,12 @@ impl World {
                 .note(token, self.now, operation.is_acknowledged());
         }
         match reply {
-            Reply::Text(count) if count != "1" => self
+            Reply::Text(count) if key.starts_with('w') && count != "1" => self
                 .oracle
                 .fail(format!("one write of {key} was executed {count} times")),
             Reply::Text(_) if is_write && self.application.regions.is_none() => {
-                self.note_acknowledged(token, key, call.is_quorum);
+                let write = Write::of(&self.ring, operation);
+                self.note_acknowledged(token, write, call.promise);
             }
             Reply::Nil => self.check_missed_read(call.node, token, &key),
             _ => {}

@@ -35,12 +35,15 @@ impl Federation {
         let mixed = seed ^ ((scenario as u64) << 32);
         let mut ring = new_ring(mixed, config, DATACENTERS.len());
         ring.spread_over(DATACENTERS.len());
+        let mut application = Application::new(config);
+        // These scenarios count writes by their keys.
+        application.sequences = None;
         Self {
             seed,
             now: 0,
             random: Random::new(mixed),
             ring,
-            application: Application::new(config),
+            application,
             ledger: Ledger::default(),
             worlds: Vec::new(),
         }

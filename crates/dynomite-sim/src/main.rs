@@ -39,7 +39,7 @@ fn main() -> ExitCode {
                 }
                 let (writes, given_up, gap) = finished.writes;
                 println!(
-                    "seed {seed}: settled after {} ms and {} actions; {writes} writes, {given_up} given up, {gap} not promised",
+                    "seed {seed}: settled after {} ms and {} actions; {writes} writes, {given_up} given up, {gap} not at all replicas",
                     finished.took_ms, finished.actions
                 );
             }

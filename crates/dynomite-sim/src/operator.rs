@@ -458,6 +458,7 @@ impl World {
             self.check_experience(&made);
         }
         let changed = self.server.resource.status.as_ref() != Some(&made);
+        self.note_losses(made.losses());
         // An unchanged status is not written.
         if previous != Some(&made) {
             self.server.publish(made);

@@ -20,8 +20,9 @@ use crate::time::ms;
 
 /// One step of the world, milliseconds.
 pub const STEP_MS: u64 = 50;
-/// The letters of the racks and zones that a ring may have.
+/// The letters of the racks and zones that most rings may have.
 pub(crate) const RACKS: [&str; 3] = ["a", "b", "c"];
+const MORE_RACKS: [&str; 5] = ["a", "b", "c", "d", "e"];
 pub(crate) const DATACENTERS: [&str; 3] = ["dc1", "dc2", "dc3"];
 /// The image of sidecars and engines that have only database 0.
 pub(crate) const EARLIER_IMAGE: &str = "operator:0";
@@ -71,6 +72,8 @@ pub struct WorldConfig {
     pub misses_writes: bool,
     /// Whether every node that ended has ended in order: then nothing may be lost.
     pub in_order: bool,
+    /// Whether machines come back from a power cut with a wrong clock.
+    pub skews_clocks: bool,
     /// Whether each zone has a second Kubernetes node.
     pub spare: bool,
     /// Whether volumes are on the Kubernetes node where the pod first ran.
@@ -107,6 +110,7 @@ impl Default for WorldConfig {
             classical: false,
             misses_writes: false,
             in_order: false,
+            skews_clocks: false,
             spare: false,
             local: false,
             errors: 0,
@@ -126,6 +130,11 @@ impl WorldConfig {
     /// A ring that begins with one rack has an order, and so databases, only if its spec asks for it.
     pub(crate) fn asks_for_order(&self) -> bool {
         self.racks == 1 && self.databases != [0]
+    }
+
+    /// The letters of the racks that this ring may have.
+    pub(crate) fn letters(&self) -> &'static [&'static str] {
+        &MORE_RACKS[..self.racks.max(RACKS.len())]
     }
 
     pub(crate) fn most_nodes(&self) -> u32 {
@@ -173,7 +182,7 @@ pub(crate) fn defaults(config: &WorldConfig) -> Defaults {
 
 fn resource(config: &WorldConfig) -> DynomiteCluster {
     let datacenter = DATACENTERS[config.datacenter];
-    let racks: Vec<_> = RACKS
+    let racks: Vec<_> = config.letters()
         .iter()
         .take(config.racks)
         .map(|letter| json!({"name": format!("{datacenter}-{letter}"), "zone": format!("zone-{letter}")}))
@@ -206,9 +215,12 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
 
 /// The nodes that so many datacenters may have.
 pub(crate) fn new_ring(seed: u64, config: &WorldConfig, datacenters: usize) -> Ring {
-    let racks = DATACENTERS[..datacenters]
-        .iter()
-        .flat_map(|name| RACKS.map(|rack| format!("{name}-{rack}")));
+    let racks = DATACENTERS[..datacenters].iter().flat_map(|name| {
+        config
+            .letters()
+            .iter()
+            .map(move |rack| format!("{name}-{rack}"))
+    });
     let names = racks
         .flat_map(|rack| (0..config.most_nodes()).map(move |node| format!("ring-{rack}-{node}")));
     let mut ring = Ring::new(!seed, names, config.without);
@@ -366,7 +378,7 @@ impl World {
 
     /// The numbers of this datacenter's nodes.
     pub(crate) fn own(&self) -> Range<usize> {
-        let count = RACKS.len() * self.config.most_nodes() as usize;
+        let count = self.config.letters().len() * self.config.most_nodes() as usize;
         let first = self.config.datacenter * count;
         first..first + count
     }
@@ -385,7 +397,7 @@ impl World {
     /// A node's number in the ring, with or without a pod.
     pub(crate) fn index(&self, name: &str) -> usize {
         let found = self.ring.nodes.iter().position(|node| node.name == name);
-        found.expect("scenarios declare only the nodes of `RACKS`")
+        found.expect("scenarios declare only the nodes of their racks")
     }
 
     pub(crate) fn node_mut(&mut self, name: &str) -> &mut Node {

@@ -29,7 +29,7 @@ impl Checker {
 
     /// Adds the operations on registers and counters as one history.
     pub fn add(&mut self, seed: u64, ring: &Ring) {
-        for operation in &ring.operations {
+        for operation in ring.histories().iter().flatten() {
             let (command, key) = (operation.word(0).to_lowercase(), operation.word(1));
             let is_known = operation.is_acknowledged();
             // A read without a result says nothing.

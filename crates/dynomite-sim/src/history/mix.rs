@@ -48,6 +48,11 @@ impl Mix {
         }
     }
 
+    /// The next history has other keys.
+    pub(crate) fn forget_keys(&mut self) {
+        self.series.clear();
+    }
+
     /// The next request. Send it before asking for another.
     pub fn request(&mut self, ring: &mut Ring) -> String {
         let unique = ring.operations.len();
@@ -56,6 +61,7 @@ impl Mix {
         } else {
             ""
         };
+        let set = &format!("{}{set}", super::key_part(ring));
         let database = ring.any_database();
         let counter = &(database, format!("c{set}"));
         let register = &(

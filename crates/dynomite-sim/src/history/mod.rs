@@ -9,11 +9,16 @@
 //! | `u…` | `SET`, once for each key | `judge_unique` |
 //! | `e…` | `SET … PX`, `PEXPIRE`, `INCR` | equal stores |
 //! | `own…` | `MSET`, `MGET`, `DEL`, `APPEND`, `MULTI`, from one client | `private_keys` |
+//!
+//! A restore, or a recovery that gives up writes, ends a history. Its replies are still judged, and the next history
+//! has new keys. At `DC_ONE`, `sequences` has the requests, and `write` tells which losses have a cause.
 
 mod checker;
 mod mix;
 mod private_keys;
 pub(crate) mod regions;
+pub(crate) mod sequences;
+mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,10 +26,20 @@ use std::time::Duration;
 pub use self::checker::Checker;
 pub use self::mix::Mix;
 pub use self::private_keys::send_pipeline;
+pub use self::sequences::Sequences;
+pub(crate) use self::write::Write;
 use crate::ring::{Operation, Ring};
 
 pub fn check(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(fault()) }
+}
+
+/// The part of a key's name that differs from history to history.
+fn key_part(ring: &Ring) -> String {
+    match ring.history() {
+        0 => String::new(),
+        number => format!("H{number}-"),
+    }
 }
 
 /// Judges the replies, and the data of a ring that has settled.
@@ -38,36 +53,43 @@ pub fn judge_writes(ring: &Ring) -> Result<(), String> {
 }
 
 fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), String> {
-    let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
-    for operation in ring.operations.iter().filter(counts) {
-        by_key.entry(operation.word(1)).or_default().push(operation);
-    }
-    for (key, operations) in by_key {
-        let elements = ring
-            .item(key)
-            .map_or_else(Vec::new, |it| it.value.elements());
-        match key {
-            _ if key.starts_with("list") => judge_list(&operations, &elements)?,
-            _ if key.starts_with("pool") => judge_pool(&operations, &elements)?,
-            _ if key.starts_with('c') => judge_counter(&operations)?,
-            _ => {}
+    let histories = ring.histories();
+    for (number, history) in histories.iter().enumerate() {
+        // The stores show the end of the last history only.
+        let has_end = number + 1 == histories.len();
+        let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
+        for operation in history.iter().filter(counts) {
+            by_key.entry(operation.word(1)).or_default().push(operation);
+        }
+        for (key, operations) in by_key {
+            let elements = ring.item(key).map(|it| it.value.elements());
+            let end = has_end.then(|| elements.unwrap_or_default());
+            match key {
+                _ if key.starts_with("list") => judge_list(&operations, end.as_deref())?,
+                _ if key.starts_with("pool") => judge_pool(&operations, end.as_deref())?,
+                _ if key.starts_with('c') => judge_counter(&operations)?,
+                _ => {}
+            }
+        }
+        private_keys::judge(history, has_end.then_some(ring))?;
+        if has_end {
+            judge_unique(history, ring)?;
         }
     }
-    private_keys::judge(ring)?;
-    judge_unique(ring)
+    Ok(())
 }
 
 /// At `DC_ONE` a write may be lost in a conflict, or with a store that is replaced.
 pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
     if ring.copies == 0 {
-        judge_unique(ring)?;
+        judge_unique(&ring.operations, ring)?;
     }
     Ok(())
 }
 
 /// Every key that was acknowledged, and written only once, is there.
-fn judge_unique(ring: &Ring) -> Result<(), String> {
-    let mut writes = ring.sent("SET u");
+fn judge_unique(history: &[Operation], ring: &Ring) -> Result<(), String> {
+    let mut writes = history.iter().filter(|it| it.request.starts_with("SET u"));
     let lost = writes.find(|it| it.is_acknowledged() && ring.item(it.word(1)).is_none());
     check(lost.is_none(), || format!("write lost: {lost:?}"))
 }
@@ -104,7 +126,12 @@ fn judge_counter(operations: &[&Operation]) -> Result<(), String> {
 }
 
 /// Every acknowledged element is at the place that its reply named, and no element is there twice.
-fn judge_list(operations: &[&Operation], list: &[&str]) -> Result<(), String> {
+fn judge_list(operations: &[&Operation], end: Option<&[&str]>) -> Result<(), String> {
+    let mut places = BTreeSet::new();
+    let mut pushes = operations.iter();
+    let twice = pushes.find(|it| it.number().is_some_and(|place| !places.insert(place)));
+    check(twice.is_none(), || format!("place given twice: {twice:?}"))?;
+    let Some(list) = end else { return Ok(()) };
     let distinct = BTreeSet::from_iter(list).len();
     check(distinct == list.len(), || {
         format!("element pushed twice: {list:?}")
@@ -118,10 +145,10 @@ fn judge_list(operations: &[&Operation], list: &[&str]) -> Result<(), String> {
 }
 
 /// No member is popped twice, and only a `SPOP` of unknown outcome may take a member unseen.
-fn judge_pool(operations: &[&Operation], pool: &[&str]) -> Result<(), String> {
+fn judge_pool(operations: &[&Operation], end: Option<&[&str]>) -> Result<(), String> {
     let (pops, adds): (Vec<&Operation>, Vec<_>) =
         operations.iter().partition(|it| it.word(0) == "SPOP");
-    let mut found: BTreeSet<&str> = pool.iter().copied().collect();
+    let mut found: BTreeSet<&str> = end.into_iter().flatten().copied().collect();
     for pop in &pops {
         let is_new = pop.text().is_none_or(|member| found.insert(member));
         check(is_new, || {
@@ -133,5 +160,7 @@ fn judge_pool(operations: &[&Operation], pool: &[&str]) -> Result<(), String> {
     let is_gone = |it: &&&Operation| it.is_acknowledged() && !found.contains(it.word(2));
     let gone: Vec<_> = adds.iter().filter(is_gone).collect();
     let unknown = pops.iter().filter(|it| !it.is_acknowledged()).count();
-    check(gone.len() <= unknown, || format!("members lost: {gone:?}"))
+    check(end.is_none() || gone.len() <= unknown, || {
+        format!("members lost: {gone:?}")
+    })
 }

@@ -17,7 +17,9 @@ const KEYS_OF_A_CLIENT: u64 = 12;
 pub fn send_pipeline(ring: &mut Ring, client: usize) {
     let first = ring.random.below(KEYS_OF_A_CLIENT);
     let second = first + ring.random.between(1, KEYS_OF_A_CLIENT - 1);
-    let [a, b] = [first, second].map(|it| format!("{PREFIX}{client}.{}", it % KEYS_OF_A_CLIENT));
+    let history = super::key_part(ring);
+    let [a, b] =
+        [first, second].map(|it| format!("{PREFIX}{history}{client}.{}", it % KEYS_OF_A_CLIENT));
     let database = ring.any_database();
     let [a, b] = [&a, &b].map(|key| key_name::join(database, key));
     let mut requests = Vec::new();
@@ -77,9 +79,10 @@ impl<'a> Model<'a> {
     }
 }
 
-pub(super) fn judge(ring: &Ring) -> Result<(), String> {
+/// `end` has the data after this history.
+pub(super) fn judge(history: &[Operation], end: Option<&Ring>) -> Result<(), String> {
     let mut model = Model::default();
-    for (index, request) in ring.operations.iter().enumerate() {
+    for (index, request) in history.iter().enumerate() {
         let keys: Vec<&str> = request
             .request
             .split(' ')
@@ -88,7 +91,7 @@ pub(super) fn judge(ring: &Ring) -> Result<(), String> {
         if keys.is_empty() {
             continue;
         }
-        let outcome = &ring.operations[index + usize::from(request.text() == Some("QUEUED"))];
+        let outcome = &history[index + usize::from(request.text() == Some("QUEUED"))];
         let expected = model.execute(request, &keys);
         if !outcome.is_acknowledged() {
             if !request.word(0).ends_with("GET") {
@@ -103,6 +106,7 @@ pub(super) fn judge(ring: &Ring) -> Result<(), String> {
             })?;
         }
     }
+    let Some(ring) = end else { return Ok(()) };
     for (key, value) in model.values {
         let found = ring.item(key).map(|it| &it.value);
         let expected = (!value.is_empty()).then_some(Value::Text(value));

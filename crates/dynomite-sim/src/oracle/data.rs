@@ -1,22 +1,26 @@
 //! No acknowledged write is lost or repeated, and replicas end equal.
 //!
 //! A write that a quorum has acknowledged is *owed*. A failure may lose a write at `DC_ONE`, so that
-//! write is owed once all proven replicas have it, or at once in a scenario without failures. In a ring with
-//! leaders, `tentative` judges it until then.
+//! write is owed once all serving replicas have it, or at once in a scenario without failures. So is a quorum write
+//! of a classical ring whose replicas miss writes. `tentative` judges such writes until then.
 //!
 //! A write is no longer owed when a person accepts its loss, when a single rack loses its store, or
 //! when all replicas of the token are lost: see "After all replicas were down" in `docs/reference/recovery.md`.
+//! Its loss then needs a record.
 //! If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{OrderRole, ProofKind};
 use dynomite_lifecycle::ProcessName;
 
-use crate::history::{Checker, check, judge};
+use super::records::Records;
+use super::tentative::{Standing, Tentative};
+use crate::history::{Checker, Mix, Write, check, judge, sequences};
 use crate::ring::{Node, Operation, Ring};
 use crate::store::Value;
+use crate::time::ms;
 use crate::world::World;
 
 /// How long a write may take to all replicas, milliseconds.
@@ -26,31 +30,32 @@ pub(crate) const ARRIVES_MS: u64 = 400;
 const STALE_MS: u64 = 3000;
 /// How often the stores of serving nodes are searched for the owed writes, milliseconds.
 const SEARCH_MS: u64 = 2000;
-/// How long links take to come back after a partition, milliseconds.
-const RECONNECTS_MS: u64 = 3000;
+
+/// How the contacted engine was to replicate a write.
+#[derive(Clone, Copy)]
+pub(crate) struct Promise {
+    pub(crate) is_quorum: bool,
+    pub(crate) is_classical: bool,
+}
 
 #[derive(Clone)]
-struct Write {
-    key: String,
-    /// When it was acknowledged, milliseconds.
+struct Owed {
+    write: Write,
+    /// Since when it is owed, milliseconds.
     at: u64,
 }
 
 /// The acknowledged writes.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
-    owed: BTreeMap<Token, Vec<Write>>,
+    owed: BTreeMap<Token, Vec<Owed>>,
+    pub(super) tentative: Vec<Tentative>,
+    pub(super) records: Records,
     undone: BTreeSet<String>,
     /// The epoch of the owners by which the writes are sorted.
     map_changed_at: u64,
-    /// Writes at `DC_ONE` that are on their way to the replicas.
-    spreading: VecDeque<(Token, Write)>,
     /// The nodes that answered reads at the last step.
     readers: BTreeSet<usize>,
-    /// When the links are back after the last partition, milliseconds.
-    reconnected_at: u64,
-    /// Writes at `DC_ONE` that a fault kept from a replica.
-    pub(crate) unpromised: usize,
     /// Writes that were owed, and whose loss was accepted.
     pub(crate) given_up: usize,
 }
@@ -59,16 +64,22 @@ impl Ledger {
     /// Names the owed writes up to a time that a node's store lacks.
     pub(crate) fn lack(&self, node: &Node, until: u64) -> Option<String> {
         let owed = self.owed.get(&node.token()?)?.iter();
-        let mut missing = owed.filter(|it| it.at <= until && !node.keys().contains_key(&it.key));
-        let Write { key, at } = missing.next()?;
+        let mut missing = owed.filter(|it| it.at <= until && !it.write.is_in(node.keys()));
+        let Owed { write, at } = missing.next()?;
         Some(format!(
-            "{} acknowledged writes, the first is {key} of {at} ms",
-            1 + missing.count()
+            "{} acknowledged writes, the first is {} of {at} ms",
+            1 + missing.count(),
+            write.key
         ))
     }
 
-    pub(super) fn owe(&mut self, token: Token, key: String, at: u64) {
-        self.owed.entry(token).or_default().push(Write { key, at });
+    pub(super) fn owe(&mut self, token: Token, write: Write, at: u64) {
+        self.owed.entry(token).or_default().push(Owed { write, at });
+    }
+
+    /// The writes that have not reached all replicas.
+    pub(crate) fn unspread(&self) -> usize {
+        self.tentative.len()
     }
 
     /// After a move, the new owner of each key owes its write.
@@ -77,17 +88,14 @@ impl Ledger {
         if std::mem::replace(&mut self.map_changed_at, changed_at) == changed_at {
             return;
         }
-        let owner = |write: &Write| ring.group_of(&write.key).expect("a map has owners");
-        let mut writes: Vec<Write> = std::mem::take(&mut self.owed)
+        let owner = |it: &Owed| ring.group_of(&it.write.key).expect("a map has owners");
+        let mut writes: Vec<Owed> = std::mem::take(&mut self.owed)
             .into_values()
             .flatten()
             .collect();
         writes.sort_by_key(|it| it.at);
         for write in writes {
             self.owed.entry(owner(&write)).or_default().push(write);
-        }
-        for (token, write) in &mut self.spreading {
-            *token = owner(write);
         }
     }
 
@@ -97,7 +105,7 @@ impl Ledger {
         for owed in earlier.owed.values_mut() {
             owed.retain(|it| it.at <= time);
         }
-        earlier.spreading.retain(|it| it.1.at <= time);
+        earlier.tentative.retain(|it| it.write.sent <= ms(time));
         earlier
     }
 
@@ -105,8 +113,10 @@ impl Ledger {
     pub(super) fn undo<'a>(&mut self, keys: impl Iterator<Item = &'a String>) {
         self.undone.extend(keys.cloned());
         for owed in self.owed.values_mut() {
-            owed.retain(|it| !self.undone.contains(&it.key));
+            owed.retain(|it| !self.undone.contains(&it.write.key));
         }
+        self.tentative
+            .retain(|it| !self.undone.contains(&it.write.key));
     }
 
     /// The data of a later time may have such a write or not.
@@ -114,55 +124,41 @@ impl Ledger {
         self.undone.contains(key)
     }
 
-    /// Excuses the loss of these writes.
+    /// Excuses the loss of these writes. The caller checks their record.
     pub(crate) fn excuse(&mut self, keys: &BTreeSet<&str>) {
         for owed in self.owed.values_mut() {
             self.given_up += owed
-                .extract_if(.., |it| keys.contains(it.key.as_str()))
+                .extract_if(.., |it| keys.contains(it.write.key.as_str()))
                 .count();
         }
+        self.tentative
+            .retain(|it| !keys.contains(it.write.key.as_str()));
     }
 
     /// Makes a node's data the token's data, and gives up the writes that it lacks.
     fn give_up(&mut self, token: Token, node: &Node) {
         let owed = self.owed.entry(token).or_default();
-        self.given_up += owed
-            .extract_if(.., |it| !node.keys().contains_key(&it.key))
-            .count();
+        for Owed { write, .. } in owed.extract_if(.., |it| !it.write.is_in(node.keys())) {
+            let standing = Standing::GivenUp;
+            self.tentative.push(Tentative { write, standing });
+            self.given_up += 1;
+        }
     }
 }
 
 impl World {
-    pub(crate) fn note_acknowledged(&mut self, token: Token, key: String, is_quorum: bool) {
-        let is_failure_free = self.config.calm || self.config.in_order;
-        let has_leaders = !self.config.classical && self.server.resource.spec.racks.len() > 1;
-        if !is_quorum && !is_failure_free && has_leaders && !self.is_linked() {
-            return self.oracle.tentative.add(key, self.now);
-        }
-        let (ledger, write) = (&mut self.oracle.ledger, Write { key, at: self.now });
-        // Links come back one by one, so classical quorums differ from write to write. Only a
-        // comparison of keys gathers such writes, and the simulation has none.
-        let scatters = self.config.classical
-            && !self.ring.is_partitioned()
-            && self.now < ledger.reconnected_at;
-        if (is_quorum && !scatters) || is_failure_free {
-            ledger.owed.entry(token).or_default().push(write);
-        } else {
-            ledger.spreading.push_back((token, write));
-        }
-    }
-
-    /// The scenarios with several datacenters judge the writes of all rings together.
-    fn is_linked(&self) -> bool {
-        self.own().len() < self.ring.nodes.len()
-            || !self.server.resource.spec.remote_datacenters.is_empty()
-    }
-
-    /// Excuses the loss of all writes so far in a classical ring, whose replicas may each lack other writes: see
-    /// "In a classical ring" in `docs/reference/recovery.md`.
-    pub(crate) fn excuse_scattered_writes(&mut self) {
-        if self.config.classical {
-            self.oracle.ledger.owed.clear();
+    pub(crate) fn note_acknowledged(&mut self, token: Token, write: Write, promise: Promise) {
+        let ledger = &mut self.oracle.ledger;
+        let standing = match (promise.is_quorum, promise.is_classical) {
+            _ if self.config.calm || self.config.in_order => None,
+            (true, true) if self.config.misses_writes => Some(Standing::Majority),
+            (true, _) => None,
+            (false, true) => Some(Standing::Minority),
+            (false, false) => Some(Standing::Ordered),
+        };
+        match standing {
+            Some(standing) => ledger.tentative.push(Tentative { write, standing }),
+            None => ledger.owe(token, write, self.now),
         }
     }
 
@@ -178,12 +174,16 @@ impl World {
                 .iter()
                 .filter(|node| node.is_proven() && node.runs(ProcessName::Store))
         };
+        let mut has_survivor = false;
         for node in holders() {
             let is_last = holders().filter(|it| it.token() == node.token()).count() == 1;
             if let Some(token) = node.token().filter(|_| is_last) {
                 self.oracle.ledger.give_up(token, node);
-                self.application.races = None;
+                has_survivor = true;
             }
+        }
+        if has_survivor {
+            self.begin_history();
         }
     }
 
@@ -201,13 +201,14 @@ impl World {
         } else {
             self.random.pick(due)
         };
-        write.map(|it| it.key.clone())
+        let key = write.map(|it| it.write.key.clone());
+        key.filter(|it| it.starts_with('w'))
     }
 
     /// A read has not found a key.
     pub(crate) fn check_missed_read(&mut self, node: usize, token: Token, key: &str) {
         let mut owed = self.oracle.ledger.owed.get(&token).into_iter().flatten();
-        if let Some(Write { at, .. }) = owed.find(|it| it.key == key) {
+        if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key) {
             let name = &self.ring.nodes[node].name;
             self.oracle.fail(format!(
                 "{name} answers reads and lacks the acknowledged write {key} of {at} ms"
@@ -216,33 +217,10 @@ impl World {
     }
 
     pub(super) fn check_data(&mut self) {
-        if self.ring.is_partitioned() {
-            self.oracle.ledger.reconnected_at = self.now + RECONNECTS_MS;
-        }
-        self.promise_spread_writes();
         self.follow_tentative_writes();
         for node in self.own() {
             self.check_acceptance(node);
             self.check_reader(node);
-        }
-    }
-
-    fn promise_spread_writes(&mut self) {
-        let ledger = &mut self.oracle.ledger;
-        while let Some((token, write)) = ledger
-            .spreading
-            .pop_front_if(|it| it.1.at + ARRIVES_MS <= self.now)
-        {
-            let holds =
-                |node: &&Node| node.token() == Some(token) && (node.reads() || node.is_proven());
-            let mut replicas = self.ring.nodes.iter().filter(holds);
-            let has_spread = replicas.clone().any(|node| node.terminating.is_none())
-                && replicas.all(|node| node.keys().contains_key(&write.key));
-            if has_spread && !self.ring.is_partitioned() {
-                ledger.owed.entry(token).or_default().push(write);
-            } else {
-                ledger.unpromised += 1;
-            }
         }
     }
 
@@ -295,7 +273,7 @@ impl World {
         }
         self.oracle.ledger.give_up(token, node);
         if !self.config.in_order {
-            self.application.races = None;
+            self.begin_history();
         }
     }
 
@@ -338,6 +316,7 @@ impl World {
             return Err(format!("replicas have different writes: {difference}"));
         }
         self.check_tentative_writes()?;
+        sequences::judge(&self.ring)?;
         self.ring.check_no_foreign_key()?;
         check(self.ring.complaints.is_empty(), || {
             self.ring.complaints.join("; ")
@@ -346,12 +325,14 @@ impl World {
 
     /// Judges the racing requests of a world that has settled.
     pub(crate) fn check_history(&mut self, seed: u64) -> Result<(), String> {
-        let Some(races) = self.application.races.take() else {
+        let races = self.application.races.take();
+        // The keys of local writes have judges of their own.
+        if self.application.regions.is_some() {
             return Ok(());
-        };
+        }
         let (_, client) = self.connection().ok_or("the Service has no endpoint")?;
         let first = self.ring.operations.len();
-        for request in races.last_reads() {
+        for request in races.iter().flat_map(Mix::last_reads) {
             self.ring.call(client, &request);
         }
         self.until("the last reads succeed", 3000, |world| {

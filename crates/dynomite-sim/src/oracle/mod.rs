@@ -2,9 +2,11 @@
 //! belief.
 //!
 //! This file judges nodes, plans and documents. `data` and `tentative` judge acknowledged writes,
+//! `records` has the losses that the status admits,
 //! `status` judges what the operator publishes, `rescale` judges a change of size, and `restore` judges backups and restores.
 
 mod data;
+mod records;
 mod rescale;
 mod restore;
 mod status;
@@ -20,10 +22,9 @@ use dynomite_lifecycle::ProcessName;
 use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Plan, Ring};
 use jiff::Timestamp;
 
-pub(crate) use self::data::{ARRIVES_MS, Ledger};
+pub(crate) use self::data::{ARRIVES_MS, Ledger, Promise};
 use self::status::Experience;
 pub(crate) use self::status::untold_wait;
-use self::tentative::Tentative;
 use crate::ring::Node;
 use crate::world::World;
 
@@ -32,7 +33,6 @@ use crate::world::World;
 pub(crate) struct Oracle {
     pub violation: Option<String>,
     pub ledger: Ledger,
-    tentative: Tentative,
     restores: restore::Restores,
     pub experience: Experience,
     tokens: BTreeMap<String, Token>,
@@ -172,7 +172,7 @@ impl World {
 
     pub(crate) fn check_plan(&mut self, cluster: &Cluster, observed: &Observed, plan: &Plan) {
         // A restore holds all nodes at once, by their documents.
-        let disruptive = if self.is_restoring() {
+        let disruptive = if self.is_held_for_restore() {
             let is_deletion = |it: &Action| it.disrupts() && !matches!(it, Action::Assign { .. });
             plan.actions
                 .iter()
@@ -260,7 +260,8 @@ impl World {
     pub(crate) fn check_renewal(&mut self, name: &str) {
         let node = self.node(name);
         // A restore replaces the data of all replicas.
-        let Some(node) = node.filter(|node| node.is_distrusted() && !self.is_restoring()) else {
+        let Some(node) = node.filter(|node| node.is_distrusted() && !self.is_held_for_restore())
+        else {
             return;
         };
         let own = node.token();

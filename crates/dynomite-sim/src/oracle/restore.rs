@@ -102,7 +102,7 @@ impl World {
         }
         restores.loaded.insert(order.restore.clone());
         self.oracle.ledger.undo(restores.undone.keys());
-        self.application.races = None;
+        self.begin_history();
         Ok(())
     }
 
@@ -224,13 +224,20 @@ impl World {
         self.is_restoring() || backups.any(|it| !it.is_some_and(BackupPhase::is_final))
     }
 
-    pub(crate) fn is_restoring(&self) -> bool {
-        let mut restores = self
-            .server
-            .objects
-            .restores
-            .values()
-            .map(|it| it.status.as_ref()?.phase);
-        restores.any(|it| !it.is_some_and(RestorePhase::is_final))
+    fn restore_phases(&self) -> impl Iterator<Item = Option<RestorePhase>> {
+        let restores = self.server.objects.restores.values();
+        restores.map(|it| it.status.as_ref()?.phase)
+    }
+
+    fn is_restoring(&self) -> bool {
+        let mut phases = self.restore_phases();
+        phases.any(|it| !it.is_some_and(RestorePhase::is_final))
+    }
+
+    /// Whether a restore has taken the ring out of service, and has not ended.
+    pub(super) fn is_held_for_restore(&self) -> bool {
+        use RestorePhase::{Holding, Leveling, Loading, RollingBack};
+        let mut phases = self.restore_phases().flatten();
+        phases.any(|it| matches!(it, Holding | Loading | Leveling | RollingBack))
     }
 }

@@ -205,6 +205,32 @@ impl Ring {
         self.pipeline(client, &[request]).start
     }
 
+    /// Ends the history of racing requests, because the data may not continue it.
+    pub(crate) fn end_history(&mut self) {
+        self.history_starts.push((self.operations.len(), self.now));
+    }
+
+    /// The number of the present history, from 0.
+    pub(crate) fn history(&self) -> usize {
+        self.history_starts.len()
+    }
+
+    /// The operations of each history. A reply after the end of its history counts as unknown.
+    pub(crate) fn histories(&self) -> Vec<Vec<Operation>> {
+        let (mut rest, mut ended) = (self.operations.clone(), Vec::new());
+        let mut taken = 0;
+        for (next, end) in &self.history_starts {
+            let mut history: Vec<_> = rest.drain(..next - taken).collect();
+            for late in history.iter_mut().filter(|it| it.returned > *end) {
+                (late.reply, late.returned) = (None, Duration::MAX);
+            }
+            ended.push(history);
+            taken = *next;
+        }
+        ended.push(rest);
+        ended
+    }
+
     /// The operations with a request that begins with these words.
     pub fn sent<'a>(&'a self, words: &'a str) -> impl Iterator<Item = &'a Operation> {
         let begins = move |it: &&Operation| it.request.starts_with(words);

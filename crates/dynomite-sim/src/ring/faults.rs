@@ -75,11 +75,11 @@ impl Ring {
     /// and its clients, and gets a new number, which is returned. The node is left without pod and volume.
     pub fn orphan_pod(&mut self, node: usize) -> usize {
         self.freeze(node, Freeze::Pod);
+        self.note_failure(node);
         let (orphan, name) = (self.nodes.len(), self.nodes[node].name.clone());
         let mut pod = std::mem::replace(&mut self.nodes[node], Node::new(name));
         pod.name.push_str("-orphan");
         pod.address.clone_from(&pod.name);
-        self.nodes[node].failures = pod.failures + 1;
         self.nodes.push(pod);
         self.network.renumber(node, orphan);
         self.move_clients(node, orphan);

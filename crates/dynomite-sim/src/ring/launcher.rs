@@ -47,7 +47,7 @@ impl Ring {
     pub fn remove_pod(&mut self, node: usize) {
         self.close_all(node, Part::Sidecar);
         for name in PROCESSES {
-            self.note_failure(node, name);
+            self.note_crash(node, name);
             self.end_process(node, name);
         }
         let Node {
@@ -55,14 +55,12 @@ impl Ring {
             datacenter,
             disk,
             clock_ms,
-            failures,
             ..
         } = std::mem::take(&mut self.nodes[node]);
         self.nodes[node] = Node {
             datacenter,
             disk,
             clock_ms,
-            failures,
             ..Node::new(name)
         };
     }
@@ -195,8 +193,10 @@ impl Ring {
         self.close_all(node, Part::Store);
     }
 
-    fn note_failure(&mut self, node: usize, name: ProcessName) {
-        self.nodes[node].failures += u64::from(self.nodes[node].runs(name));
+    fn note_crash(&mut self, node: usize, name: ProcessName) {
+        if self.nodes[node].runs(name) {
+            self.note_failure(node);
+        }
     }
 
     /// A process dies, and its launcher says so.
@@ -206,7 +206,7 @@ impl Ring {
             name.name(),
             self.nodes[node].name
         ));
-        self.note_failure(node, name);
+        self.note_crash(node, name);
         if let Some(event) = self.exit(node, name, &format!("{KILLED_BY} 9")) {
             self.tell(node, event);
         }
@@ -214,7 +214,7 @@ impl Ring {
 
     /// A container goes, launcher and process, and stays away for a time.
     pub(crate) fn kill_container(&mut self, node: usize, name: ProcessName, away: Duration) {
-        self.note_failure(node, name);
+        self.note_crash(node, name);
         self.end_process(node, name);
         let launcher = self.nodes[node].launcher(name);
         (launcher.runs, launcher.back_at) = (false, self.now + away);

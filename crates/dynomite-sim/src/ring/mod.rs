@@ -9,6 +9,7 @@ mod bucket;
 mod channels;
 mod clients;
 mod comparison;
+mod evidence;
 mod faults;
 mod health;
 mod launcher;
@@ -34,6 +35,8 @@ use dynomite_protocol::ring_map::RingMap;
 use self::bucket::Bucket;
 use self::clients::Client;
 pub use self::clients::{Operation, Reply, SEVERAL_DATABASES};
+use self::evidence::Evidence;
+pub(crate) use self::evidence::NodeFailure;
 use self::network::{Network, Part};
 pub use self::node::{Freeze, Node};
 pub use self::server::Commit;
@@ -88,6 +91,9 @@ pub struct Ring {
     pub databases: &'static [u8],
     /// All requests of clients, with their replies.
     pub operations: Vec<Operation>,
+    /// Where each history but the first begins: its first operation, and the time.
+    history_starts: Vec<(usize, Duration)>,
+    pub(crate) evidence: Evidence,
     /// Warm-ups that began.
     pub copies: usize,
     /// Warm-ups that began with a donor in another datacenter.
@@ -129,6 +135,8 @@ impl Ring {
             starts_normal: true,
             databases: &[0],
             operations: Vec::new(),
+            history_starts: Vec::new(),
+            evidence: Evidence::default(),
             copies: 0,
             distant_copies: 0,
             channels: BTreeMap::new(),
@@ -243,7 +251,11 @@ impl Ring {
         let new = store.complaints.iter().skip(known);
         self.complaints
             .extend(new.map(|it| format!("{name}: {it}")));
-        for action in std::mem::take(&mut store.actions) {
+        let actions = std::mem::take(&mut store.actions);
+        for (key, result) in std::mem::take(&mut store.appends) {
+            self.note_append(node, key, result);
+        }
+        for action in actions {
             self.perform_for_store(node, action);
         }
     }

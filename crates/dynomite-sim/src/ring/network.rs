@@ -235,7 +235,7 @@ impl Ring {
         open.max_by_key(|attempt| attempt.0)
     }
 
-    pub(super) fn are_connected(&self, a: usize, b: usize) -> bool {
+    pub(crate) fn are_connected(&self, a: usize, b: usize) -> bool {
         !self.network.blocked.contains(&(a, b)) && !self.network.blocked.contains(&(b, a))
     }
 
@@ -461,6 +461,10 @@ impl Ring {
             "the connections from {} to {} break",
             self.nodes[from].name, self.nodes[to].name
         ));
+        // An engine that loses its store's connection no longer knows what that store has.
+        if from == to {
+            self.note_failure(from);
+        }
         self.break_wires(from, to);
     }
 

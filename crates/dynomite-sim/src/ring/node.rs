@@ -45,8 +45,6 @@ pub struct Node {
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has ended after the other containers.
     pub exited: bool,
-    /// How often a process has ended against its will.
-    pub(crate) failures: u64,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
@@ -176,6 +174,11 @@ impl Node {
     pub(crate) fn is_proven(&self) -> bool {
         self.proof()
             .is_some_and(|it| it.kind != ProofKind::Unproven)
+    }
+
+    /// Whether the ring relies on the store's data. That goes on while the sidecar is down.
+    pub(crate) fn holds_data(&self) -> bool {
+        self.store.is_some() && self.server.is_some() && (self.reads() || self.is_proven())
     }
 
     /// Whether the node was told to give up the proof that it has.

@@ -27,6 +27,8 @@ const SEEDS_INTERVAL: Duration = ms(1000);
 const SEEDS_INTERVAL_WITH_TASK: Duration = ms(250);
 /// How long a sidecar prefers the operator's addresses after the last contact.
 const OPERATOR_FRESH: Duration = ms(30_000);
+/// A network that lets no merge through for this long has failed.
+const MERGE_LIMIT: Duration = ms(29_000);
 
 const STATES: [(EngineState, RunState); 4] = [
     (EngineState::Standby, RunState::Standby),
@@ -135,6 +137,11 @@ impl Ring {
 
     /// The engine gets `SIGTERM`.
     pub(super) fn stop_server(&mut self, node: usize, grace: Duration) {
+        // See "A pod that leaves" in `docs/reference/recovery.md`.
+        let since = self.nodes[node].terminating;
+        if self.network.loss_percent > 0 && since.is_some_and(|it| it + MERGE_LIMIT <= self.now) {
+            self.note_failure(node);
+        }
         if let Some(server) = self.nodes[node].server.as_mut().filter(|it| !it.drains()) {
             server.stop_by = Some(self.now + grace);
             self.with_engine(node, Engine::handle_drain);

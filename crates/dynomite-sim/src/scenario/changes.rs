@@ -195,7 +195,6 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
 
 /// The ring changes between one order and the classical mode under load, and loses nothing.
 pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
-    world.application.races = None;
     world.settle()?;
     for classical in [!world.config.classical, world.config.classical] {
         world.pause(500, 3000)?;
@@ -204,6 +203,7 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
         } else {
             WriteOrder::One
         };
+        world.pause_races();
         world.edit(|spec| spec.consistency.order = Some(order));
         world.until("the engines follow the spec", SETTLES_MS, |world| {
             world.runs_in_mode(classical)

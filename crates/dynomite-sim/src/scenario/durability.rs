@@ -76,9 +76,9 @@ pub fn seeds_of_durable_trouble(name: &str) -> impl Iterator<Item = u64> {
     (index.expect("a trouble of that name") as u64..).step_by(TROUBLES.len())
 }
 
-/// Even seeds have unequal clocks, under which racing requests with lifetimes are not linearizable.
+/// Even seeds have unequal clocks.
 pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
-    world.application.races.take_if(|_| seed.is_multiple_of(2));
+    world.config.skews_clocks = seed.is_multiple_of(2);
     match scenario {
         Scenario::DurableTrouble => one_trouble(world, seed),
         Scenario::DurableLoneLeader => lone_leader(world),
@@ -286,7 +286,7 @@ impl World {
                 self.ring.nodes[node].disk.hard_state = hard_state;
             }
             self.remove_pod(&self.name_of(node));
-            if self.application.races.is_none() {
+            if self.config.skews_clocks {
                 self.ring.nodes[node].clock_ms = self.random.choose(&[-7000, 0, 4000]);
             }
         }

@@ -86,15 +86,26 @@ impl World {
         }
     }
 
-    /// Cuts a rack off from all other nodes; the operator and clients reach it.
-    pub(super) fn cut_rack(&mut self, letter: &str) {
+    /// Cuts these racks off from all other nodes, with requests in flight. The operator and clients reach them.
+    pub(super) fn cut_racks(&mut self, letters: &[&str]) {
+        if self.config.write_every > 0 {
+            (0..3).for_each(|_| self.send_requests());
+            let longest = self.ring.network.delay.as_millis().try_into();
+            let head_start = self.random.millis(longest.unwrap_or(0));
+            self.ring.run(head_start);
+        }
         let inside = |node: &usize| {
-            self.ring.nodes[*node]
-                .name
-                .contains(&format!("dc1-{letter}-"))
+            let name = &self.ring.nodes[*node].name;
+            letters
+                .iter()
+                .any(|it| name.contains(&format!("dc1-{it}-")))
         };
         let side: Vec<usize> = self.ring.all().filter(inside).collect();
         self.ring.cut_off(&side);
+    }
+
+    pub(super) fn cut_rack(&mut self, letter: &str) {
+        self.cut_racks(&[letter]);
     }
 
     pub(super) fn somebody_deletes_claim(&mut self, name: &str) {
@@ -227,10 +238,10 @@ impl World {
         } else {
             ConsistencyLevel::DcOne
         };
-        if !quorum {
-            self.application.races = None;
-        }
         let racks = racks.collect();
+        if !quorum {
+            self.pause_races();
+        }
         self.edit(|spec| {
             spec.racks = racks;
             (spec.consistency.read, spec.consistency.write) = (level, level);

@@ -8,6 +8,7 @@ mod incidents;
 mod network_faults;
 mod node_faults;
 mod rescale;
+mod splits;
 mod total_outage;
 
 use std::fmt;
@@ -136,6 +137,8 @@ pub enum Scenario {
     RoughRoll,
     /// A backup or a restore overlaps another operation, while operators and a node crash.
     BackupOverlap,
+    /// Two to five racks split in any way, and a pod may restart before they are repaired.
+    Splits,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -194,6 +197,7 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("databases_after_upgrade", Scenario::DatabasesAfterUpgrade),
     ("rough_roll", Scenario::RoughRoll),
     ("backup_overlap", Scenario::BackupOverlap),
+    ("splits", Scenario::Splits),
 ];
 
 impl Scenario {
@@ -258,8 +262,7 @@ pub struct FinishedRun {
     pub log: Vec<String>,
     /// Virtual time, milliseconds.
     pub took_ms: u64,
-    /// The number of writes, of accepted losses, and of writes at `DC_ONE` that a fault kept from a
-    /// replica.
+    /// The number of writes, of accepted losses, and of writes that never reached all replicas.
     pub writes: (usize, usize, usize),
     /// The end state, for comparisons.
     pub end: String,
@@ -346,7 +349,7 @@ fn conclude(
             writes: (
                 world.application.writes,
                 world.oracle.ledger.given_up,
-                world.oracle.ledger.unpromised,
+                world.oracle.ledger.unspread(),
             ),
             actions: world.operator.actions,
             log: std::mem::take(&mut world.ring.log),
@@ -417,6 +420,7 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
             (config.nodes, config.write_every) = (1, 1);
             config.racks = if chance.one_in(4) { 2 } else { 3 };
         }
+        Scenario::Splits => splits::configure(&mut chance, &mut config),
         Scenario::VolumesFill => {
             (config.misses_writes, config.quorum, config.calm) = (true, true, true);
         }
@@ -464,6 +468,7 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
         Scenario::StoppedByHand => changes::stopped_by_hand(world),
         Scenario::LossyLinks => network_faults::lossy_links(world),
         Scenario::RoughRoll => network_faults::rough_roll(world),
+        Scenario::Splits => splits::splits(world),
         Scenario::ClockJumps => node_faults::clock_jumps(world),
         Scenario::RacksChange => changes::racks_change(world),
         Scenario::VolumesFill => node_faults::volumes_fill(world),
@@ -497,7 +502,9 @@ impl World {
         self.operator.mute.clear();
         self.until("settled", SETTLES_MS, |world| {
             world.operator.quiet >= 2 && world.all_ready()
-        })
+        })?;
+        self.resume_races();
+        Ok(())
     }
 
     /// Whether all engines are classical, or else all in one order.
@@ -520,6 +527,7 @@ impl World {
             self.accept_proposals();
             self.synchronise_clocks();
         }
+        self.resume_races();
         Ok(())
     }
 }

@@ -70,11 +70,8 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
 /// when the network is whole again the replicas end equal without help.
 pub(super) fn partition(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    // Two faults may leave every replica without some acknowledged write: a partition before the
-    // last one is repaired, or an engine that dies during one. Then the replicas only have to end
-    // equal.
+    // After two faults, every replica of a classical ring may lack some acknowledged write.
     let overlapping = world.random.one_in(3);
-    let mut two_faults = overlapping;
     for _ in 0..world.random.between(1, 3) {
         let letters = ["a", "b", "c"];
         let letter = *world.random.pick(&letters).unwrap_or(&"a");
@@ -82,7 +79,6 @@ pub(super) fn partition(world: &mut World) -> Result<(), String> {
         let lasts = world.random.between(1000, 20_000);
         world.steps(lasts / 2)?;
         if world.random.one_in(3) {
-            two_faults = true;
             world.kill_engine();
         }
         if world.random.one_in(4) {
@@ -96,9 +92,6 @@ pub(super) fn partition(world: &mut World) -> Result<(), String> {
             world.steps(8000)?;
             world.settle_with_a_person()?;
         }
-    }
-    if two_faults {
-        world.excuse_scattered_writes();
     }
     Ok(())
 }
@@ -132,10 +125,6 @@ pub(super) fn lossy_links(world: &mut World) -> Result<(), String> {
     world.steps(5000)?;
     world.ring.network.loss_percent = 0;
     world.say("nothing is lost any more");
-    if breaks {
-        // Each replica may lack different writes that were in flight when a connection broke.
-        world.excuse_scattered_writes();
-    }
     Ok(())
 }
 

@@ -173,7 +173,7 @@ impl World {
             }
         }
         self.settle_with_a_person()?;
-        let has_lost = self.oracle.ledger.given_up > 0 || self.application.races.is_none();
+        let has_lost = self.oracle.ledger.given_up > 0 || self.ring.history() > 0;
         check(
             !(has_lost && self.config.in_order && self.config.quorum),
             || "a group has gone on without some of its data".to_owned(),

@@ -1,4 +1,4 @@
-//! The commands of a model store on lists, sets and hashes.
+//! The commands of a model store on lists, sets, hashes and streams.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;
@@ -7,6 +7,9 @@ use dynomite_protocol::resp::write;
 
 use super::Value;
 use super::keyspace::{Execution, Outcome, WRONG_TYPE, bulk, count, number};
+
+const SMALL_ID: &str =
+    "ERR The ID specified in XADD is equal or smaller than the target stream top item";
 
 type Kind = fn(VecDeque<String>) -> Value;
 
@@ -86,6 +89,7 @@ impl Execution<'_> {
                 self.effect(words);
                 Ok(write::integer_reply(new))
             }
+            ["XADD", key, id, field, value] => self.add_entry(key, id, [field, value]),
             ["HGET", key, field] => Ok(bulk(self.field(key, field)?)),
             ["HKEYS", key] => {
                 let entries = self.read(key, Value::Hash)?;
@@ -97,6 +101,28 @@ impl Execution<'_> {
             }
             _ => panic!("the model store does not know {words:?}"),
         }
+    }
+
+    fn add_entry(&mut self, key: &str, id: &str, [field, value]: [&str; 2]) -> Outcome {
+        let parse = |id: &str| {
+            let (time, sequence) = id.split_once('-').expect("an id has two parts");
+            Ok::<_, &str>((number(time)?, number(sequence)?))
+        };
+        let entries = self.read(key, Value::Stream)?;
+        let last = entries.last().map_or(Ok((0, 0)), |it| parse(split(it).0))?;
+        let (time, sequence) = match id {
+            "*" => (self.clock, 0).max((last.0, last.1 + 1)),
+            given => parse(given)?,
+        };
+        if (time, sequence) <= last {
+            return Err(SMALL_ID);
+        }
+        let id = format!("{time}-{sequence}");
+        self.change(key, Value::Stream, |it| {
+            it.push_back(format!("{id}={value}"))
+        })?;
+        self.effect(&["XADD", key, &id, field, value]);
+        Ok(bulk(Some(&id)))
     }
 
     fn read(&mut self, key: &str, kind: Kind) -> Result<Vec<&str>, &'static str> {
@@ -140,8 +166,9 @@ impl Execution<'_> {
             self.put(key, kind(VecDeque::new()), None);
         }
         let value = self.stored(key).map(|item| &mut item.value);
-        let Some(Value::List(items) | Value::Set(items) | Value::Hash(items)) =
-            value.filter(|it| is_of(it, kind))
+        let Some(
+            Value::List(items) | Value::Set(items) | Value::Hash(items) | Value::Stream(items),
+        ) = value.filter(|it| is_of(it, kind))
         else {
             return Err(WRONG_TYPE);
         };

@@ -9,7 +9,7 @@ use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::{Request, write};
 
 use super::keyspace::{Execution, Expiry, Outcome};
-use super::{Item, Keys, Store, Value};
+use super::{Item, Keys, SEQUENCE_PREFIX, Store, Value};
 use crate::key_name;
 
 const OF_ENGINE: usize = ENGINE_DATABASES as usize;
@@ -144,6 +144,15 @@ impl Store {
             self.within(selected, expiry, effects, |it| it.effect(words));
         }
         Ok(write::integer_reply(is_copied.into()))
+    }
+
+    pub(super) fn note_append(&mut self, selected: usize, key: &str) {
+        if key.starts_with(SEQUENCE_PREFIX) {
+            let (database, keys) = self.data.database(selected);
+            let name = key_name::join(database, key).into_owned();
+            let value = keys.get(&name).map(|it| it.value.clone());
+            self.appends.extend(value.map(|it| (name, it)));
+        }
     }
 
     pub(super) fn within<T>(

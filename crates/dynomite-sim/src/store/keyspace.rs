@@ -18,6 +18,8 @@ pub enum Value {
     Set(VecDeque<String>),
     /// Entries `field=value`, sorted by field.
     Hash(VecDeque<String>),
+    /// Entries `id=value`.
+    Stream(VecDeque<String>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,6 +95,7 @@ pub(super) fn is_write(name: &str) -> bool {
             | "HINCRBY"
             | "COPY"
             | "FLUSHDB"
+            | "XADD"
     )
 }
 
@@ -144,7 +147,7 @@ impl Value {
     pub fn elements(&self) -> Vec<&str> {
         match self {
             Self::Text(_) => Vec::new(),
-            Self::List(all) | Self::Set(all) | Self::Hash(all) => {
+            Self::List(all) | Self::Set(all) | Self::Hash(all) | Self::Stream(all) => {
                 all.iter().map(String::as_str).collect()
             }
         }
@@ -157,6 +160,7 @@ impl Value {
             Self::List(items) => format!("L{}", joined(items)),
             Self::Set(items) => format!("S{}", joined(items)),
             Self::Hash(items) => format!("H{}", joined(items)),
+            Self::Stream(items) => format!("X{}", joined(items)),
         }
     }
 
@@ -167,6 +171,7 @@ impl Value {
             Some(("L", items)) => Ok(Self::List(split(items))),
             Some(("S", items)) => Ok(Self::Set(split(items))),
             Some(("H", items)) => Ok(Self::Hash(split(items))),
+            Some(("X", items)) => Ok(Self::Stream(split(items))),
             _ => Err("ERR DUMP payload version or checksum are wrong"),
         }
     }

@@ -41,6 +41,9 @@ pub const MEMORY_FULL: &str = "OOM command not allowed";
 pub const FAULTY_KEY: &str = "faulty";
 const FAULTY_EFFECT: [&str; 2] = ["DECR", "lost"];
 
+/// A store reports each append to a key whose name begins with this.
+pub(crate) const SEQUENCE_PREFIX: &str = "seq";
+
 /// Bytes of a write that a follower gets outside the transaction of its applied position.
 pub(crate) const LARGE_WRITE: usize = 5 << 20;
 
@@ -93,6 +96,8 @@ pub struct Store {
     /// A store that has started as a replica has no history that a primary could continue.
     wants_copy: bool,
     pub(crate) actions: Vec<Action>,
+    /// The keys that its clients have appended to, each with the value after that write.
+    pub(crate) appends: Vec<(String, Value)>,
     /// The error with which the store refuses writes.
     pub refusal: Option<&'static str>,
     /// Errors in the feed, and requests that would make a real store send a whole copy.
@@ -142,6 +147,7 @@ impl Store {
             is_read_only: true,
             wants_copy: false,
             actions: Vec::new(),
+            appends: Vec::new(),
             refusal: None,
             complaints: Vec::new(),
             rejected: 0,
@@ -514,8 +520,11 @@ impl Store {
                     Expiry::Hide
                 };
                 self.changes += u64::from(is_write(&name));
-                self.run(selected, expiry, &words, effects)
-                    .unwrap_or_else(write::error_reply)
+                let outcome = self.run(selected, expiry, &words, effects);
+                if let ["RPUSH" | "XADD", key, ..] = words[..] {
+                    self.note_append(selected, key);
+                }
+                outcome.unwrap_or_else(write::error_reply)
             }
         }
     }

@@ -1,0 +1,93 @@
+//! An acknowledged write, and the events by which the manual allows its loss at `DC_ONE`.
+
+use std::time::Duration;
+
+use crate::ring::{NodeFailure, Operation, Ring};
+use crate::store::{Keys, Value};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    pub(crate) key: String,
+    pub(crate) sent: Duration,
+    /// For an append, the elements of its key in the store that has answered. The last element is its own.
+    told: Vec<String>,
+}
+
+/// An element without the id that a stream has given it.
+pub(super) fn content(element: &str) -> &str {
+    element.rsplit('=').next().unwrap_or(element)
+}
+
+impl Write {
+    /// The request must be an append, or the only write of its key.
+    pub(crate) fn of(ring: &Ring, operation: &Operation) -> Self {
+        let (key, own) = (operation.word(1), operation.request.rsplit(' ').next());
+        let appends = ring.evidence.appends(key).iter();
+        let told = appends.map(|it| it.result.elements()).find(|elements| {
+            let last = elements.last().copied().unwrap_or_default();
+            let reply = match last.split_once('=') {
+                Some((id, _)) => id.to_owned(),
+                None => elements.len().to_string(),
+            };
+            Some(content(last)) == own && operation.text() == Some(&reply)
+        });
+        Self {
+            key: key.to_owned(),
+            sent: operation.called,
+            told: told.into_iter().flatten().map(str::to_owned).collect(),
+        }
+    }
+
+    fn is_kept_by(&self, value: &Value) -> bool {
+        self.told.is_empty() || self.is_start_of(&value.elements())
+    }
+
+    fn is_start_of(&self, elements: &[&str]) -> bool {
+        elements
+            .get(..self.told.len())
+            .is_some_and(|it| it == self.told)
+    }
+
+    /// Whether a store has the write with the result that its client was told: at its place, and with its id.
+    pub(crate) fn is_in(&self, keys: &Keys) -> bool {
+        let item = keys.get(&self.key);
+        item.is_some_and(|it| self.is_kept_by(&it.value))
+    }
+
+    /// Whether a store has the write with any result.
+    pub(crate) fn has_effect_in(&self, keys: &Keys) -> bool {
+        keys.get(&self.key).is_some_and(|item| {
+            let elements = item.value.elements();
+            let is_there = |own: &String| elements.iter().any(|it| content(it) == content(own));
+            self.told.last().is_none_or(is_there)
+        })
+    }
+
+    /// The failures of replicas that had the write.
+    pub(crate) fn failures<'r>(&self, ring: &'r Ring) -> impl Iterator<Item = &'r NodeFailure> {
+        let failures = ring.evidence.failures().iter();
+        failures.filter(|it| self.is_in(&it.keys))
+    }
+
+    /// When the last replica that had the write has failed: "One node, volume or zone fails" in
+    /// `docs/reference/consistency.md`.
+    pub(crate) fn orphaned_at(&self, ring: &Ring) -> Option<Duration> {
+        let is_last = |failure: &&NodeFailure| !failure.survivors.iter().any(|it| self.is_in(it));
+        self.failures(ring).find(is_last).map(|it| it.at)
+    }
+
+    /// Whether another store has changed the key at the same time, by a request that the side of this write has
+    /// never executed: "With a leader" in `docs/reference/recovery.md`.
+    pub(crate) fn has_conflict(&self, ring: &Ring) -> bool {
+        let appends = ring.evidence.appends(&self.key);
+        let of_own_side = appends.iter().filter(|it| self.is_kept_by(&it.result));
+        let own_side: Vec<_> = of_own_side.flat_map(|it| it.result.elements()).collect();
+        let is_foreign = |other: &&str| own_side.iter().all(|it| content(it) != content(other));
+        let conflicts =
+            |own, other: &Value| self.is_kept_by(own) && other.elements().iter().any(is_foreign);
+        appends.iter().any(|append| {
+            let mut others = append.elsewhere.iter();
+            others.any(|it| conflicts(&append.result, it) || conflicts(it, &append.result))
+        })
+    }
+}

@@ -1,0 +1,63 @@
+//! The records of lost writes that any status has shown. By `docs/runbooks/lost-writes.md`, a record's number is no
+//! less than its loss.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use dynomite_api::Token;
+use dynomite_api::crd::{LossReason, LossStatus};
+
+/// A new record, or the growth of an earlier record.
+#[derive(Clone, Debug)]
+struct Record {
+    /// `None` stands for every token, because a key may have had another owner before a change of size.
+    token: Option<Token>,
+    shown_at: Duration,
+    is_conflict: bool,
+    /// `None` if the number is unknown.
+    writes: Option<u64>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Records {
+    all: Vec<Record>,
+    counted: BTreeMap<String, u64>,
+}
+
+/// The record that a lost write needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    /// The record must be younger than this.
+    pub(super) since: Duration,
+    pub(super) is_conflict: bool,
+}
+
+impl Records {
+    pub(super) fn note(&mut self, loss: &LossStatus, token: Option<Token>, now: Duration) {
+        let counted = self.counted.get(&loss.id).copied();
+        if counted >= Some(loss.writes) {
+            return;
+        }
+        self.counted.insert(loss.id.clone(), loss.writes);
+        let is_unknown = loss.reason == LossReason::WritesPossiblyLost && loss.writes == 0;
+        self.all.push(Record {
+            token,
+            shown_at: now,
+            is_conflict: loss.reason == LossReason::WritesConflicted,
+            writes: (!is_unknown).then(|| loss.writes - counted.unwrap_or(0)),
+        });
+    }
+
+    /// Counts one write against the oldest record that fits, so that younger records remain for younger writes.
+    pub(super) fn redeem(&mut self, token: Token, claim: Claim) -> bool {
+        let found = self.all.iter_mut().find(|it| {
+            it.token.is_none_or(|it| it == token)
+                && it.is_conflict == claim.is_conflict
+                && it.shown_at >= claim.since
+                && it.writes != Some(0)
+        });
+        let Some(record) = found else { return false };
+        record.writes = record.writes.map(|it| it - 1);
+        true
+    }
+}

@@ -1,0 +1,67 @@
+//! What the stores had at the moments that may explain a lost write. Only judges read this.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Node, Ring};
+use crate::store::{Keys, Value};
+
+/// A node has ended against its will.
+pub(crate) struct NodeFailure {
+    pub(crate) node: usize,
+    pub(crate) at: Duration,
+    pub(crate) keys: Keys,
+    /// The keys of each replica that goes on.
+    pub(crate) survivors: Vec<Keys>,
+}
+
+/// A store has executed an append to a list or a stream as a primary.
+pub(crate) struct Append {
+    pub(crate) result: Value,
+    /// The key at the other replicas at that moment.
+    pub(crate) elsewhere: Vec<Value>,
+}
+
+#[derive(Default)]
+pub(crate) struct Evidence {
+    failures: Vec<NodeFailure>,
+    appends: BTreeMap<String, Vec<Append>>,
+}
+
+impl Evidence {
+    pub(crate) fn failures(&self) -> &[NodeFailure] {
+        &self.failures
+    }
+
+    pub(crate) fn appends(&self, key: &str) -> &[Append] {
+        self.appends.get(key).map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Ring {
+    /// The other replicas of a node, in all datacenters, whose data counts.
+    fn other_holders(&self, node: usize) -> impl Iterator<Item = &Node> {
+        let others = self.all().filter(move |it| *it != node);
+        let others = others.map(|it| &self.nodes[it]);
+        others.filter(move |it| it.token() == self.nodes[node].token() && it.holds_data())
+    }
+
+    pub(super) fn note_failure(&mut self, node: usize) {
+        let failure = NodeFailure {
+            node,
+            at: self.now,
+            keys: self.keys(node).clone(),
+            survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),
+        };
+        self.evidence.failures.push(failure);
+    }
+
+    pub(super) fn note_append(&mut self, node: usize, key: String, result: Value) {
+        let items = self
+            .other_holders(node)
+            .filter_map(|it| it.keys().get(&key));
+        let elsewhere = items.map(|it| it.value.clone()).collect();
+        let appends = self.evidence.appends.entry(key).or_default();
+        appends.push(Append { result, elsewhere });
+    }
+}
