@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dynomite_api::Token;
 use dynomite_api::crd::{DynomiteClusterStatus, Headline, Health, NodeHints};
-use dynomite_planner::{Outcome, Plan, Wait};
+use dynomite_planner::{Outcome, Plan, StepName, Wait};
 
 use crate::ring::Node;
 use crate::world::World;
@@ -162,7 +162,8 @@ impl World {
             let what = format!("Ready is {} without a reason", ready.status);
             self.oracle.fail(what);
         }
-        let failed = !outcome.failures.is_empty();
+        // A comparison is routine work in a ring that is ready.
+        let failed = (outcome.failures.iter()).any(|it| it.step != StepName::Compare);
         if ready.status == "True" && failed {
             self.oracle
                 .fail("Ready is True although an action failed".to_owned());

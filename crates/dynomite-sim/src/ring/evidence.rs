@@ -8,7 +8,6 @@ use crate::store::{Keys, Value};
 
 /// A node has ended against its will.
 pub(crate) struct NodeFailure {
-    pub(crate) node: usize,
     pub(crate) at: Duration,
     pub(crate) keys: Keys,
     /// The keys of each replica that goes on.
@@ -48,7 +47,6 @@ impl Ring {
 
     pub(super) fn note_failure(&mut self, node: usize) {
         let failure = NodeFailure {
-            node,
             at: self.now,
             keys: self.keys(node).clone(),
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),

@@ -190,6 +190,11 @@ fn partition() {
 }
 
 #[test]
+fn splits() {
+    seeds(Scenario::Splits, &[1, 2, 3, 4]);
+}
+
+#[test]
 fn lost_for_good() {
     seeds(Scenario::LostForGood, &[1, 2, 3]);
 }

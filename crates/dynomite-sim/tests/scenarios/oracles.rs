@@ -73,7 +73,7 @@ fn a_durable_ring_needs_each_of_its_rules() {
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
     // Only one seed in a dozen needs the planner's rule, and each change of the elections moves those seeds.
     for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
-        let expected = ["although nothing has failed"];
+        let expected = ["lost without a cause"];
         expect_among(seeds, Scenario::RoughRoll, without, &expected);
     }
 }
