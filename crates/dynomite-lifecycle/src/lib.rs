@@ -153,5 +153,5 @@ pub use health::{CopyRefusal, Outline};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use record::{
     HaltedProcesses, HeldRecord, LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record,
-    Started, Stopped,
+    Rejoined, Started, Stopped,
 };

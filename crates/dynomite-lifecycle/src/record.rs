@@ -54,6 +54,9 @@ pub struct Record {
     pub account: Option<Account>,
     /// When this data, or the data that it was copied from, was last accepted without a proof.
     pub accepted: Option<Timestamp>,
+    /// Present if the last proof came from the node's own data, in a classical ring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejoined: Option<Rejoined>,
     /// Whether only engines that keep the store's position have changed its data. An earlier release drops
     /// this field, as it must.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -61,6 +64,17 @@ pub struct Record {
     /// The latest ring map of a ring that changes its size, or has changed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
+}
+
+/// The data with which a node has rejoined its replicas. An earlier release drops it from the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rejoined {
+    /// [`Account::since`] of that data. A later time would tell a recovery that the data replaces
+    /// the files of replicas which ended earlier.
+    pub since: Timestamp,
+    /// [`Proof::is_approximate`](dynomite_api::contract::Proof::is_approximate).
+    pub is_approximate: bool,
 }
 
 /// The proof of one store's data.

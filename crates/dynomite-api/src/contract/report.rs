@@ -176,6 +176,7 @@ impl NodeReport {
                 remembered: None,
                 served_until: None,
                 accepted: None,
+                is_approximate: false,
             },
             unproven: None,
             awaiting: None,
@@ -376,6 +377,10 @@ pub struct Proof {
     /// A replica that ended before may have writes that this data lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Timestamp>,
+    /// Whether the node serves the files that it had at a crash. Its store may then have writes that
+    /// [`EngineFacts::received`] lacks, and may lack writes that it names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_approximate: bool,
 }
 
 /// The facts about a node's data while it is unproven.

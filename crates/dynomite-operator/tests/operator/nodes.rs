@@ -151,6 +151,7 @@ fn report() -> NodeReport {
             remembered: None,
             served_until: None,
             accepted: None,
+            is_approximate: false,
         },
         ..NodeReport::new("ring-a-0", "pod-1", "1", Timestamp::UNIX_EPOCH)
     }
