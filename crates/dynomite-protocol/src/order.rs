@@ -195,7 +195,8 @@ pub struct OrderFacts {
     pub majority: bool,
     /// Whether the replica counts for a majority. After a restart the others must admit it first.
     pub admitted: bool,
-    /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests.
+    /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests. A classical
+    /// engine of release 0.5 or earlier never says so.
     pub refuses_quorum: bool,
     /// The racks of the replicas that vote for a leader now, its own rack included. Only a leader
     /// reports them, and earlier engines do not.

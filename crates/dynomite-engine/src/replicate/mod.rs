@@ -35,7 +35,7 @@ mod warm_up;
 
 use dynomite_order::{Holding, Reply};
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::{DesiredOrder, OrderFacts};
+use dynomite_protocol::order::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 
@@ -428,8 +428,12 @@ impl Replication {
     }
 
     pub(crate) fn order_facts(&self, view: View<'_>) -> OrderFacts {
-        self.ordered
-            .facts(view, self.classical.store_use().has_distributed)
+        let has_distributed = self.classical.store_use().has_distributed;
+        let mut facts = self.ordered.facts(view, has_distributed);
+        if facts.role == OrderRole::Classical {
+            facts.refuses_quorum = !reaches_quorum(view);
+        }
+        facts
     }
 
     /// Whether a token's writes go through its leader.
@@ -516,4 +520,15 @@ impl Replication {
         self.classical.take_out(protection);
         self.ordered.take_out(protection);
     }
+}
+
+/// Whether enough replicas of the own token answer for a classical quorum.
+fn reaches_quorum(View { ring, links, .. }: View<'_>) -> bool {
+    let voters = ring.voters();
+    let owners = voters.arrange(&ring.topology().segment(ring.own_segment()).local);
+    let reached = owners[..voters.count].iter().filter(|id| {
+        let link = links.get(**id);
+        link.is_some_and(|it| it.takes_requests() && !it.is_suspect())
+    });
+    reached.count() >= voters.needed
 }

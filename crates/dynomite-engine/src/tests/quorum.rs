@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dynomite_protocol::consistency::Consistency::{DcQuorum, DcSafeQuorum};
 
-use super::world::{TIMEOUT, ring};
+use super::world::{TIMEOUT, World, ring};
 use crate::limits::SUSPECT_AFTER_MAX;
 
 #[test]
@@ -23,8 +23,11 @@ fn a_minority_of_dead_racks_does_not_matter_and_a_majority_does() {
                 "{racks} racks, {dead} dead"
             );
             assert_eq!(world.once(0, "GET k"), "$1\r\nw\r\n");
+            let refuses = |world: &World| world.nodes[0].engine.order_facts().refuses_quorum;
+            assert!(!refuses(&world));
             if racks > 1 {
                 world.kill(dead + 1);
+                assert!(refuses(&world));
                 let answer = world.once(0, "SET k x");
                 assert_eq!(
                     answer, "-ERR Peer: Peer Node is not connected\r\n",

@@ -24,6 +24,10 @@ impl Node<'_> {
         !self.lacks_vote(cluster) && (has_majority || !self.needs_majority(cluster))
     }
 
+    pub(crate) fn refuses_quorum(&self) -> bool {
+        facts(self).is_some_and(|it| it.refuses_quorum)
+    }
+
     /// A following ring has no majority of its own to lose, so it can roll while its home is away.
     fn needs_majority(&self, cluster: &Cluster) -> bool {
         cluster.needs_majority() && !self.follows_home()
@@ -44,7 +48,7 @@ impl Ring<'_> {
         // A replica that is not ready would block the copies of the others.
         let awaits_copy = facts(node).is_some_and(|it| it.needs_copy);
         let reaches_home = |other: &Node<'_>| !awaits_copy && other.ready() && other.reaches_home();
-        facts(node).is_some_and(|it| it.refuses_quorum)
+        node.refuses_quorum()
             && self
                 .holders(node.token)
                 .any(|it| leads_majority(it) || reaches_home(it))

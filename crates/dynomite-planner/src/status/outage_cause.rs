@@ -18,6 +18,16 @@ impl<'a> StatusInput<'a> {
         if self.awaits_admission(token) {
             return self.admission_notice(token);
         }
+        let running = || self.counted(token).filter(|node| self.runs(node));
+        if running().count() >= self.headroom(token).required
+            && running().any(|node| self.is_cut_from_quorum(node))
+        {
+            let message = format!(
+                "token {token}: the engines of {} run, but too few of them reach each other, so quorum requests fail. Check the network between these nodes",
+                names(running())
+            );
+            return Notice::waits(reason::NO_MAJORITY, message);
+        }
         if !self.lacks_only_majority(token) {
             let mut message = self.shortage(token);
             if self.cluster.is_durable() && self.missing(token).count() > 1 {

@@ -26,11 +26,19 @@ impl<'a> StatusInput<'a> {
         if node.report.is_err() {
             return self.serves_in_silence(node);
         }
+        if self.is_cut_from_quorum(node) && !self.overlooks(Lapse::NoVote, node) {
+            return Some(false);
+        }
         let only_waits = node
             .order()
             .is_some_and(|it| !it.needs_copy && !it.refuses_quorum);
         let elects = only_waits && self.overlooks(Lapse::NoVote, node);
         Some(self.runs(node) && (node.takes_part(self.cluster) || elects))
+    }
+
+    /// Whether a classical engine reaches too few replicas for the ring's consistency.
+    pub(super) fn is_cut_from_quorum(&self, node: &Node<'_>) -> bool {
+        self.cluster.needs_majority() && node.order().is_none() && node.refuses_quorum()
     }
 
     /// Whether store and engine work, and clients have a way to them. Any endpoint of the ring is such
@@ -139,8 +147,10 @@ impl Lapse {
             return Some(Self::Slowness);
         }
         let facts = report.engine.as_ref()?.order.as_ref()?;
-        if facts.role == OrderRole::Classical || !report.ready {
+        if !report.ready {
             None
+        } else if facts.role == OrderRole::Classical {
+            facts.refuses_quorum.then_some(Self::NoVote)
         } else if facts.majority && facts.admitted {
             (!facts.position?.in_sync).then_some(Self::Lag)
         } else {

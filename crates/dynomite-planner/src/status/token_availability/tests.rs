@@ -4,6 +4,7 @@ use dynomite_api::contract::{ConsistencyLevel, Finding, OrderRole, REASON_SLOW_R
 use dynomite_api::crd::{
     Afterwards, ClusterPhase, ConditionType, DynomiteClusterStatus, condition,
 };
+use dynomite_protocol::order::OrderFacts;
 use jiff::SignedDuration;
 
 use crate::fake_cluster::FakeCluster;
@@ -102,6 +103,22 @@ fn a_slow_request_is_an_outage_only_if_writes_wait_for_its_store() {
         let made = status(&cluster, &world.observed, &plan, None, &outcome, world.now);
         assert_eq!(available(&made).0, expected, "{busy:?}");
         assert_eq!(message(&made).contains("slow request"), expected == "False");
+    }
+}
+
+#[test]
+fn a_classical_split_is_an_outage_only_if_no_side_has_a_quorum() {
+    for (cut_off, expected) in [(&[A][..], "True"), (&[A, B, C], "False")] {
+        let mut watch = WatchedRing::new();
+        for node in [A, B, C] {
+            let facts = watch.world.order_of(node);
+            *facts = OrderFacts::default();
+            facts.refuses_quorum = cut_off.contains(&node);
+        }
+        assert_eq!(available(&watch.after(0)).0, "True");
+        let made = watch.after(2);
+        assert_eq!(available(&made).0, expected, "{cut_off:?}");
+        assert_eq!(message(&made).contains("network"), expected == "False");
     }
 }
 
