@@ -240,7 +240,7 @@ impl Federation {
         world.operator.idle >= 2
             && self.has_condition(datacenter, "Ready")
             && (world.server.resource.spec.home.is_none() || self.has_home(datacenter, self.home()))
-            && self.at(datacenter, |world| world.all_ready())
+            && self.at(datacenter, |it| it.all_ready() && !it.has_leaving_pod())
     }
 
     /// Runs until every datacenter is ready and in sync, and no operator acts or waits. No person helps.

@@ -23,12 +23,16 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use dynomite_protocol::order::LossCause;
+
 pub use self::checker::Checker;
 pub use self::mix::Mix;
 pub use self::private_keys::send_pipeline;
 pub use self::sequences::Sequences;
-pub(crate) use self::write::Write;
-use crate::ring::{Operation, Ring};
+pub(crate) use self::write::{Excuse, Write};
+use crate::ring::{Node, Operation, Ring};
+use crate::store::SEQUENCE_PREFIX;
+use crate::time::unix_millis;
 
 pub fn check(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(fault()) }
@@ -79,12 +83,34 @@ fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), 
     Ok(())
 }
 
-/// At `DC_ONE` a write may be lost in a conflict, or with a store that is replaced.
+/// At `DC_ONE`, each lost write needs a cause of its own, and a younger record in some engine.
 pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
-    if ring.copies == 0 {
-        judge_unique(&ring.operations, ring)?;
+    let records = ring.nodes.iter().flat_map(|it| it.facts().losses);
+    let records: Vec<_> = records.flatten().collect();
+    let is_judged = |it: &&Operation| {
+        it.request.starts_with("SET u") || it.word(1).starts_with(SEQUENCE_PREFIX)
+    };
+    let operations = ring.operations.iter().filter(is_judged);
+    for operation in operations.filter(|it| it.is_acknowledged()) {
+        let (write, token) = (Write::of(ring, operation), ring.group_of(operation.word(1)));
+        let replicas = ring.nodes.iter().filter(|it| it.token() == token);
+        let Some(keys) = replicas.map(Node::keys).find(|it| !write.is_in(it)) else {
+            continue;
+        };
+        let is_recorded = |since, is_conflict| {
+            let mut younger = records
+                .iter()
+                .filter(|it| it.at.cast_signed() >= unix_millis(since, 0));
+            younger.any(|it| (it.cause == LossCause::Conflict) == is_conflict)
+        };
+        let excuses = write.excuses(ring, keys);
+        let is_excused = excuses.iter().any(|excuse| match excuse {
+            Excuse::Recorded { since, is_conflict } => is_recorded(*since, *is_conflict),
+            Excuse::Silent => true,
+        });
+        check(is_excused, || write.describe_loss(&excuses, keys))?;
     }
-    Ok(())
+    sequences::judge(ring)
 }
 
 /// Every key that was acknowledged, and written only once, is there.

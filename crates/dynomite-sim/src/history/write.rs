@@ -13,6 +13,24 @@ pub(crate) struct Write {
     told: Vec<String>,
 }
 
+/// A sentence of the manual allows a loss.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Excuse {
+    /// The manual promises a record, which must be younger than `since`.
+    Recorded {
+        since: Duration,
+        is_conflict: bool,
+    },
+    Silent,
+}
+
+impl Excuse {
+    pub(crate) fn recorded(since: Duration) -> Self {
+        let is_conflict = false;
+        Self::Recorded { since, is_conflict }
+    }
+}
+
 /// An element without the id that a stream has given it.
 pub(super) fn content(element: &str) -> &str {
     element.rsplit('=').next().unwrap_or(element)
@@ -55,12 +73,36 @@ impl Write {
     }
 
     /// Whether a store has the write with any result.
-    pub(crate) fn has_effect_in(&self, keys: &Keys) -> bool {
+    fn has_effect_in(&self, keys: &Keys) -> bool {
         keys.get(&self.key).is_some_and(|item| {
             let elements = item.value.elements();
             let is_there = |own: &String| elements.iter().any(|it| content(it) == content(own));
             self.told.last().is_none_or(is_there)
         })
+    }
+
+    /// Why a ring with leaders may end with these keys, which lack the write.
+    pub(crate) fn excuses(&self, ring: &Ring, keys: &Keys) -> Vec<Excuse> {
+        let (since, is_conflict) = (self.sent, true);
+        let conflict = self.has_conflict(ring).then(|| {
+            if self.has_effect_in(keys) {
+                // Both sides have executed the request, so only its result is another one.
+                Excuse::Silent
+            } else {
+                Excuse::Recorded { since, is_conflict }
+            }
+        });
+        let failure = self.orphaned_at(ring).map(Excuse::recorded);
+        conflict.into_iter().chain(failure).collect()
+    }
+
+    pub(crate) fn describe_loss(&self, excuses: &[Excuse], keys: &Keys) -> String {
+        let why = match excuses {
+            [] => "without a cause".to_owned(),
+            _ => format!("without a record for {excuses:?}"),
+        };
+        let found = keys.get(&self.key);
+        format!("an acknowledged write is lost {why}: {self:?}, and a store has {found:?}")
     }
 
     /// The failures of replicas that had the write.
@@ -78,7 +120,7 @@ impl Write {
 
     /// Whether another store has changed the key at the same time, by a request that the side of this write has
     /// never executed: "With a leader" in `docs/reference/recovery.md`.
-    pub(crate) fn has_conflict(&self, ring: &Ring) -> bool {
+    fn has_conflict(&self, ring: &Ring) -> bool {
         let appends = ring.evidence.appends(&self.key);
         let of_own_side = appends.iter().filter(|it| self.is_kept_by(&it.result));
         let own_side: Vec<_> = of_own_side.flat_map(|it| it.result.elements()).collect();

@@ -7,6 +7,8 @@ use std::time::Duration;
 use dynomite_api::Token;
 use dynomite_api::crd::{LossReason, LossStatus};
 
+use crate::history::Excuse;
+
 /// A new record, or the growth of an earlier record.
 #[derive(Clone, Debug)]
 struct Record {
@@ -22,14 +24,6 @@ struct Record {
 pub(super) struct Records {
     all: Vec<Record>,
     counted: BTreeMap<String, u64>,
-}
-
-/// The record that a lost write needs.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
-    /// The record must be younger than this.
-    pub(super) since: Duration,
-    pub(super) is_conflict: bool,
 }
 
 impl Records {
@@ -49,11 +43,14 @@ impl Records {
     }
 
     /// Counts one write against the oldest record that fits, so that younger records remain for younger writes.
-    pub(super) fn redeem(&mut self, token: Token, claim: Claim) -> bool {
+    pub(super) fn redeem(&mut self, token: Token, excuse: Excuse) -> bool {
+        let Excuse::Recorded { since, is_conflict } = excuse else {
+            return true;
+        };
         let found = self.all.iter_mut().find(|it| {
             it.token.is_none_or(|it| it == token)
-                && it.is_conflict == claim.is_conflict
-                && it.shown_at >= claim.since
+                && it.is_conflict == is_conflict
+                && it.shown_at >= since
                 && it.writes != Some(0)
         });
         let Some(record) = found else { return false };

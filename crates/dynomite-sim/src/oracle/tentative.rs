@@ -2,14 +2,12 @@
 //!
 //! Each lost write needs a cause of its own that the manual names, and the record that the manual promises for it.
 
-use std::time::Duration;
-
 use dynomite_api::Token;
 use dynomite_api::crd::LossStatus;
 
-use super::records::Claim;
-use crate::history::Write;
+use crate::history::{Excuse, Write, check};
 use crate::ring::{Node, NodeFailure};
+use crate::store::Keys;
 use crate::world::World;
 
 /// The pause between two searches for the writes during a partition, milliseconds.
@@ -31,17 +29,6 @@ pub(super) enum Standing {
 pub(super) struct Tentative {
     pub(super) write: Write,
     pub(super) standing: Standing,
-}
-
-/// What the manual demands after it has allowed a loss.
-#[derive(Clone, Copy, Debug)]
-enum Excuse {
-    Recorded(Claim),
-    Silent,
-}
-
-fn recorded(since: Duration, is_conflict: bool) -> Excuse {
-    Excuse::Recorded(Claim { since, is_conflict })
 }
 
 impl World {
@@ -85,38 +72,22 @@ impl World {
     }
 
     /// The sentences of the manual that allow the loss of this write.
-    fn excuses(&self, it: &Tentative, has_effect: bool) -> Vec<Excuse> {
+    fn excuses(&self, it: &Tentative, keys: &Keys) -> Vec<Excuse> {
         let (ring, write) = (&self.ring, &it.write);
-        let orphaned_at = write.orphaned_at(ring);
-        let mut excuses = Vec::new();
+        let ends_majority = |failure: &NodeFailure| {
+            let holders = failure.survivors.iter().filter(|keys| write.is_in(keys));
+            !self.config.persistent && 2 * holders.count() <= failure.survivors.len() + 1
+        };
         match it.standing {
-            Standing::Ordered => {
-                let has_conflict = write.has_conflict(ring);
-                // Both sides have executed the request, so only its result is another one.
-                excuses.extend((has_conflict && has_effect).then_some(Excuse::Silent));
-                excuses.extend(has_conflict.then(|| recorded(write.sent, true)));
-                excuses.extend(orphaned_at.map(|at| recorded(at, false)));
-            }
+            Standing::Ordered => write.excuses(ring, keys),
+            Standing::GivenUp => vec![Excuse::recorded(write.sent)],
             // "In a classical ring" in `docs/reference/recovery.md`. By "Risk" in `docs/runbooks/lost-writes.md`,
             // such a ring does not record what a crash costs.
-            Standing::Minority | Standing::Majority if orphaned_at.is_some() => {
-                excuses.push(Excuse::Silent);
-            }
-            Standing::Minority if self.config.misses_writes => {
-                excuses.push(recorded(write.sent, false));
-            }
-            Standing::Minority => {}
-            Standing::Majority => {
-                let ends_majority = |failure: &NodeFailure| {
-                    let holders = failure.survivors.iter().filter(|keys| write.is_in(keys));
-                    !self.config.persistent && 2 * holders.count() <= failure.survivors.len() + 1
-                };
-                let has_lost_replica = write.failures(ring).any(ends_majority);
-                excuses.extend(has_lost_replica.then_some(Excuse::Silent));
-            }
-            Standing::GivenUp => excuses.push(recorded(write.sent, false)),
+            _ if write.orphaned_at(ring).is_some() => vec![Excuse::Silent],
+            Standing::Majority if write.failures(ring).any(ends_majority) => vec![Excuse::Silent],
+            Standing::Minority if self.config.misses_writes => vec![Excuse::recorded(write.sent)],
+            Standing::Majority | Standing::Minority => Vec::new(),
         }
-        excuses
     }
 
     /// Call this when the world has settled.
@@ -133,26 +104,12 @@ impl World {
         lost.sort_by_key(|(it, _)| it.write.sent);
         let mut records = ledger.records.clone();
         for (it, (token, node)) in &lost {
-            let excuses = self.excuses(it, it.write.has_effect_in(node.keys()));
-            let is_excused = excuses.iter().any(|excuse| match excuse {
-                Excuse::Recorded(claim) => records.redeem(*token, *claim),
-                Excuse::Silent => true,
-            });
-            if !is_excused {
-                let why = if excuses.is_empty() {
-                    "without a cause".to_owned()
-                } else {
-                    format!("without a record for {excuses:?}")
-                };
-                return Err(format!(
-                    "an acknowledged write is lost {why}: {:?} {:?}, one of {}; {} has {:?}",
-                    it.standing,
-                    it.write,
-                    lost.len(),
-                    node.name,
-                    node.keys().get(&it.write.key),
-                ));
-            }
+            let excuses = self.excuses(it, node.keys());
+            let is_excused = excuses.iter().any(|it| records.redeem(*token, *it));
+            check(is_excused, || {
+                let loss = it.write.describe_loss(&excuses, node.keys());
+                format!("{:?}, one of {}: {loss}", it.standing, lost.len())
+            })?;
         }
         Ok(())
     }

@@ -500,11 +500,18 @@ impl World {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
         self.operator.mute.clear();
-        self.until("settled", SETTLES_MS, |world| {
-            world.operator.quiet >= 2 && world.all_ready()
-        })?;
+        self.until("settled", SETTLES_MS, |world| world.has_settled())?;
         self.resume_races();
         Ok(())
+    }
+
+    fn has_settled(&self) -> bool {
+        self.operator.quiet >= 2 && self.all_ready() && !self.has_leaving_pod()
+    }
+
+    /// The pods of a removed rack get no further writes, and may still wait before they end.
+    pub(crate) fn has_leaving_pod(&self) -> bool {
+        self.nodes().any(|it| it.terminating.is_some())
     }
 
     /// Whether all engines are classical, or else all in one order.
@@ -519,7 +526,7 @@ impl World {
         self.config.stale_ms = 0;
         self.operator.mute.clear();
         let limit = self.now + SETTLES_MS;
-        while !(self.operator.quiet >= 2 && self.all_ready()) {
+        while !self.has_settled() {
             if self.now >= limit {
                 return Err(format!("does not settle: {}", self.lacks()));
             }

@@ -149,8 +149,9 @@ pub(super) fn rough_roll(world: &mut World) -> Result<(), String> {
             world.change_settings(round);
         }
         let limit = world.now + 20_000;
-        let leaves = |world: &World| world.nodes().any(|it| it.terminating.is_some());
-        world.until("a pod leaves", 30_000, |it| leaves(it) || it.now >= limit)?;
+        world.until("a pod leaves", 30_000, |it| {
+            it.has_leaving_pod() || it.now >= limit
+        })?;
         if is_long {
             world.steps(35_000)?;
         } else {

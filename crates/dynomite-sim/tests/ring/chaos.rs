@@ -62,7 +62,10 @@ impl Chaos {
         } else {
             Testbed::new(plan)
         };
-        let load = Load::new(&mut world);
+        let mut load = Load::new(&mut world);
+        if level == Consistency::DcOne {
+            load.add_sequences();
+        }
         Self { world, load }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_sim::history::{Mix, check, send_pipeline};
+use dynomite_sim::history::{Mix, Sequences, check, send_pipeline};
 use dynomite_sim::ring::Operation;
 use dynomite_sim::time::ms;
 
@@ -21,6 +21,7 @@ struct Worker {
 pub(super) struct Load {
     workers: Vec<Worker>,
     mix: Mix,
+    sequences: Option<Sequences>,
     has_private_keys: bool,
 }
 
@@ -36,6 +37,7 @@ impl Load {
         Self {
             workers: nodes.map(worker).collect(),
             mix: Mix::default(),
+            sequences: None,
             has_private_keys: false,
         }
     }
@@ -47,6 +49,10 @@ impl Load {
             has_private_keys: true,
             ..Self::new(world)
         }
+    }
+
+    pub(super) fn add_sequences(&mut self) {
+        self.sequences = Some(Sequences::default());
     }
 
     pub(super) fn set_mix(&mut self, mix: Mix) {
@@ -86,6 +92,11 @@ impl Load {
         let client = worker.client;
         if self.has_private_keys && world.random.one_in(3) {
             send_pipeline(world, client);
+        }
+        if let Some(sequences) = &mut self.sequences
+            && let Some((_, request)) = sequences.request(world, &[worker.node])
+        {
+            world.call(client, &request);
         }
         // Now and then a pipeline.
         for _ in 0..if world.random.one_in(10) { 3 } else { 1 } {

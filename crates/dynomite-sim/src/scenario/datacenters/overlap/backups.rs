@@ -5,20 +5,21 @@ use dynomite_planner::Action;
 use serde_json::{Value, json};
 
 use crate::federation::Federation;
+use crate::history::check;
 use crate::ring::Node;
 use crate::scenario::SETTLES_MS;
 use crate::time::{moment, ms};
 use crate::world::World;
 
 pub(super) const EARLIER: &str = "earlier";
+pub(super) const BACKUP: &str = "backup";
+pub(super) const RESTORE: &str = "restore";
+pub(super) const REWIND: &str = "rewind";
 
-/// The reasons for which other work may make a backup or a restore fail.
-const REFUSALS: &[&str] = &[
-    "NotTheHome",
-    "ClusterReplaced",
-    "NotLoaded",
-    "TimeNotArchived",
-];
+/// The reason for a time between two windows. "Windows" in `docs/reference/archive.md` says what ends a window.
+pub(super) const ENDED_WINDOW: &str = "TimeNotArchived";
+/// A node may crash while it loads, and a new leader's data may not come from the archived log.
+const AFTER_A_CRASH: [&str; 2] = ["NotLoaded", ENDED_WINDOW];
 
 pub(super) fn declare(world: &mut World, has_verification: bool) {
     let backup = json!({
@@ -66,34 +67,49 @@ pub(super) fn restore_recent_time(world: &mut World, name: &str) {
     restore(world, name, &json!({"time": time}));
 }
 
-/// Whether the backup or the restore with this name has succeeded, or was refused for other work.
-pub(super) fn has_ended(all: &mut Federation, name: &str) -> bool {
-    let end = all.all().find_map(|ring| {
+/// The backups and restores of all rings that have ended, each with the reason of its failure.
+fn outcomes(all: &mut Federation) -> Vec<(String, Option<String>)> {
+    let mut outcomes = Vec::new();
+    for ring in all.all() {
         all.at(ring, |world| {
             let objects = &world.server.objects;
-            let backup = objects.backups.get(name).and_then(|it| it.status.clone());
-            let restore = objects.restores.get(name).and_then(|it| it.status.clone());
-            let backup = backup.map(|it| {
-                (
-                    it.phase == Some(BackupPhase::Completed),
-                    it.reason,
-                    it.message,
-                )
+            let backups = objects.backups.iter().filter_map(|(name, it)| {
+                let status = it.status.as_ref()?;
+                let phase = status.phase.filter(|it| it.is_final())?;
+                Some((name, phase == BackupPhase::Completed, &status.reason))
             });
-            backup.or(restore.map(|it| {
-                (
-                    it.phase == Some(RestorePhase::Completed),
-                    it.reason,
-                    it.message,
-                )
-            }))
+            let restores = objects.restores.iter().filter_map(|(name, it)| {
+                let status = it.status.as_ref()?;
+                let phase = status.phase.filter(|it| it.is_final())?;
+                Some((name, phase == RestorePhase::Completed, &status.reason))
+            });
+            outcomes.extend(backups.chain(restores).map(|(name, is_completed, reason)| {
+                (name.clone(), (!is_completed).then(|| reason.clone()))
+            }));
+        });
+    }
+    outcomes
+}
+
+pub(super) fn has_ended(all: &mut Federation, name: &str) -> bool {
+    outcomes(all).iter().any(|it| it.0 == name)
+}
+
+/// The person's backup or restore may fail only for a reason that another operation or a crash has caused.
+pub(super) fn check_failures(all: &mut Federation, causes: &[&str]) -> Result<(), String> {
+    let has_crashed = !all.ring.evidence.failures().is_empty();
+    let mut outcomes = outcomes(all);
+    outcomes.retain(|it| [BACKUP, RESTORE, REWIND].contains(&it.0.as_str()));
+    outcomes.into_iter().try_for_each(|(name, failure)| {
+        let Some(reason) = failure else {
+            all.ring.say(format!("{name} has succeeded"));
+            return Ok(());
+        };
+        all.ring.say(format!("{name} has failed: {reason}"));
+        let is_by_crash = has_crashed && AFTER_A_CRASH.contains(&reason.as_str());
+        check(is_by_crash || causes.contains(&reason.as_str()), || {
+            format!("{name} has failed as {reason} without a cause")
         })
-    });
-    end.is_some_and(|(is_completed, reason, message)| {
-        let outcome = if is_completed { "succeeded" } else { "failed" };
-        all.ring
-            .say(format!("{name} has {outcome}: {reason}: {message}"));
-        is_completed || REFUSALS.contains(&reason.as_str())
     })
 }
 

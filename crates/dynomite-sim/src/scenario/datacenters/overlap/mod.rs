@@ -59,6 +59,8 @@ fn play(
     all.steps(2000)?;
     hinder(all);
 
+    let causes = operations.iter().flat_map(|it| it.fails_backups_as);
+    let causes: Vec<_> = causes.copied().collect();
     let mut begun = Vec::new();
     // Operations meet in one ring, or else across a link.
     let (rings, mut target) = (all.all().collect::<Vec<_>>(), 0);
@@ -90,6 +92,7 @@ fn play(
     for ring in all.all() {
         all.at(ring, |it| it.check_backups_and_restores())?;
     }
+    backups::check_failures(all, &causes)?;
     let lost = all.ledger.given_up;
     check(lost == 0, || format!("{lost} writes are lost"))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::backups::{self, EARLIER};
+use super::backups::{self, BACKUP, EARLIER, ENDED_WINDOW, RESTORE, REWIND};
 use crate::federation::Federation;
 use crate::store::NEWER_IMAGE;
 use crate::time::moment;
@@ -20,6 +20,8 @@ pub(super) enum Rings {
 /// Both functions get the ring that the person has chosen.
 pub(super) struct Operation {
     pub name: &'static str,
+    /// The reasons for which it may make another backup or restore fail.
+    pub fails_backups_as: &'static [&'static str],
     pub needs: Rings,
     pub begin: fn(&mut Federation, usize),
     /// Asked when all rings are ready, and no operator acts or waits.
@@ -29,6 +31,7 @@ pub(super) struct Operation {
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         name: "a change of size",
+        fails_backups_as: &[ENDED_WINDOW],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, |it| it.set_size(other_size(it))),
         // Linked rings may refuse it.
@@ -39,12 +42,14 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         name: "a roll",
+        fails_backups_as: &[],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, |it| it.change_settings(300_000)),
         is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
     },
     Operation {
         name: "an upgrade of the stores",
+        fails_backups_as: &[],
         needs: Rings::Any,
         begin: |all, _| {
             for ring in all.all() {
@@ -60,12 +65,14 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         name: "a roll behind a closed window",
+        fails_backups_as: &[],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, close_window),
         is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
     },
     Operation {
         name: "a hibernation",
+        fails_backups_as: &[ENDED_WINDOW],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, |it| it.edit(|spec| spec.hibernated = true)),
         // The person wakes a ring only after it has stopped.
@@ -73,49 +80,56 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         name: "the removal of a rack",
+        fails_backups_as: &[],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, remove_rack),
         is_done: |all, ring| all.at(ring, |it| it.server.objects.stateful_sets.len() == 2),
     },
     Operation {
         name: "a join",
+        fails_backups_as: &[],
         needs: Rings::RoomForOneMore,
         begin: |all, _| join(all),
         is_done: |all, _| all.all().all(|ring| all.has_home(ring, all.home())),
     },
     Operation {
         name: "a switchover",
+        fails_backups_as: &["NotTheHome", ENDED_WINDOW],
         needs: Rings::Linked,
         begin: |all, _| all.name_home(1, 1, 2, false),
         is_done: |all, _| all.all().all(|ring| all.has_home(ring, 1)),
     },
     Operation {
         name: "a new resource over the volumes",
+        fails_backups_as: &["ClusterReplaced", ENDED_WINDOW],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, recreate),
         is_done: |all, ring| all.at(ring, |it| has_current_pods(it)),
     },
     Operation {
         name: "a backup",
+        fails_backups_as: &[],
         needs: Rings::WithBackups,
-        begin: |all, ring| all.at(ring, |it| backups::back_up(it, "backup")),
-        is_done: |all, _| backups::has_ended(all, "backup"),
+        begin: |all, ring| all.at(ring, |it| backups::back_up(it, BACKUP)),
+        is_done: |all, _| backups::has_ended(all, BACKUP),
     },
     Operation {
         name: "a restore of a backup",
+        fails_backups_as: &[ENDED_WINDOW],
         needs: Rings::WithBackups,
         begin: |all, _| {
             all.at(0, |it| {
-                backups::restore(it, "restore", &json!({"backup": EARLIER}));
+                backups::restore(it, RESTORE, &json!({"backup": EARLIER}));
             });
         },
-        is_done: |all, _| backups::has_ended(all, "restore"),
+        is_done: |all, _| backups::has_ended(all, RESTORE),
     },
     Operation {
         name: "a restore to a time",
+        fails_backups_as: &[],
         needs: Rings::WithBackups,
-        begin: |all, _| all.at(0, |it| backups::restore_recent_time(it, "rewind")),
-        is_done: |all, _| backups::has_ended(all, "rewind"),
+        begin: |all, _| all.at(0, |it| backups::restore_recent_time(it, REWIND)),
+        is_done: |all, _| backups::has_ended(all, REWIND),
     },
 ];
 
