@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    CutPoint, EngineFacts, NodeDesired, OrderFacts, StoreFacts, StoredPosition,
+    CutPoint, EngineFacts, NodeDesired, NodeReport, OrderFacts, StoreFacts, StoredPosition,
 };
 use dynomite_protocol::store::Modules;
 use jiff::Timestamp;
@@ -271,6 +271,8 @@ pub struct DonorObservation {
     pub accepted: Option<Timestamp>,
     /// The report of the donor's engine, if that was asked.
     pub order: Option<Box<OrderFacts>>,
+    /// The donor's report, if that was asked. In a classical ring, also those of the other donors.
+    pub reports: Vec<NodeReport>,
 }
 
 /// How much of the donor's data a store without a replication stream has got.

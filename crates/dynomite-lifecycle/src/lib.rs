@@ -9,7 +9,8 @@
 //! engine's own states, such as NORMAL, are listed in `proof/opening.rs`.
 //!
 //! A node serves only with a *proof*: a record on disk that its data was copied, resumed, restored or accepted
-//! by a grant. The proof holds for one pod, and one incarnation of store and engine.
+//! by a grant, or that no donor has all of its writes.
+//! The proof holds for one pod, and one incarnation of store and engine.
 //! Unknown counts as unsafe, so a process without a recent observation is not healthy.
 //!
 //! # A node's way from start to serving
@@ -78,7 +79,7 @@
 //! | `state` | `State` | which part is at work |
 //! | `hold` | `Hold` | staying out of service |
 //! | `restore` | `Restore`, `Load` | loading a backup, and rolling back |
-//! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or resuming from the node's files |
+//! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or going on from the node's files |
 //! | `drain` | `Drain` | the clean shutdown |
 //! | `store_files` | `StoreFiles` | when the store's files are moved aside, or written anew |
 //! | `donor_search` | `DonorSearch` | whether a replica could replace the data |

@@ -22,7 +22,7 @@ pub const BOOTSTRAP_NOT_EMPTY: &str = "BootstrapNotEmpty";
 pub const AWAITING_DONOR: &str = "AwaitingDonor";
 /// The node cannot save its record on the volume.
 pub const RECORD_FAILED: &str = "RecordFailed";
-/// No donor answers, or all donors refuse.
+/// No donor answers, all donors refuse, or the donor lacks writes that another donor has.
 pub const DONOR_UNAVAILABLE: &str = dynomite_api::contract::REASON_DONOR_UNAVAILABLE;
 /// The donor's store cannot save, and so refuses replicas.
 pub const DONOR_CANNOT_SAVE: &str = "DonorCannotSave";

@@ -17,7 +17,7 @@ use crate::event::{DonorObservation, ProcessCall};
 use crate::outbox::Outbox;
 use crate::record::{
     HaltedProcesses, HeldRecord, LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record,
-    Started, Stopped,
+    Rejoined, Started, Stopped,
 };
 
 #[derive(Clone, Debug)]
@@ -73,8 +73,17 @@ impl Recorder {
     pub(crate) fn begin_proof(&mut self, proof: ProofRecord, is_in_files: bool, has_resumed: bool) {
         self.record.proof = Some(proof);
         self.record.resumable &= has_resumed;
+        self.record.rejoined = None;
         self.record.outlived = self.writes_no_files();
         self.record.before = is_in_files && !self.outlived;
+    }
+
+    /// The new proof is for the node's own data, which goes on from its account.
+    pub(crate) fn rejoin(&mut self, rejoined: Rejoined) {
+        self.record.rejoined = Some(rejoined);
+        if let Some(account) = &mut self.record.account {
+            (account.complete, account.written) = (false, None);
+        }
     }
 
     pub(crate) fn end_proof(&mut self, outbox: &mut Outbox) {

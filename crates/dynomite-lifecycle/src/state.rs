@@ -52,6 +52,12 @@ impl State {
         }
     }
 
+    /// The proof, unless the engine's numbers may not yet describe the store's data.
+    pub(crate) fn numbered_proof(&self) -> Option<&ProofRecord> {
+        let is_rejoining = matches!(self, Self::Opening(it) if it.is_rejoin());
+        self.proof().filter(|_| !is_rejoining)
+    }
+
     /// The time of this pod's proof on disk, while it is unknown whether that proof still holds.
     pub(crate) fn remembered_since(&self, cx: &Context) -> Option<Timestamp> {
         let proof = cx.record.proof.as_ref();

@@ -118,14 +118,22 @@ impl Supervisor {
 
     /// Asks all nodes to save their data and end.
     pub fn terminate(&mut self) {
-        for (running, _) in self.nodes.iter_mut().filter_map(|it| it.running.as_mut()) {
+        (0..self.nodes.len()).for_each(|node| self.terminate_node(node));
+    }
+
+    pub fn terminate_node(&mut self, node: usize) {
+        if let Some((running, _)) = &mut self.nodes[node].running {
             running.terminate();
         }
     }
 
     pub fn has_ended(&mut self) -> bool {
-        let mut all = self.nodes.iter_mut().filter_map(|it| it.running.as_mut());
-        all.all(|(running, _)| running.ended().len() == NodeProcess::ALL.len())
+        (0..self.nodes.len()).all(|node| self.has_node_ended(node))
+    }
+
+    pub fn has_node_ended(&mut self, node: usize) -> bool {
+        let running = self.nodes[node].running.as_mut();
+        running.is_none_or(|(it, _)| it.ended().len() == NodeProcess::ALL.len())
     }
 }
 

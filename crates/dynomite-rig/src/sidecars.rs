@@ -157,6 +157,15 @@ impl SidecarRing {
         self.supervisor.tend().unwrap();
     }
 
+    /// Stops a node in good order, as when its pod is deleted. [`Self::switch`] starts it again.
+    pub fn stop(&mut self, node: usize) {
+        self.supervisor.terminate_node(node);
+        eventually("the node has ended", || {
+            self.supervisor.has_node_ended(node)
+        });
+        self.switch(&[node], false);
+    }
+
     /// What a node has reported during the last wait, if it served then.
     pub fn serving(&self, node: usize) -> Option<&OrderFacts> {
         self.report(node)

@@ -38,6 +38,8 @@ pub enum Without {
     AppliedPositions,
     /// A node does not learn how far its donor is.
     DonorPosition,
+    /// A restarted node does not learn which writes its donors have.
+    DonorWrites,
     /// The donor's stream runs past the cut, unnoticed.
     Cut,
     /// The planner takes every replica for admitted.

@@ -20,6 +20,9 @@ impl Lifecycle {
     /// Lets the part that is at work take one step.
     pub(super) fn step(&mut self) -> Option<Next> {
         let cx = &mut self.cx;
+        if let Some(proof) = self.state.proof() {
+            self.warm_ups.track_order(cx, proof);
+        }
         match &mut self.state {
             State::Unproven => self.seek_proof(),
             State::WarmUp(_) => self.pass_to_warm_up(WarmUp::advance),
@@ -164,7 +167,8 @@ impl Lifecycle {
     pub(super) fn shut_down(&mut self, exit: bool) {
         if !self.state.is_draining() {
             self.renewal.cancel();
-            let drain = Drain::begin(&mut self.cx, self.state.proof(), self.state.is_open());
+            let proof = self.state.numbered_proof();
+            let drain = Drain::begin(&mut self.cx, proof, self.state.is_open());
             self.state = State::Draining(Box::new(drain));
         }
         if let State::Draining(drain) = &mut self.state {

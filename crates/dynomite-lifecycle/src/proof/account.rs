@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Account, EngineState, Persistence, Received};
 use dynomite_protocol::home::Tally;
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use super::Prover;
 use crate::context::Context;
 use crate::event::StoreInfo;
-use crate::record::ProofRecord;
+use crate::record::{ProofRecord, Rejoined};
 use crate::time::elapsed;
 
 /// How often the account is saved: as often as a store syncs its log.
@@ -37,6 +38,8 @@ pub(super) struct Accounting {
     saving: Option<Account>,
     /// [`StoreInfo::saved_at`] at the last check.
     saved_at: Option<u64>,
+    /// The store's run id and the account of its memory, while its files have less.
+    in_memory: Option<(String, Account)>,
 }
 
 impl Prover {
@@ -50,17 +53,30 @@ impl Prover {
         }
     }
 
+    /// Keeps the account of the node's own data, because the engine does not have its numbers yet.
+    pub(super) fn continue_account(&mut self, cx: &mut Context, rejoined: Rejoined) {
+        self.accounting = Accounting {
+            in_memory: self.accounting.in_memory.take(),
+            ..Accounting::default()
+        };
+        cx.record.rejoin(rejoined);
+    }
+
     /// Saves the account while writes arrive, at most once a second.
     pub(crate) fn track_writes(&mut self, cx: &mut Context, proof: &ProofRecord) {
         // With RDB persistence, the file holds only the data from the start of the last snapshot.
         let is_logged = cx.record.before && cx.record.persistence() == Persistence::Aof;
-        if !is_logged || elapsed(cx.now, self.accounting.looked_at) < PAUSE {
+        if !is_logged {
+            return self.track_memory(cx, proof);
+        }
+        if elapsed(cx.now, self.accounting.looked_at) < PAUSE {
             return;
         }
         self.accounting.looked_at = cx.now;
         let Some(account) = observed_account(cx, proof.since) else {
             return;
         };
+        self.accounting.in_memory = None;
         let changes = cx.store.last().map_or(0, |store| store.changes);
         let old = cx.record.account.as_ref();
         let is_known =
@@ -69,6 +85,26 @@ impl Prover {
         if !is_known {
             cx.record.replace_account(Some(account));
             cx.record.save(&mut cx.outbox);
+        }
+    }
+
+    /// A store keeps its memory when only its engine restarts.
+    fn track_memory(&mut self, cx: &Context, proof: &ProofRecord) {
+        let known = self.accounting.in_memory.as_ref();
+        if known.is_none_or(|(_, it)| elapsed(cx.now, it.at) >= PAUSE)
+            && cx.desired.store_has(Ability::RedisReplication)
+            && let Some(account) = observed_account(cx, proof.since)
+        {
+            self.accounting.in_memory = Some((proof.run_id.clone(), account));
+        }
+    }
+
+    /// The account of the data in the running store, while that data is unproven.
+    pub(crate) fn account_of_store<'a>(&'a self, cx: &'a Context) -> Option<&'a Account> {
+        let store = cx.store.last()?;
+        match &self.accounting.in_memory {
+            Some((run_id, account)) if *run_id == store.facts.run_id => Some(account),
+            _ => cx.record.account.as_ref().filter(|_| cx.record.before),
         }
     }
 
@@ -121,7 +157,7 @@ fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
         (position.tally, position.confirmed) = (Tally::default(), None);
     }
     Some(Account {
-        since: Some(since),
+        since: Some(cx.record.rejoined.map_or(since, |it| it.since)),
         at: cx.engine.seen_at(),
         complete: false,
         written: None,

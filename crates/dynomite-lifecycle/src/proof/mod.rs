@@ -18,14 +18,14 @@ use crate::context::Context;
 use crate::effect::{Command, Why};
 use crate::reason;
 use crate::record::{ProofRecord, Record};
-use crate::time::after;
+use crate::time::{after, elapsed};
 use account::Accounting;
 
 pub(crate) use account::{end_account, handle_files_found, last_account};
 pub(crate) use grants::{
     cache_not_emptied, command_spent_bootstrap, spent_bootstrap, unused_grant, usable_grant,
 };
-pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT};
+pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT, Rejoin};
 pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
 
 /// The pause after a proof could not be saved. It doubles, because each attempt may cost a donor a copy.
@@ -88,7 +88,10 @@ impl Prover {
         let has_resumed = cause == OpeningCause::Resumption;
         cx.record
             .begin_proof(proof.clone(), is_in_files, has_resumed);
-        self.begin_account(cx, proof.since);
+        match &cause {
+            OpeningCause::Rejoin(rejoin) => self.continue_account(cx, rejoin.rejoined),
+            _ => self.begin_account(cx, proof.since),
+        }
         let mut record = Record::clone(&cx.record);
         record.set_aside = false;
         if proof.kind != ProofKind::Bootstrap {
@@ -145,6 +148,10 @@ impl Prover {
 
     pub(crate) fn was_unproven_before(&self, time: Timestamp) -> bool {
         self.unproven_since.is_some_and(|since| since < time)
+    }
+
+    pub(crate) fn unproven_for(&self, now: Timestamp) -> Duration {
+        elapsed(now, self.unproven_since.unwrap_or(now))
     }
 
     /// The part of the report that describes unproven data.

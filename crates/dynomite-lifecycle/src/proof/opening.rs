@@ -20,7 +20,7 @@ use crate::effect::Command;
 use crate::event::PingAnswer;
 use crate::process::complains;
 use crate::reason;
-use crate::record::ProofRecord;
+use crate::record::{ProofRecord, Rejoined};
 use crate::settings::Settings;
 
 /// How long a running engine may take to begin a resumption. It needs its peers first.
@@ -40,11 +40,22 @@ pub(crate) enum OpeningCause {
     },
     /// The store has caught up from its own files, and follows its leader on standby.
     Resumption,
+    /// The node serves its own data again, and its engine has yet to take over the numbers of those writes.
+    Rejoin(Box<Rejoin>),
+    /// The engine has taken those numbers over.
+    Rejoined,
     /// A grant, with which the engine goes on from the position in the store's files. If it has not found that
     /// position by `until`, it begins a new history as with any grant.
     Continuation { until: Timestamp, is_asked: bool },
     /// The sidecar restarted, and the engine stayed NORMAL. Without replicas, any state will do.
     SidecarRestart,
+}
+
+/// The data that a node of a classical ring keeps, because no donor has all of its writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rejoin {
+    pub rejoined: Rejoined,
+    pub received: Received,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +82,10 @@ impl Opening {
 
     pub(crate) fn follows_cut(&self) -> bool {
         matches!(self.cause, OpeningCause::Copy { .. })
+    }
+
+    pub(crate) fn is_rejoin(&self) -> bool {
+        matches!(self.cause, OpeningCause::Rejoin(_) | OpeningCause::Rejoined)
     }
 
     pub(crate) fn is_continuation(&self) -> bool {
@@ -142,7 +157,16 @@ impl Opening {
                 }
                 false
             }
-            OpeningCause::Copy { commit: None, .. } => {
+            OpeningCause::Rejoin(rejoin) if state == EngineState::WritesOnly => {
+                cx.command(Command::CommitCapture(Box::new(rejoin.received.clone())));
+                return None;
+            }
+            OpeningCause::Rejoin(_) if state == EngineState::Standby => {
+                cx.command(Command::EngineState(EngineState::WritesOnly));
+                return None;
+            }
+            OpeningCause::Rejoin(_) => false,
+            OpeningCause::Copy { commit: None, .. } | OpeningCause::Rejoined => {
                 !matches!(state, EngineState::Standby | EngineState::Other)
             }
             OpeningCause::SidecarRestart => {
@@ -209,10 +233,12 @@ impl Opening {
         }
     }
 
-    /// The engine has adopted the donor's received writes, and releases the later ones.
+    /// The engine has adopted the numbers of the store's writes, and releases the later ones.
     pub(crate) fn handle_commit(&mut self) {
-        if let OpeningCause::Copy { commit, .. } = &mut self.cause {
-            *commit = None;
+        match &mut self.cause {
+            OpeningCause::Copy { commit, .. } => *commit = None,
+            OpeningCause::Rejoin(_) => self.cause = OpeningCause::Rejoined,
+            _ => {}
         }
     }
 }

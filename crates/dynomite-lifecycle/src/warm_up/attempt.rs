@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{CutPoint, Donor, NodePhase, WarmUpStage};
+use dynomite_api::contract::{Account, CutPoint, Donor, NodePhase, Received, WarmUpStage};
 use jiff::Timestamp;
 
 use super::Outcome;
 use super::copy::follow_on;
 use super::cut::ask_peers_later;
 use super::fill::{FillStep, fills_by_key, missed_writes};
+use super::rejoin::advance_rejoin;
 use super::resumption::resuming_why;
 use crate::context::Context;
 use crate::effect::{Command, Why};
 use crate::process::CopyProgress;
+use crate::proof::Rejoin;
 use crate::reason;
 
 /// One attempt to copy a donor.
@@ -57,6 +59,10 @@ pub(crate) struct WarmUp {
     pub(super) plain: bool,
     /// Whether the own files may have acknowledged writes that the donor lacks.
     pub(super) is_ahead: bool,
+    /// The writes of the node's data in a classical ring.
+    pub(super) own_account: Option<Box<Account>>,
+    /// The writes that the operator has given up, in case this donor lacks them.
+    pub(super) weighed: Option<Box<Received>>,
     pub(super) step: Step,
 }
 
@@ -85,7 +91,9 @@ impl WarmUp {
             return self.advance_without_stream(cx);
         }
         match self.step.clone() {
+            Step::Connect if self.must_detach(cx) => ask(cx, Command::Detach),
             Step::Connect => ask(cx, Command::ReadDonor),
+            Step::Rejoin(rejoin) => advance_rejoin(cx, rejoin),
             Step::Resume { is_asked } => self.advance_resumption(cx, is_asked),
             Step::Attach => {
                 let why = cx.record.why_copy(&cx.desired);
@@ -221,6 +229,8 @@ pub(crate) enum Step {
     Resume {
         is_asked: bool,
     },
+    /// In place of all further steps, the node serves its own data without a log.
+    Rejoin(Box<Rejoin>),
     /// The store becomes a replica of the donor.
     Attach,
     /// The first copy is on its way.
@@ -296,7 +306,9 @@ impl Step {
 
     pub(super) fn stage(&self) -> WarmUpStage {
         match self {
-            Self::Connect | Self::Resume { .. } | Self::Attach => WarmUpStage::Connecting,
+            Self::Connect | Self::Resume { .. } | Self::Rejoin(_) | Self::Attach => {
+                WarmUpStage::Connecting
+            }
             Self::Copy | Self::Fill(_) => WarmUpStage::Copying,
             Self::Follow { .. } | Self::Introduce { .. } => WarmUpStage::Following,
             _ => WarmUpStage::Cutting,
@@ -324,6 +336,7 @@ impl Step {
             | Self::Detach { until, .. } => Some(*until),
             Self::Connect
             | Self::Resume { .. }
+            | Self::Rejoin(_)
             | Self::Attach
             | Self::Copy
             | Self::Fill(_)

@@ -54,6 +54,11 @@ impl WarmUp {
         donor: &DonorObservation,
     ) -> Outcome {
         if self.step == Step::Connect {
+            if !follows_already(cx, prover, donor)
+                && let Some(outcome) = self.check_donor_writes(cx, prover, donor)
+            {
+                return outcome;
+            }
             cx.record.inherit_acceptance(donor);
         }
         if !donor.primary {

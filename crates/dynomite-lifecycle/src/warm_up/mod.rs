@@ -7,12 +7,14 @@
 //! - `copy`, `cut`: the running copy, and its end
 //! - `fill`: the copy of a store without a replication stream
 //! - `resumption`: going on from the node's own files instead
+//! - `rejoin`: serving those files without a log, if no donor has all their writes
 //! - `renewal`: giving up a proof after missed writes
 
 mod attempt;
 mod copy;
 mod cut;
 mod fill;
+mod rejoin;
 mod renewal;
 mod resumption;
 
@@ -25,11 +27,13 @@ use jiff::Timestamp;
 use crate::context::Context;
 use crate::donor_search::round_pause;
 use crate::process::CopyProgress;
-use crate::proof::{Next, OpeningCause, Prover, new_proof, usable_grant};
+use crate::proof::{Next, OpeningCause, Prover, Rejoin, new_proof, usable_grant};
 use crate::reason;
+use crate::record::ProofRecord;
 use crate::time::elapsed;
 use attempt::Step;
 use copy::STALL_LIMIT;
+use rejoin::{RenewalOrder, account_to_protect};
 use resumption::{resuming_why, source_of_resumption};
 
 pub(crate) use attempt::WarmUp;
@@ -68,6 +72,8 @@ pub(crate) enum Outcome {
     /// The store has caught up from its own files, with so many entries.
     Resumed(u64),
     NotResumed(String),
+    /// No donor has all writes of the node's data, so the node serves that data.
+    Rejoined(Box<Rejoin>),
     CutFailed,
     /// The copy is complete. `true` if its cut was exact.
     Copied(OpeningCause, bool),
@@ -83,6 +89,8 @@ pub(crate) struct WarmUps {
     /// Since when this former leader has waited for the election of its followers.
     awaits_election_since: Option<Timestamp>,
     last: Option<Remedy>,
+    /// The operator's order to give up the last proof.
+    order: Option<RenewalOrder>,
 }
 
 impl WarmUps {
@@ -112,6 +120,8 @@ impl WarmUps {
         };
         cx.inform(reason, message);
         Some(WarmUp {
+            own_account: account_to_protect(cx, prover).map(Box::new),
+            weighed: self.order.as_ref().and_then(|it| it.weighed_for(&donor)),
             donor,
             attempt: self.failed.saturating_add(1),
             began: cx.now,
@@ -206,6 +216,14 @@ impl WarmUps {
                 self.report_success(cx, REASON_RESUMED, message);
                 prover.prove(cx, proof, OpeningCause::Resumption)?
             }
+            Outcome::Rejoined(rejoin) => {
+                let proof = new_proof(cx, ProofKind::WarmUp, None)?;
+                let next = prover.prove(cx, proof, OpeningCause::Rejoin(rejoin))?;
+                let message = "has kept its own data, because no donor is known to have all of its \
+                               writes; it lacks the writes of its absence until it is renewed";
+                self.report_success(cx, REASON_RESUMED, message.to_owned());
+                next
+            }
             Outcome::NotResumed(why) => {
                 cx.record.require_copy(&mut cx.outbox, &why);
                 if attempt.is_ahead {
@@ -257,6 +275,15 @@ impl WarmUps {
             message,
             at: cx.now,
         });
+    }
+
+    /// Notes the node's writes when a `Distrust` of its proof arrives.
+    pub(crate) fn track_order(&mut self, cx: &Context, proof: &ProofRecord) {
+        if cx.desired.distrust(proof).is_none() {
+            self.order = None;
+        } else if self.order.is_none() {
+            self.order = RenewalOrder::new(cx);
+        }
     }
 
     /// A warm-up whose proof cannot be saved has gained nothing.

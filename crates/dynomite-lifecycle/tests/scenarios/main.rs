@@ -14,6 +14,7 @@ mod home;
 mod missed_writes;
 mod random;
 mod readiness;
+mod rejoin;
 mod rescale;
 mod restarts;
 mod restore;

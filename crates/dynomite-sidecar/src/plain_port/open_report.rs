@@ -20,7 +20,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/desired/history", ALL),
     ("/desired/order", "kind waitSeconds"),
     ("/desired/log", "backlogBytes yields home localWrites isDurable firstGroup"),
-    ("/proof", "kind since exact before remembered servedUntil accepted"),
+    ("/proof", "kind since exact before remembered servedUntil accepted isApproximate"),
     ("/unproven", "since permission account bookmark isFlawed"),
     ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{NodeReport, Peer, ProofKind, WarmUpStage};
+use dynomite_api::contract::{Donor, NodeReport, Peer, ProofKind, WarmUpStage};
 use dynomite_lifecycle::{CommandId, DonorObservation, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -116,7 +116,10 @@ async fn read(
         Err(error) => return Event::Failed(id, error.to_string()),
     };
     match tokio::time::timeout(REPORT_TIMEOUT, add_report(sight, client, view)).await {
-        Ok(Ok(sight)) => Event::Donor(id, sight),
+        Ok(Ok(mut sight)) => {
+            add_writes(&mut sight, client, view).await;
+            Event::Donor(id, sight)
+        }
         // Without the report the copy could replace files that must be kept.
         Ok(Err(error)) => Event::Failed(id, format!("its report could not be read: {error}")),
         Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
@@ -128,6 +131,12 @@ fn begins_copy(view: &SidecarView) -> bool {
     copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting)
 }
 
+fn begins_warm_up(view: &SidecarView) -> bool {
+    // A node that resumes reports no warm-up.
+    let may_resume = view.report.unproven.is_some() && view.report.warm_up.is_none();
+    may_resume || begins_copy(view)
+}
+
 /// Adds when the donor's unproven data was accepted, and its position, which matter before a warm-up begins. Also
 /// identifies a store that has no id of its own.
 async fn add_report(
@@ -137,21 +146,20 @@ async fn add_report(
 ) -> Result<DonorObservation, PeerError> {
     let donor = {
         let view = view.borrow();
-        // A node that resumes reports no warm-up.
-        let may_resume = view.report.unproven.is_some() && view.report.warm_up.is_none();
         view.donor
             .clone()
-            .filter(|_| may_resume || begins_copy(&view) || sight.run_id.is_empty())
+            .filter(|_| begins_warm_up(&view) || sight.run_id.is_empty())
     };
     let Some(donor) = donor else {
         return Ok(sight);
     };
     // The donor has just answered at the same port, so a failure is most likely one lost connection.
-    let NodeReport { proof, engine, .. } = match client.report(&donor).await {
+    let report = match client.report(&donor).await {
         Ok(report) => report,
         Err(_) => client.report(&donor).await?,
     };
-    sight.order = engine.and_then(|it| it.order).map(Box::new);
+    let (proof, engine) = (&report.proof, report.engine.as_ref());
+    sight.order = engine.and_then(|it| it.order.clone()).map(Box::new);
     // Older sidecars report only their own acceptance.
     let own = proof
         .since
@@ -161,7 +169,61 @@ async fn add_report(
         // A restart, a copy and a restore each end the proof.
         sight.run_id = format!("proven at {}", proof.since.unwrap_or_default());
     }
+    sight.reports.push(report);
     Ok(sight)
+}
+
+/// Adds which writes all donors have. A node of a classical ring chooses its donor by that.
+async fn add_writes(
+    sight: &mut DonorObservation,
+    client: &PeerClient,
+    view: &watch::Receiver<SidecarView>,
+) {
+    let desired = {
+        let view = view.borrow();
+        view.desired.clone().filter(|_| begins_warm_up(&view))
+    };
+    let (Some(desired), Some(known)) = (desired, sight.reports.first()) else {
+        return;
+    };
+    let engine = known.engine.as_ref();
+    let is_numbered = engine.is_some_and(|it| it.received.is_some());
+    if !is_numbered || !desired.order.is_classical() || desired.store.kind.is_cache() {
+        return;
+    }
+    let asked = desired.donors.iter();
+    let asked = asked.map(|it| current_report(client, it, known));
+    let answers = futures::future::join_all(asked).await;
+    let mut reports: Vec<_> = answers.into_iter().flatten().collect();
+    // The donor may have left the document since the attempt began.
+    if reports.iter().all(|it| it.node != known.node) {
+        reports.push(known.clone());
+    }
+    sight.reports = reports;
+}
+
+/// A donor's report with its writes of this moment. Those of its last health check may be older
+/// than this node's account.
+async fn current_report(
+    client: &PeerClient,
+    donor: &Donor,
+    known: &NodeReport,
+) -> Option<NodeReport> {
+    let report = async {
+        if donor.name == known.node {
+            return Ok(known.clone());
+        }
+        client.report(donor).await
+    };
+    let (report, received) = tokio::join!(
+        tokio::time::timeout(PEER_TIMEOUT, report),
+        tokio::time::timeout(PEER_TIMEOUT, client.received(donor)),
+    );
+    let mut report = report.ok()?.ok()?;
+    if let (Some(engine), Ok(Ok(received))) = (&mut report.engine, received) {
+        engine.received = received;
+    }
+    Some(report)
 }
 
 /// The hosts in this datacenter that are unreachable, or have an engine that lacks this node's

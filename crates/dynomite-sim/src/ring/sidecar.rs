@@ -331,13 +331,20 @@ impl Ring {
 
     /// The report that the operator gets; `None` while no sidecar listens.
     pub(crate) fn node_report(&mut self, node: usize) -> Option<NodeReport> {
+        let mut report = self.own_report(node)?;
+        self.nodes[node].sidecar.as_mut()?.heard_at = Some(self.now);
+        self.without.hide_in(&mut report);
+        Some(report)
+    }
+
+    /// The report that a sidecar gives to any caller.
+    pub(super) fn own_report(&self, node: usize) -> Option<NodeReport> {
         if self.is_frozen(node, Part::Sidecar) {
             return None;
         }
-        let pod = &mut self.nodes[node];
+        let pod = &self.nodes[node];
         let compare = pod.compare_report();
-        let sidecar = pod.sidecar.as_mut()?;
-        sidecar.heard_at = Some(self.now);
+        let sidecar = pod.sidecar.as_ref()?;
         let (life, clock) = (&sidecar.life, shown(self.now, sidecar.clock_ms));
         let outline = life.outline(clock);
         let mut report = NodeReport {
@@ -378,7 +385,6 @@ impl Ring {
                 facts.knows_databases = false;
             }
         }
-        self.without.hide_in(&mut report);
         Some(report)
     }
 }

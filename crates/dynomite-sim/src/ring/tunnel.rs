@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use dynomite_api::contract::{CutPoint, Persistence};
+use dynomite_api::contract::{CutPoint, NodeReport, Persistence};
 use dynomite_engine::{Cut, CutId, CutRefused};
 use dynomite_lifecycle::{CommandId, CutObservation, DonorObservation, Event, ReplicaLink};
 
@@ -95,8 +95,32 @@ impl Ring {
                 .and_then(|it| it.engine.as_ref()?.order.clone())
                 .map(Box::new)
                 .filter(|_| self.without != Without::DonorPosition),
+            reports: self.donor_reports(node),
             ..store.donor_sight()
         })
+    }
+
+    /// The reports of the donors that a node of a classical ring reaches.
+    fn donor_reports(&self, node: usize) -> Vec<NodeReport> {
+        let desired = self.nodes[node].life().and_then(|it| it.desired());
+        let asks = self.without != Without::DonorWrites;
+        let desired = desired.filter(|it| asks && it.order.is_classical());
+        let donors = desired.into_iter().flat_map(|it| &it.donors);
+        donors
+            .filter_map(|donor| self.find_donor(node, donor))
+            .filter(|donor| self.are_connected(node, *donor))
+            .filter_map(|donor| self.current_report(donor))
+            .collect()
+    }
+
+    /// A report with the writes of this moment, which only a proven node tells.
+    fn current_report(&self, node: usize) -> Option<NodeReport> {
+        let (pod, mut report) = (&self.nodes[node], self.own_report(node)?);
+        let answers = pod.life()?.donates() && !self.is_frozen(node, Part::Engine);
+        if let (Some(facts), Some(engine), true) = (&mut report.engine, pod.engine(), answers) {
+            facts.received = engine.received(self.clock(node)).ok();
+        }
+        Some(report)
     }
 
     pub(super) fn close_stream(&mut self, node: usize) {

@@ -141,6 +141,7 @@ impl Store {
             refuses: refuses.map(str::to_owned),
             accepted: None,
             order: None,
+            reports: Vec::new(),
         }
     }
 }

@@ -86,6 +86,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                     refuses: self.ring.refuses.clone(),
                     accepted: self.ring.accepted,
 order: None,
+                    reports: self.ring.reports.clone(),
                 };
                 return Event::Donor(id, observation);
             }
@@ -225,7 +226,7 @@ order: None,
         self.exposed_at.is_some_and(found)
     }
 
-    pub(super) fn look_at_engine(&self) -> EngineObservation {
+    pub fn look_at_engine(&self) -> EngineObservation {
         if self.engine_slow {
             return EngineObservation::Slow;
         }

@@ -18,8 +18,8 @@ use std::time::Duration;
 use dynomite_api::Token;
 use dynomite_api::contract::{
     ClusterRef, DesiredWriteOrder, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold,
-    HoldStore, NodeDesired, NodeIdentity, NodePhase, OrderPosition, Peer, ReadWriteConsistency,
-    Received, StoreRole, StoreSettings,
+    HoldStore, NodeDesired, NodeIdentity, NodePhase, NodeReport, OrderPosition, Peer,
+    ReadWriteConsistency, Received, StoreRole, StoreSettings,
 };
 use dynomite_lifecycle::{
     Beginning, Command, CommandId, Event, Lifecycle, NodeEffect, Outline, ProcessCall, ProcessName,
@@ -45,7 +45,7 @@ const WRITE_BYTES: u64 = 100;
 /// Steps after which a coordinator has said how far it is.
 const POSITION_DELAY: u64 = 2;
 /// The one coordinator of the ring's writes.
-const COORDINATOR: &str = "c";
+pub const COORDINATOR: &str = "c";
 /// Steps until an engine without numbered writes has connected to its store. It tries once a
 /// second, and holds no writes before that.
 const CONNECT_STEPS: u64 = 20;
@@ -93,6 +93,8 @@ pub struct Ring {
     pub unsent: u64,
     /// The donor's position in the order of its token.
     pub position: Option<OrderPosition>,
+    /// What the donors report.
+    pub reports: Vec<NodeReport>,
     pub writes: bool,
     applied: Vec<u64>,
     base: usize,
@@ -339,6 +341,7 @@ impl World {
                 reachable: true,
                 unsent: 0,
                 position: None,
+                reports: Vec::new(),
                 refuses: None,
                 accepted: None,
                 unproven: Vec::new(),
@@ -646,13 +649,34 @@ impl World {
             .all(|write| store.has.contains(write) || held.contains(write))
     }
 
+    /// A node may lack writes only while a donor does too, and while its engine names each as missing.
+    fn may_serve(&self) -> bool {
+        let (Some(store), Some(engine)) = (&self.store, &self.engine) else {
+            return self.is_whole();
+        };
+        let mut source = engine.received.clone().source_mut(COORDINATOR).clone();
+        source.given(self.ring.next - 1);
+        let is_named = |write: &u64| {
+            source
+                .missing
+                .iter()
+                .any(|it| (it.0..=it.1).contains(write))
+        };
+        let mut lacking = self
+            .ring
+            .applied
+            .iter()
+            .filter(|it| !store.has.contains(it));
+        self.is_whole() || (!self.ring.reports.is_empty() && lacking.all(is_named))
+    }
+
     /// The invariants, checked after every event.
     fn check(&self) {
         let outline = self.outline();
         let ready = self.life.is_ready();
         if ready && !self.meddled {
             assert!(
-                self.is_whole(),
+                self.may_serve(),
                 "ready without all the data: {:#?}",
                 self.log
             );
@@ -683,7 +707,7 @@ impl World {
                 .is_some_and(|engine| engine.state == EngineState::Normal);
         if readable {
             assert!(
-                self.is_whole(),
+                self.may_serve(),
                 "reads what is not whole: {outline:#?} {:#?}",
                 self.log
             );

@@ -94,6 +94,7 @@ pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObs
         refuses,
         accepted: None,
         order: None,
+        reports: Vec::new(),
     })
 }
 

@@ -132,6 +132,7 @@ impl Stats {
             refuses: None,
             accepted: None,
             order: None,
+            reports: Vec::new(),
         })
     }
 

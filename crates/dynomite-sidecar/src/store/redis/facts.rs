@@ -160,6 +160,7 @@ pub(crate) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObs
         refuses,
         accepted: None,
         order: None,
+        reports: Vec::new(),
     })
 }
 

@@ -1,0 +1,266 @@
+//! A restarted node of a classical ring does not overwrite writes that its donor lacks.
+//!
+//! ```text
+//! the donor has all that the node's data can have -> copy
+//! another replica that serves has                 -> that replica is the next donor
+//! no replica has                                  -> rejoin: the node serves its own data again
+//! ```
+//!
+//! For example, A has missed write 1, and C has missed write 2. After a copy of A, only C would have
+//! write 1, and the other two would outvote it. So B keeps both writes, and its engine takes over the
+//! numbers of B's account. The writes that B has missed while it was away become gaps in those numbers.
+//!
+//! B is then like a replica after a partition. The operator compares the keys, in which every quorum
+//! write has its majority, and renews one node at a time. Until it does, no data is overwritten.
+//!
+//! Such a renewal may give writes up, but not those that reach the node after the order. The donor may
+//! be cut off while the node is leaving.
+
+use std::time::Duration;
+
+use dynomite_api::contract::{
+    Account, Donor, EngineState, NodeReport, ProofKind, Received, Source, StoreRole,
+};
+use jiff::Timestamp;
+
+use super::Outcome;
+use super::attempt::{Step, WarmUp, ask};
+use crate::context::Context;
+use crate::effect::Command;
+use crate::event::DonorObservation;
+use crate::proof::{Prover, Rejoin};
+use crate::reason;
+use crate::record::Rejoined;
+use crate::time::elapsed;
+
+/// How long a write may take to reach a donor.
+const IN_FLIGHT: Duration = Duration::from_secs(1);
+
+/// What the operator had weighed when it ordered a renewal.
+#[derive(Clone, Debug)]
+pub(super) struct RenewalOrder {
+    donors: Vec<String>,
+    received: Received,
+}
+
+impl RenewalOrder {
+    pub(super) fn new(cx: &Context) -> Option<Self> {
+        let donors = cx.desired.donors().iter();
+        Some(Self {
+            donors: donors.map(|it| it.name.clone()).collect(),
+            received: cx.engine.last()?.facts.received.clone()?,
+        })
+    }
+
+    pub(super) fn weighed_for(&self, donor: &Donor) -> Option<Box<Received>> {
+        let is_named = self.donors.contains(&donor.name);
+        is_named.then(|| Box::new(self.received.clone()))
+    }
+}
+
+impl WarmUp {
+    /// What the node does in place of a copy, if the donor may lack writes of the node or of a replica.
+    pub(super) fn check_donor_writes(
+        &self,
+        cx: &Context,
+        prover: &Prover,
+        donor: &DonorObservation,
+    ) -> Option<Outcome> {
+        let report = donor.reports.iter().find(|it| it.node == self.donor.name)?;
+        let theirs = numbers_of(report).filter(|_| cx.desired.is_classical())?;
+        let account = self.own_account.as_deref();
+        let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
+        let Some(own) = own.filter(|it| it.shares_history(theirs) && !it.is_superseded(donor))
+        else {
+            // Without data of its own, the node still adds a copy of the writes that are scarce.
+            let has_more = |it: &Received| theirs.lacks(it) > 0 && it.lacks(theirs) == 0;
+            return self.skip_donor(cx, donor, has_more);
+        };
+        let later = self.weighed.as_ref().map(|it| writes_after(&own.has, it));
+        let (has, can_have) = later
+            .as_ref()
+            .map_or((&own.has, &own.can_have), |it| (it, it));
+        let has_all = |it: &Received| it.lacks(can_have) == 0;
+        if has_all(theirs) && (later.is_some() || !report.proof.is_approximate) {
+            if theirs.awaits(has) == 0 {
+                return None;
+            }
+            // An engine notices only after seconds that a coordinator is cut off from it.
+            if prover.unproven_for(cx.now) < IN_FLIGHT {
+                return Some(Outcome::DonorLags);
+            }
+        }
+        self.skip_donor(cx, donor, has_all).or_else(|| {
+            let rejoin = own.into_rejoin(&donor.reports);
+            Some(Outcome::Advance(Step::Rejoin(Box::new(rejoin))))
+        })
+    }
+
+    /// Gives the donor up for a better replica. That replica may refuse for ever, so it gets one round.
+    fn skip_donor(
+        &self,
+        cx: &Context,
+        donor: &DonorObservation,
+        is_better: impl Fn(&Received) -> bool,
+    ) -> Option<Outcome> {
+        let may_be_copied = |it: &&NodeReport| {
+            it.node != self.donor.name
+                && it.ready
+                && !it.proof.is_approximate
+                && it.proof.accepted >= donor.accepted
+        };
+        let mut others = donor.reports.iter().filter(may_be_copied);
+        let better = others.find(|it| numbers_of(it).is_some_and(&is_better))?;
+        let why = format!("it may lack writes that {} has", better.node);
+        (self.attempt <= cx.desired.donors_in_round())
+            .then_some(Outcome::Fail(reason::DONOR_UNAVAILABLE, why))
+    }
+
+    /// Whether the store still replicates after a failed attempt. It would copy the next donor by
+    /// itself, before the node has seen which writes that donor has.
+    pub(super) fn must_detach(&self, cx: &Context) -> bool {
+        self.own_account.is_some() && self.attempt > 1 && is_replica(cx)
+    }
+}
+
+/// The account of the data that a copy would replace, in a classical ring that serves.
+pub(super) fn account_to_protect(cx: &Context, prover: &Prover) -> Option<Account> {
+    let desired = cx.desired.get()?;
+    let applies = desired.order.is_classical() && desired.serve && desired.hold.is_none();
+    let account = prover.account_of_store(cx).filter(|_| applies)?;
+    let is_numbered = account.received.as_ref()?.position.is_none();
+    is_numbered.then(|| account.clone())
+}
+
+/// Waits until store and engine can open with the node's own data.
+pub(super) fn advance_rejoin(cx: &mut Context, rejoin: Box<Rejoin>) -> Outcome {
+    if is_replica(cx) {
+        return ask(cx, Command::Detach);
+    }
+    if cx.store.fresh().is_none() || cx.engine_state() != Some(EngineState::Standby) {
+        return Outcome::Stay;
+    }
+    if !cx.numbers_writes() {
+        let why = "it may lack writes of this node, whose engine cannot number them now";
+        return Outcome::Fail(reason::DONOR_UNAVAILABLE, why.to_owned());
+    }
+    Outcome::Rejoined(rejoin)
+}
+
+fn is_replica(cx: &Context) -> bool {
+    let store = cx.store.fresh();
+    store.is_some_and(|it| it.facts.role == StoreRole::Replica)
+}
+
+/// The writes of the unproven data.
+struct OwnData {
+    rejoined: Rejoined,
+    until: Timestamp,
+    /// The writes of its account.
+    has: Received,
+    /// After a crash, also every later write, because the account is saved only once a second.
+    can_have: Received,
+}
+
+impl OwnData {
+    /// `None` if the data is gone, or if this node now runs Netflix's engine.
+    fn new(cx: &Context, account: &Account, replicas: &[NodeReport]) -> Option<Self> {
+        let is_gone = cx.store.last()?.empty && account.keys > 0;
+        let engine = cx.engine.last();
+        if is_gone || engine.is_some_and(|it| it.facts.incarnation.is_empty()) {
+            return None;
+        }
+        let was_approximate = cx.record.rejoined.is_some_and(|it| it.is_approximate);
+        let is_approximate = was_approximate || !account.complete || cx.volume.has_loaded_flaw();
+        // No coordinator has had a connection to this data since it has ended.
+        let age = elapsed(cx.now, account.until()).as_secs();
+        let aged = |(name, source): (&String, &Source)| {
+            let source = Source {
+                closed_seconds: Some(source.closed_seconds.unwrap_or(0).saturating_add(age)),
+                ..source.clone()
+            };
+            (name.clone(), source)
+        };
+        let sources = account.received.as_ref()?.sources();
+        let has: Received = sources.iter().map(aged).collect();
+        let mut can_have = has.clone();
+        if is_approximate {
+            extend(&mut can_have, replicas, |own, last| {
+                own.last = own.last.max(last);
+            });
+        }
+        if was_approximate {
+            // The last writes before the earlier crash have become gaps.
+            for name in sources.keys() {
+                can_have.source_mut(name).missing.clear();
+            }
+        }
+        Some(Self {
+            rejoined: Rejoined {
+                since: account.since?,
+                is_approximate,
+            },
+            until: account.until(),
+            has,
+            can_have,
+        })
+    }
+
+    /// An old volume in a new ring knows none of the ring's coordinators.
+    fn shares_history(&self, theirs: &Received) -> bool {
+        let mut names = self.has.sources().keys();
+        names.any(|it| theirs.sources().contains_key(it))
+    }
+
+    /// Whether a recovery or a restore has given the token other data.
+    fn is_superseded(&self, donor: &DonorObservation) -> bool {
+        let is_restored = |report: &NodeReport| {
+            report.proof.kind == ProofKind::Restored && report.proof.since > Some(self.until)
+        };
+        donor.accepted > Some(self.rejoined.since) || donor.reports.iter().any(is_restored)
+    }
+
+    fn into_rejoin(mut self, replicas: &[NodeReport]) -> Rejoin {
+        // The engine cannot learn by itself of coordinators that have ended meanwhile.
+        extend(&mut self.has, replicas, Source::given);
+        Rejoin {
+            rejoined: self.rejoined,
+            received: self.has,
+        }
+    }
+}
+
+/// The numbered writes of a replica's store, or of its files while it has no proof.
+fn numbers_of(report: &NodeReport) -> Option<&Received> {
+    let received = match &report.unproven {
+        Some(unproven) => &unproven.account.as_ref()?.received,
+        None => &report.engine.as_ref()?.received,
+    };
+    received.as_ref().filter(|it| it.position.is_none())
+}
+
+/// The writes of `own` that came after the last numbers of `earlier`.
+fn writes_after(own: &Received, earlier: &Received) -> Received {
+    let mut later = own.clone();
+    for (name, old) in earlier.sources().iter().filter(|(_, it)| it.last > 0) {
+        let source = later.source_mut(name);
+        source.given(old.last);
+        source.missing.retain_mut(|(first, last)| {
+            *first = (*first).max(old.last + 1);
+            first <= last
+        });
+        source.missing.insert(0, (1, old.last));
+    }
+    later
+}
+
+/// Passes each coordinator's last number at the replicas to `reach`.
+fn extend(own: &mut Received, replicas: &[NodeReport], reach: fn(&mut Source, u64)) {
+    let all = replicas.iter().filter_map(numbers_of);
+    for (name, theirs) in all.flat_map(Received::sources) {
+        let source = own.source_mut(name);
+        let closed = theirs.closed_seconds.unwrap_or(0);
+        source.closed_seconds.get_or_insert(closed);
+        reach(source, theirs.last);
+    }
+}
