@@ -134,6 +134,8 @@ pub(crate) struct Life {
     pub(crate) answered: Vec<CallOutcome>,
     /// Its engine's numbered writes; `None` for an engine without numbers.
     pub(crate) received: Option<Received>,
+    /// Whether those numbers are approximate, until its next copy.
+    pub(crate) is_approximate: bool,
     /// The racks that its engine counts while it has not taken those of the document.
     pub(crate) counts: Option<Vec<String>>,
     /// The settings that its engine has started with.

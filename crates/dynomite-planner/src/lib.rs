@@ -14,7 +14,7 @@
 //! └ each of STEPS       gets a Pass, and returns a Step with actions and waits; for example:
 //!   └ roll              finds an outdated pod
 //!     ├ Pass::is_moving   has an earlier step taken a node out?
-//!     ├ safety::may_roll  can the ring spare this node?
+//!     ├ safety::may_roll  can the ring spare this node, and does the gate find no write at risk?
 //!     └ Action::Evict     or Wait::MayNotLeave, with the reason
 //! Outcome            4. the operator carries out the Plan, and notes what has failed
 //! status             5. reports the ring, the waits and the failures
@@ -33,8 +33,9 @@
 //! | `plan` | [`Plan`], [`Action`], `Pass`, `Step` | the input and the decisions of a step |
 //! | `turns` | `Underway` | which work is under way, so that other work can wait for it |
 //! | `objects` | | the Kubernetes objects as the operator wants them |
-//! | [`safety`] | | whether the ring can spare a node |
+//! | [`safety`] | | whether the ring can spare a node, and whether a step may give up data |
 //! | `ring` | [`Ring`], [`Node`] | what follows from the spec and the observed state together |
+//! | `gate` | `Hold`, `Fate`, `Risk` | which writes no replica would have after a step |
 //! | `observed` | [`Observed`] | objects, reports, and the API server's replies |
 //! | `wait` | [`Wait`], [`Notice`] | why something does not happen yet |
 //! | `spec` | [`Cluster`] | the checked resource, and the names of its objects |
@@ -48,7 +49,8 @@
 //! 1. Check its fields in `spec`, and add the facts that it needs to `observed`. State that other
 //!    capabilities read too goes into `ring`.
 //! 2. Give it a module in `capabilities`, with a function from a `Pass` to a `Step`. That function
-//!    asks `safety` before it takes a node out, and `Underway` whether other work goes first.
+//!    asks `safety` before it takes a node out, records the writes that the verdict gives up, and asks
+//!    `Underway` whether other work goes first.
 //! 3. List the function in `STEPS`, and decide in `steps/suspension.rs` whether it waits for a restore.
 //!    Orders to the nodes go into `steps/node_documents.rs`.
 //! 4. Name its waits and Events in `reason`.
@@ -59,6 +61,7 @@
 mod capabilities;
 #[cfg(test)]
 mod fake_cluster;
+mod gate;
 mod helpers;
 #[cfg(any(test, feature = "imitation"))]
 pub mod imitation;

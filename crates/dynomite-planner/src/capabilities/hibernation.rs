@@ -15,6 +15,7 @@ use kube::ResourceExt;
 use crate::observed::is_ours;
 use crate::plan::{Object, Pass, Plan, Step};
 use crate::ring::Node;
+use crate::safety::{Change, GivenUp};
 use crate::spec::ObjectKind;
 use crate::turns::racks::{STOPPED, WAKING, is_stopped, is_waking};
 use crate::wait::{Notice, Wait};
@@ -43,9 +44,14 @@ fn stop(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     let mut step = Step::default();
     // Once a rack has stopped, the other racks follow whatever their nodes report.
     let has_begun = sets.iter().any(|set| is_stopped(set));
-    if !has_begun && let Some(notice) = obstacle(pass) {
-        step.wait(notice);
-        return step;
+    if !has_begun {
+        match may_stop(pass) {
+            Ok(given_up) => step.give_up(pass, given_up),
+            Err(notice) => {
+                step.wait(notice);
+                return step;
+            }
+        }
     }
     for set in sets {
         if !is_stopped(set) || set.spec.as_ref().and_then(|spec| spec.replicas) != Some(0) {
@@ -102,6 +108,15 @@ pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet)
     Some(Notice::waits(reason::CHECKING_CHANGE, message))
 }
 
+fn may_stop(pass: &Pass<'_>) -> Result<Vec<GivenUp>, Notice> {
+    obstacle(pass).map_or(Ok(()), Err)?;
+    let verdict = safety::may_give_up_any(pass.cluster, pass.ring, Change::Hibernation, pass.now);
+    verdict.map_err(|refusal| {
+        let message = format!("the ring does not hibernate yet: {refusal}");
+        Notice::waits(reason::HIBERNATION_WAITS, message)
+    })
+}
+
 /// Why the ring may not stop yet. A node that is down is no obstacle: its volume stays as it is.
 fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
     let (cluster, observed) = (pass.cluster, pass.observed);
@@ -124,10 +139,6 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
             } else if safety::survives_restart(cluster, node).is_err() {
                 Some(format!(
                     "node {name} has restarted with the new store.persistence"
-                ))
-            } else if node.awaits_merge(cluster) {
-                Some(format!(
-                    "another replica has the writes that only node {name} has: repair its network"
                 ))
             } else if node.proven() && node.has_unreliable_files() {
                 Some(format!(

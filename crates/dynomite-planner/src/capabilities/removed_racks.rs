@@ -1,22 +1,27 @@
 //! Deletes the racks that left the spec, once the declared racks have their data.
 
-use dynomite_api::contract::{ConsistencyLevel, Peer};
-use dynomite_api::crd::LossReason;
+use dynomite_api::contract::Peer;
 use kube::ResourceExt;
 
-use crate::capabilities::repair::renewal::tell_dropped;
 use crate::plan::{Action, Pass, Step, delete_seen};
-use crate::ring::Node;
 use crate::spec::ObjectKind;
 use crate::turns::racks::is_leaving;
-use crate::wait::{LeaveRefusal, Wait};
+use crate::wait::Wait;
 use crate::{reason, safety};
 
 /// Deletes at most one rack in a pass. Its volumes stay, so that a removal by mistake can be
 /// undone.
 pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    let Some(set) = pass.underway.leaving_racks().first() else {
+    let rack = safety::next_to_leave(pass.ring).unwrap_or_default();
+    let next = pass.cluster.rack_name(rack);
+    let sets = pass.underway.leaving_racks().iter();
+    let Some(set) = sets.min_by_key(|it| {
+        (
+            it.metadata.deletion_timestamp.is_none(),
+            it.name_any() != next,
+        )
+    }) else {
         services(pass, &mut step);
         return step;
     };
@@ -28,50 +33,21 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     if pass.is_moving() || pass.underway.moves_range() {
         return step;
     }
-    if let Err(refusal) = may_retire(pass) {
-        step.wait(Wait::RackStays { set: name, refusal });
-        return step;
-    }
+    let given_up = match safety::may_remove(pass.cluster, pass.ring, rack, pass.now) {
+        Ok(given_up) => given_up,
+        Err(refusal) => {
+            step.wait(Wait::RackStays { set: name, refusal });
+            return step;
+        }
+    };
     if let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false) {
         let why = "its rack is no longer in the spec";
         step.act(action, why);
         let message = format!("StatefulSet {name} is deleted: {why}; its volumes stay");
         step.act(Action::normal(reason::RACK_RETIRED, message), why);
-        let of_set = |node: &&Node<'_>| pass.cluster.rack_name(&node.rack.name) == name;
-        for node in pass.ring.leaving.iter().filter(of_set) {
-            give_up_writes(pass, node, &mut step);
-        }
+        step.give_up(pass, given_up);
     }
     step
-}
-
-/// Only a comparison gives the racks that stay all writes of a majority, if no replica has them all.
-fn may_retire(pass: &Pass<'_>) -> Result<(), LeaveRefusal> {
-    safety::may_do_without(pass.cluster, pass.ring)?;
-    let leaving = || pass.ring.leaving.iter();
-    // A comparison needs all replicas, and a rack may be removed because it never comes back.
-    let can_compare = |token| leaving().all(|it| it.token != token || it.ready());
-    if leaving().any(|it| pass.compared.goes_first(it.token) && can_compare(it.token)) {
-        return Err(LeaveRefusal::ComparedFirst);
-    }
-    Ok(())
-}
-
-fn give_up_writes(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    let name = &node.name;
-    if let Some(writes) = node.stranded_writes() {
-        let message = format!(
-            "node {name} is removed while it is cut off, with at least {writes} writes at DC_ONE that no other replica has. Its volume stays"
-        );
-        step.lose(pass, node, (LossReason::WritesDropped, writes), message);
-    } else if let Some(behind) = pass.ring.sync.behind(name) {
-        tell_dropped(pass, node, behind, step);
-    } else if node.report.is_err() && pass.cluster.consistency.write == ConsistencyLevel::DcOne {
-        let message = format!(
-            "node {name} is removed while it cannot be asked, and may have writes at DC_ONE that no other replica has. Its volume stays"
-        );
-        step.lose(pass, node, (LossReason::WritesPossiblyLost, 0), message);
-    }
 }
 
 /// The Services of racks that are gone.
@@ -97,6 +73,7 @@ pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::{CompareReport, CompareTally, Source};
+    use dynomite_api::crd::LossReason;
 
     use crate::fake_cluster::{FakeCluster, Life};
     use crate::wait::Wait;
@@ -240,7 +217,7 @@ mod tests {
             world.pass();
         }
         assert_eq!(world.uids().len(), 1);
-        assert_eq!(world.losses(), [(super::LossReason::WritesDropped, 1)]);
+        assert_eq!(world.losses(), [(LossReason::WritesDropped, 1)]);
     }
 
     /// Rack `c` was cut off: it lacks a write of the majority, and has more writes of its own.

@@ -125,7 +125,7 @@ impl FakeCluster {
             _ if life.warming && donor.is_some() => {
                 life.warming = false;
                 life.proof = Some(ProofKind::WarmUp);
-                life.before = false;
+                (life.before, life.is_approximate) = (false, false);
                 life.files.get_or_insert(life.keys);
                 let of = donor.and_then(|donor| before.get(&donor.name));
                 life.received = of.and_then(|donor| donor.received.clone());
@@ -271,6 +271,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
             "kind": life.proof.unwrap_or(ProofKind::Unproven),
             "since": life.proof.map(|_| life.since),
             "before": life.before,
+            "isApproximate": life.is_approximate,
             "servedUntil": life.served_until.filter(|_| life.proof.is_none()),
         },
         "unproven": unproven,

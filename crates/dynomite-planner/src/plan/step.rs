@@ -1,7 +1,5 @@
 //! The input and the decisions of one step of a plan.
 
-use std::collections::BTreeSet;
-
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::contract::{NodeDesired, RingHistory};
@@ -15,6 +13,7 @@ use super::{Action, AsSeen, Object, Plan, Planned, StepName, Waiting};
 use crate::helpers::digest;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
+use crate::safety::GivenUp;
 use crate::spec::{Cluster, ObjectKind};
 use crate::turns::Underway;
 use crate::wait::Wait;
@@ -99,6 +98,20 @@ impl Step {
             writes,
             message,
         });
+    }
+
+    /// Records the writes that a verdict of `safety` gives up.
+    pub(crate) fn give_up(&mut self, pass: &Pass<'_>, given_up: Vec<GivenUp>) {
+        for it in given_up {
+            let mut nodes = pass
+                .ring
+                .nodes
+                .iter()
+                .chain(pass.ring.leaving_with_returning());
+            if let Some(node) = nodes.find(|node| node.name == it.node) {
+                self.lose(pass, node, (it.reason, it.writes), it.message);
+            }
+        }
     }
 
     /// Takes a person's annotation off the cluster, and answers it by an Event.
@@ -221,18 +234,11 @@ pub(crate) struct NextComparison {
     pub(crate) round: Option<Round>,
     /// When the next comparison is due, where none is under way.
     pub(crate) due: Option<Timestamp>,
-    /// Tokens that are to be compared before a node of them is renewed or retired.
-    pub(crate) first: BTreeSet<Token>,
 }
 
 impl NextComparison {
     pub(crate) fn is_running(&self) -> bool {
         self.round.is_some()
-    }
-
-    /// Whether a token is to be compared before a node of it is renewed or retired.
-    pub(crate) fn goes_first(&self, token: Token) -> bool {
-        self.first.contains(&token)
     }
 }
 
@@ -242,4 +248,6 @@ pub(crate) struct Round {
     pub(crate) token: Token,
     pub(crate) number: u64,
     pub(crate) basis: String,
+    /// Whether it makes up for missed writes. Then only the ready voters take part.
+    pub(crate) is_of_gaps: bool,
 }

@@ -1,4 +1,5 @@
-//! A rack that left the spec stays until the declared racks have all its data, and have saved it.
+//! Whether the declared racks are sound enough to carry the ring alone. The gate asks what other racks would take
+//! with them.
 
 use super::{Node, Ring};
 use crate::spec::Cluster;
@@ -6,26 +7,16 @@ use crate::spec::Cluster;
 /// Why the declared racks may lack data.
 pub(crate) enum Gap<'r> {
     NotReady(&'r Node<'r>),
-    /// A leaving node cannot be asked, and why.
-    InDoubt(&'r Node<'r>, &'r str),
     Behind(&'r Node<'r>),
     CutOff(&'r Node<'r>),
     NotOnDisk(&'r Node<'r>),
-    TooFew {
-        ready: usize,
-        required: usize,
-    },
+    TooFew { ready: usize, required: usize },
 }
 
-/// Whether every declared node is ready, has all writes of the leaving racks, and has them on disk.
+/// Whether every declared node is ready and in sync, and has its data on disk.
 pub(crate) fn have_all<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Result<(), Gap<'r>> {
     if let Some(node) = ring.nodes.iter().find(|node| !node.ready()) {
         return Err(Gap::NotReady(node));
-    }
-    // A silent node would look as if it had no further writes.
-    let mut leaving = ring.leaving.iter();
-    if let Some((node, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
-        return Err(Gap::InDoubt(node, why));
     }
     for node in &ring.nodes {
         let name = &node.name;

@@ -1,14 +1,8 @@
-//! Finds nodes that missed writes, by the numbered writes that the replicas of a token have received.
-//!
-//! ```text
-//! a node lacks writes in the middle of a coordinator's numbers -> behind: the node is renewed
-//! it lacks the last writes of a coordinator that has ended     -> behind
-//! it lacks the last writes of a coordinator that still runs    -> cut off: the partition lasts
-//! it lacks writes that no replica has                          -> ignored
-//! ```
+//! Finds the nodes that are behind, cut off or in doubt: by `holdings` in a classical token, and by `standing`
+//! in a token with one order.
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! remedy takes the node out of the ring. A token with one order is judged by `standing`.
+//! remedy takes the node out of the ring.
 //!
 //! After a partition, one replica is chosen for the others to copy, also if no replica has all
 //! writes.
@@ -16,17 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
-use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 
+use super::comparisons::{basis, found_all_equal, last_round};
+use super::holdings::{Coordinators, Holdings};
 use super::standing::{self, Judged, Standing};
 use super::{Node, rejection};
-use crate::observed::pod_status::may_run;
-
-/// How long a coordinator must have been silent before what it sent last counts
-/// as all it ever sent: an engine that restarts connects again in that time.
-const SILENT_SECONDS: u64 = 5;
-/// How far the reported ages of a proof and of a connection may differ.
-const SLACK_SECONDS: u64 = 2;
+use crate::gate::Hold;
+use crate::spec::Cluster;
 
 /// Marks the order to copy for a node that lacks no write. The node repeats the order in its finding.
 pub(crate) const NO_WRITE_MISSING: &str = "no write is missing";
@@ -36,7 +26,7 @@ pub(crate) const NO_WRITE_MISSING: &str = "no write is missing";
 pub struct SyncState {
     behind: BTreeMap<String, Behind>,
     cut_off: BTreeMap<String, String>,
-    scattered: BTreeMap<Token, Scattered>,
+    holdings: BTreeMap<Token, Holdings>,
     /// Pairs of a node and a replica that may have more writes: the node has just lost a
     /// coordinator.
     unsure: BTreeSet<(String, String)>,
@@ -103,56 +93,25 @@ impl Behind {
     }
 }
 
-/// Writes of a token that no replica has all of: whichever is copied, some are lost.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scattered {
-    /// The replica that the others are to be made equal to.
-    pub reference: String,
-    /// How many writes it lacks that at least half of the replicas have. A comparison of keys
-    /// restores only these writes.
-    pub lacks: u64,
-}
-
 impl SyncState {
     /// Compares the proven replicas of each token.
-    pub(crate) fn new(nodes: &[Node<'_>]) -> Self {
+    pub(crate) fn new(cluster: &Cluster, nodes: &[Node<'_>]) -> Self {
         let mut sync = Self::default();
-        let coordinators = Coordinators::new(nodes);
-        let mut tokens: BTreeMap<_, Vec<Replica<'_>>> = BTreeMap::new();
-        let mut classical: BTreeSet<Token> = nodes.iter().map(|node| node.token).collect();
-        classical.retain(|token| {
-            let judged = standing::judge(nodes.iter().filter(|node| node.token == *token));
-            judged.map(|judged| sync.adopt(&judged)).is_none()
-        });
-        for node in nodes
-            .iter()
-            .filter(|n| !n.terminating() && classical.contains(&n.token))
-        {
-            let Ok(report) = node.report else { continue };
-            // A node under renewal keeps its proof until it has left the endpoints, and must count
-            // as behind until then.
-            if report.proof.kind == ProofKind::Unproven {
-                continue;
-            }
-            let engine = report.engine.as_ref();
-            match engine.and_then(|engine| engine.received.as_ref()) {
-                Some(received) => tokens.entry(node.token).or_default().push(Replica {
-                    name: &node.name,
-                    rack: &node.rack.name,
-                    report,
-                    received,
-                }),
-                None if engine.is_some() => drop(sync.unnumbered.insert(node.name.clone())),
-                None => {}
-            }
+        let coordinators = Coordinators::new(cluster, nodes);
+        let mut tokens: BTreeMap<Token, Vec<&Node<'_>>> = BTreeMap::new();
+        for node in nodes {
+            tokens.entry(node.token).or_default().push(node);
         }
-        for (token, mut replicas) in tokens {
-            replicas.sort_by_key(|replica| (replica.rack, replica.name));
-            let declared = nodes.iter().filter(|node| node.token == token).count();
-            sync.judge_by_numbers(token, &replicas, declared, &coordinators);
-        }
-        for token in classical {
-            sync.find_superseded(nodes, token);
+        for (token, replicas) in tokens {
+            let mut holdings = Holdings::of(cluster, &replicas);
+            if let Some(judged) = standing::judge(replicas.iter().copied()) {
+                sync.adopt(&judged);
+            } else {
+                holdings.count(&replicas, &coordinators);
+                sync.judge_by_numbers(&replicas, &holdings);
+                sync.find_superseded(nodes, token);
+            }
+            sync.holdings.insert(token, holdings);
         }
         for node in nodes.iter().filter(|it| it.copies_after_rejection()) {
             if let Some(behind) = sync.behind.get_mut(&node.name) {
@@ -224,10 +183,21 @@ impl SyncState {
         self.behind.iter()
     }
 
-    /// The writes of a token that no replica has all of, if comparing its keys
-    /// would bring some back.
-    pub fn scattered(&self, token: Token) -> Option<&Scattered> {
-        self.scattered.get(&token)
+    pub(crate) fn holdings(&self, token: Token) -> Option<&Holdings> {
+        self.holdings.get(&token)
+    }
+
+    /// The tokens of the declared and the leaving nodes.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = Token> {
+        self.holdings.keys().copied()
+    }
+
+    /// Whether a node may have acknowledged writes for a quorum.
+    pub(super) fn votes(&self, node: &Node<'_>) -> bool {
+        self.holdings(node.token).is_some_and(|all| {
+            let mut replicas = all.names.iter().zip(&all.replicas);
+            replicas.any(|(name, it)| *name == node.name && it.votes)
+        })
     }
 
     /// The coordinator that reaches a node's replicas but not the node.
@@ -291,245 +261,53 @@ impl SyncState {
         self.unnumbered.first().map(String::as_str)
     }
 
-    fn judge_by_numbers(
-        &mut self,
-        token: Token,
-        replicas: &[Replica<'_>],
-        declared: usize,
-        coordinators: &Coordinators,
-    ) {
-        let count = replicas.len();
-        let mut lacks = vec![vec![0_u64; count]; count];
-        for (x, own) in replicas.iter().enumerate() {
-            for (y, other) in replicas.iter().enumerate().filter(|(y, _)| *y != x) {
-                let found = coordinators.lacks(own, other);
-                lacks[x][y] = found.for_good;
-                if found.unsure {
-                    let pair = (own.name.to_owned(), other.name.to_owned());
-                    self.unsure.insert(pair);
-                }
-                if let Some(coordinator) = found.cut_off_from {
-                    let first = self.cut_off.entry(own.name.to_owned());
-                    first.or_insert(coordinator);
-                }
-            }
+    fn judge_by_numbers(&mut self, nodes: &[&Node<'_>], holdings: &Holdings) {
+        let name = |x: usize| nodes[x].name.clone();
+        let is_unnumbered = |it: &&&Node<'_>| {
+            it.has_proof()
+                && !it.terminating()
+                && it.engine().is_some_and(|it| it.received.is_none())
+        };
+        let unnumbered = nodes.iter().filter(is_unnumbered);
+        self.unnumbered.extend(unnumbered.map(|it| it.name.clone()));
+        for (x, coordinator) in &holdings.cut_off {
+            self.cut_off.entry(name(*x)).or_insert(coordinator.clone());
         }
-        let majority = declared / 2 + 1;
-        let of_majority = |x: usize| lacks_of_many(replicas, x, majority, |_| false);
-        let counts = |x: usize| replicas[x].counts();
-        let Some(reference) = reference(&lacks, counts, of_majority) else {
+        let Some(reference) = holdings.reference else {
             return;
         };
-        let whole = lacks[reference].iter().all(|missed| *missed == 0);
-        if !whole {
-            let half = declared.div_ceil(2);
-            let lives = |incarnation: &str| coordinators.live.contains_key(incarnation);
-            let found = Scattered {
-                reference: replicas[reference].name.to_owned(),
-                lacks: lacks_of_many(replicas, reference, half, lives),
+        let rounds = nodes.iter().filter_map(|it| last_round(it));
+        let repairs = rounds.filter(|it| found_all_equal(it) && basis(it).is_some());
+        let repaired_at = repairs.filter_map(|it| it.finished_at).max();
+        for (x, node) in nodes.iter().enumerate() {
+            let may_lack = |y: &usize| {
+                !self.cut_off.contains_key(&node.name)
+                    && holdings.sum(|it| it[x] == Hold::InDoubt && it[*y] == Hold::Has) > 0
             };
-            if found.lacks > 0 {
-                self.scattered.insert(token, found);
-            }
-        }
-        for (x, own) in replicas.iter().enumerate() {
-            let drops = lacks[reference][x];
-            let most = lacks[x].iter().copied().max().unwrap_or(0);
-            let differs = if whole {
-                most > 0
-            } else {
-                lacks[x][reference] > 0 || drops > 0
-            };
-            if differs {
+            let others: Vec<usize> = (0..nodes.len()).filter(may_lack).collect();
+            self.unsure
+                .extend(others.iter().map(|y| (name(x), name(*y))));
+            let lacks = holdings.sum(|it| it[x] == Hold::Missed);
+            let drops = holdings.sum(|it| it[x] == Hold::Has && it[reference] == Hold::Missed);
+            let gains = holdings.sum(|it| it[x] == Hold::Missed && it[reference].gets());
+            // Its numbers are those of the reference, but that comparison has repaired only the voters.
+            let since = node.heard().and_then(|it| it.proof.since);
+            let lacks_repairs = !holdings.replicas[x].votes
+                && holdings.replicas[x].is_declared
+                && node.has_proof()
+                && since < repaired_at;
+            let may_differ = lacks_repairs || node.is_approximate() && !node.terminating();
+            if x != reference && (drops > 0 || gains > 0 || may_differ) {
                 let behind = Behind {
-                    reference: replicas[reference].name.to_owned(),
-                    lacks: most,
+                    reference: name(reference),
+                    lacks: lacks.max(1),
                     drops,
                     ..Behind::default()
                 };
-                self.behind.insert(own.name.to_owned(), behind);
+                self.behind.insert(name(x), behind);
             }
         }
     }
-}
-
-/// How many writes a replica lacks that at least `many` replicas have. Writes after its last number
-/// may be in flight, and do not count while it hears the coordinator or `may_come` holds.
-fn lacks_of_many(
-    replicas: &[Replica<'_>],
-    x: usize,
-    many: usize,
-    may_come: impl Fn(&str) -> bool,
-) -> u64 {
-    let incarnations: BTreeSet<&String> = replicas
-        .iter()
-        .flat_map(|replica| replica.received.sources().keys())
-        .collect();
-    let mut missed = 0_u64;
-    for incarnation in incarnations {
-        let source = |replica: &Replica<'_>| replica.received.sources().get(incarnation).cloned();
-        let sources: Vec<Source> = replicas
-            .iter()
-            .map(|replica| source(replica).unwrap_or_default())
-            .collect();
-        let heard = source(&replicas[x]).is_some_and(|own| own.closed_seconds.is_none());
-        let coming = heard || may_come(incarnation);
-        let until = if coming { sources[x].last } else { u64::MAX };
-        missed = missed.saturating_add(sources[x].missed_of(&sources, many, until));
-    }
-    missed
-}
-
-/// A proven node of a token.
-struct Replica<'a> {
-    name: &'a str,
-    rack: &'a str,
-    report: &'a NodeReport,
-    received: &'a Received,
-}
-
-impl Replica<'_> {
-    /// Whether its rack counts for quorums. Without a list, every rack does.
-    fn counts(&self) -> bool {
-        let held = self.report.desired.as_ref();
-        let list = held.and_then(|it| it.quorum_racks.as_deref());
-        list.is_none_or(|racks| racks.is_empty() || racks.iter().any(|it| it == self.rack))
-    }
-}
-
-/// The writes that a node lacks of another node.
-#[derive(Default)]
-struct Lacks {
-    for_good: u64,
-    cut_off_from: Option<String>,
-    unsure: bool,
-}
-
-/// The engines that coordinate writes now.
-#[derive(Default)]
-struct Coordinators {
-    /// The node and the engine's age in seconds, by incarnation.
-    live: BTreeMap<String, (String, u64)>,
-    /// Whether an engine with an unknown incarnation may run.
-    unknown: bool,
-}
-
-impl Coordinators {
-    /// The engines of declared and leaving racks. Other pods, such as a hanging pod of a deleted
-    /// rack, do not delay the verdict: the nodes that they still write to hear them.
-    fn new(nodes: &[Node<'_>]) -> Self {
-        let mut known = Self::default();
-        for node in nodes {
-            match &node.report {
-                Ok(report) => match &report.engine {
-                    Some(engine) => {
-                        let who = (node.name.clone(), engine.uptime_seconds);
-                        known.live.insert(engine.incarnation.clone(), who);
-                    }
-                    None => known.unknown |= report.engine_process.running,
-                },
-                Err(_) => known.unknown |= node.pod.is_some_and(may_run),
-            }
-        }
-        known
-    }
-
-    /// The writes of `other` that `own` lacks.
-    fn lacks(&self, own: &Replica<'_>, other: &Replica<'_>) -> Lacks {
-        let mut found = Lacks::default();
-        for (incarnation, source) in other.received.sources() {
-            let total = own.received.lacks_of(incarnation, source);
-            if total == 0 {
-                continue;
-            }
-            match own.received.sources().get(incarnation) {
-                Some(held) => {
-                    let in_gaps = own
-                        .received
-                        .lacks_of(incarnation, &up_to(source, held.last));
-                    let rest = total.saturating_sub(in_gaps);
-                    found.for_good += in_gaps;
-                    let silent = held.closed_seconds.unwrap_or(0) >= SILENT_SECONDS;
-                    if rest > 0 && silent {
-                        self.rest(incarnation, source, rest, &mut found);
-                    } else {
-                        found.unsure |= rest > 0 && held.closed_seconds.is_some();
-                    }
-                }
-                None if would_be_known(other, source) => {
-                    self.rest(incarnation, source, total, &mut found);
-                }
-                None => {}
-            }
-        }
-        found
-    }
-
-    /// Judges the writes after a node's last number from a coordinator that the node cannot hear.
-    fn rest(&self, incarnation: &str, at_other: &Source, rest: u64, found: &mut Lacks) {
-        match self.live.get(incarnation) {
-            Some((node, age)) if *age >= SILENT_SECONDS => {
-                found.cut_off_from.get_or_insert_with(|| node.clone());
-            }
-            Some(_) => found.unsure = true,
-            None => {
-                let gone = at_other.closed_seconds.unwrap_or(0) >= SILENT_SECONDS;
-                if gone && !self.unknown {
-                    found.for_good += rest;
-                } else {
-                    found.unsure = true;
-                }
-            }
-        }
-    }
-}
-
-/// Whether a node that had heard this coordinator would still remember it. Engines forget
-/// coordinators that are long gone, and the age of an entry that was copied from a donor is
-/// unknown.
-fn would_be_known(other: &Replica<'_>, source: &Source) -> bool {
-    let Some(closed) = source.closed_seconds else {
-        return true;
-    };
-    let since = other.report.proof.since.unwrap_or(other.report.since);
-    let proven = other.report.at.duration_since(since).as_secs();
-    closed + SLACK_SECONDS < u64::try_from(proven).unwrap_or(0)
-}
-
-/// A coordinator's writes up to a number, as its receiver has them.
-fn up_to(source: &Source, last: u64) -> Source {
-    Source {
-        last: source.last.min(last),
-        ..source.clone()
-    }
-}
-
-/// The replica that the others copy; `None` for an empty list. In order of preference it lacks
-/// nothing, lacks the fewest writes of a majority (these were acknowledged), belongs to the largest
-/// group of equal replicas, lacks the fewest writes, or comes first.
-///
-/// A replica that does not count for quorums is never chosen if it lacks writes of one that does.
-/// Leaving racks stop counting and then go one by one, so those that are left no longer show which
-/// writes a majority had.
-fn reference(
-    lacks: &[Vec<u64>],
-    counts: impl Fn(usize) -> bool,
-    of_majority: impl Fn(usize) -> u64,
-) -> Option<usize> {
-    let total = |x: usize| lacks[x].iter().fold(0_u64, |a, b| a.saturating_add(*b));
-    if let Some(whole) = (0..lacks.len()).find(|x| total(*x) == 0) {
-        return Some(whole);
-    }
-    let equal_to = |x: usize| {
-        let others = 0..lacks.len();
-        let equal = others.filter(|y| lacks[x][*y] == 0 && lacks[*y][x] == 0);
-        equal.count()
-    };
-    let is_eligible =
-        |x: &usize| counts(*x) || (0..lacks.len()).all(|y| !counts(y) || lacks[*x][y] == 0);
-    (0..lacks.len())
-        .filter(is_eligible)
-        .min_by_key(|x| (of_majority(*x), std::cmp::Reverse(equal_to(*x)), total(*x)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! The observed ring: each declared node with its pod, claim and report.
 //!
-//! `missed_writes` and `standing` add which nodes are behind their replicas, and
-//! which replica they copy. `quorum_racks` adds which racks count, and
+//! `holdings`, `standing` and `missed_writes` add which nodes are behind their replicas, and
+//! which replica they copy. `comparisons` adds whether their keys were repaired.
+//! `quorum_racks` adds which racks count, and
 //! `machine` which machines are down. `handover` looks at racks that leave.
 //! `votes` adds which replicas count for a majority in one order, and `features` which nodes
 //! run an earlier release. `modules` says which modules new pods get.
@@ -11,13 +12,14 @@
 
 pub(crate) mod access;
 pub(crate) mod backup_store;
+pub(crate) mod comparisons;
 pub(crate) mod databases;
 pub(crate) mod durability;
 mod features;
 pub(crate) mod handover;
 pub(crate) mod hash_tag;
+pub(crate) mod holdings;
 pub(crate) mod home;
-mod lone_writes;
 mod machine;
 pub(crate) mod missed_writes;
 mod modules;
@@ -73,6 +75,8 @@ pub struct Ring<'a> {
     /// Nodes of racks that left the spec and still have pods. They serve, take writes and act as
     /// donors until the other racks have their data.
     pub leaving: Vec<Node<'a>>,
+    /// Nodes of such racks whose next pod is being made. Their volumes may have writes that the others lack.
+    returning: Vec<Node<'a>>,
     /// The tokens, and any conflict between their records.
     pub tokens: Tokens,
     /// Since when the ring has served, if it has.
@@ -120,7 +124,10 @@ impl<'a> Ring<'a> {
         let declared = nodes.len();
         nodes.extend(leaving(cluster, observed, &tokens));
         // A node that leaves may have what the others missed.
-        let sync = SyncState::new(&nodes);
+        let sync = SyncState::new(cluster, &nodes);
+        let returning = nodes
+            .extract_if(declared.., |it| it.pod.is_none())
+            .collect();
         let rescale = RescaleState::new(&tokens, &nodes);
         let leaving = nodes.split_off(declared);
         let mut ring = Self {
@@ -128,6 +135,7 @@ impl<'a> Ring<'a> {
             rescale,
             nodes,
             leaving,
+            returning,
             served_since: recreated_ring::served_since(cluster, observed),
             tokens,
             counted: Counted::default(),
@@ -162,6 +170,16 @@ impl<'a> Ring<'a> {
     /// The declared and the leaving nodes of a token.
     pub fn holders(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         self.all().filter(move |node| node.token == token)
+    }
+
+    /// As [`Ring::holders`], and in the order of the token's [holdings](SyncState::holdings).
+    pub(crate) fn replicas_with_returning(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
+        let nodes = self.nodes.iter().chain(self.leaving_with_returning());
+        nodes.filter(move |node| node.token == token)
+    }
+
+    pub(crate) fn leaving_with_returning(&self) -> impl Iterator<Item = &Node<'a>> {
+        self.leaving.iter().chain(&self.returning)
     }
 
     /// The other holders of a node's token.
@@ -248,6 +266,11 @@ impl<'a> Node<'a> {
     pub(crate) fn has_proof(&self) -> bool {
         self.heard()
             .is_some_and(|it| it.proof.kind != ProofKind::Unproven)
+    }
+
+    /// Whether it serves the files of a crash, whose writes its numbers do not name exactly.
+    pub(crate) fn is_approximate(&self) -> bool {
+        self.has_proof() && self.heard().is_some_and(|it| it.proof.is_approximate)
     }
 
     /// Whether it reports that the files on its volume hold proven data.
@@ -354,6 +377,18 @@ impl<'a> Node<'a> {
     /// Whether Kubernetes counts the pod among the endpoints.
     pub fn pod_ready(&self) -> bool {
         !self.terminating() && self.pod.is_some_and(|pod| pod_status::is(pod, "Ready"))
+    }
+
+    /// Since when the node has not been ready; `None` without a pod, or while Kubernetes calls it ready.
+    pub(crate) fn unready_since(&self) -> Option<Timestamp> {
+        let pod = self.pod.filter(|_| !self.pod_ready())?;
+        let ready = pod_status::condition(pod, "Ready");
+        let times = [
+            ready.and_then(|it| it.last_transition_time.as_ref()),
+            pod.metadata.creation_timestamp.as_ref(),
+            pod.metadata.deletion_timestamp.as_ref(),
+        ];
+        times.into_iter().flatten().map(|it| it.0).max()
     }
 
     /// Whether the node itself says that it serves with proven data.
@@ -502,7 +537,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The nodes of undeclared racks that still have pods.
+/// The nodes of undeclared racks that have pods, and then those whose pods are on their way.
 fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) -> Vec<Node<'a>> {
     let mut nodes = Vec::new();
     for set in observed.stateful_sets.values() {
@@ -513,12 +548,15 @@ fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) ->
         if declared || !owned_by(&set.metadata, &cluster.id.uid) {
             continue;
         }
-        for name in observed.pods.keys() {
+        let replicas = set.spec.as_ref().and_then(|it| it.replicas);
+        let replicas = replicas.filter(|_| set.metadata.deletion_timestamp.is_none());
+        let pods = replicas.and_then(|it| it.try_into().ok()).unwrap_or(0);
+        for (name, token) in &tokens.record {
             let prefix = format!("{}-", cluster.rack_name(rack));
             let ordinal = name
                 .strip_prefix(&prefix)
                 .and_then(|rest| rest.parse().ok());
-            let (Some(ordinal), Some(token)) = (ordinal, tokens.record.get(name)) else {
+            let Some(ordinal) = ordinal else {
                 continue;
             };
             let rack = Cow::Owned(DeclaredRack {
@@ -526,9 +564,12 @@ fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) ->
                 zone: None,
             });
             let node = Node::new(cluster, observed, rack, ordinal, *token);
-            nodes.extend(node.pod.is_some().then_some(node));
+            if node.pod.is_some() || ordinal < pods && node.is_on_its_way() {
+                nodes.push(node);
+            }
         }
     }
+    nodes.sort_by_key(|it| it.pod.is_none());
     nodes
 }
 

@@ -16,7 +16,8 @@
 
 use std::collections::BTreeSet;
 
-use super::handover::have_all;
+use super::comparisons::Comparison;
+use super::holdings::Holdings;
 use super::{Node, Ring, durability};
 use crate::observed::pod_status::may_run;
 use crate::reason;
@@ -30,8 +31,10 @@ pub(crate) type Racks = Vec<String>;
 pub struct Counted {
     /// The lists that engines use or are about to use. Empty if the engines count every rack.
     pub in_use: Vec<Racks>,
-    /// The list that every node is to hold; empty when every rack counts.
+    /// The list that every node is to hold, until `safety` lets a leaving rack go; empty when every rack counts.
     pub wanted: Racks,
+    /// Whether every engine uses `wanted`, and no other change is due.
+    is_at_rest: bool,
     /// A node with an engine that always counts every rack.
     pub unaware: Option<String>,
 }
@@ -106,7 +109,7 @@ impl Counted {
             return Self {
                 in_use: vec![recorded.clone()],
                 wanted: recorded.clone(),
-                unaware: None,
+                ..Self::default()
             };
         }
         if ring.served_since.is_none() || is_new {
@@ -114,23 +117,30 @@ impl Counted {
             let all = cluster.racks.iter().map(|rack| &rack.name).chain(leaving);
             let all: BTreeSet<&String> = all.collect();
             return Self {
-                in_use: Vec::new(),
                 wanted: all.into_iter().cloned().collect(),
-                unaware: None,
+                ..Self::default()
             };
         }
         let in_use: Vec<Racks> = in_use.into_iter().map(<[String]>::to_vec).collect();
         let present = present(cluster, ring, &held);
         let is_known = !unheard && !ring.all().any(|node| may_return(cluster, node, &present));
         let is_settled = in_use.len() == 1 && held.iter().all(|list| *list == present);
-        let next =
-            || next(cluster, ring, &present).filter(|it| keeps_writes(cluster, ring, &present, it));
-        let change = (is_known && is_settled).then(next).flatten();
+        let may_change = is_known && is_settled;
+        let next = may_change.then(|| next(cluster, ring, &present)).flatten();
         Self {
             in_use,
-            wanted: change.unwrap_or(present),
+            is_at_rest: may_change && next.is_none(),
+            wanted: next
+                .filter(|it| keeps_writes(cluster, ring, &present, it))
+                .unwrap_or(present),
             unaware: None,
         }
+    }
+
+    /// The list without a leaving rack, if the engines can take that step now.
+    pub(crate) fn without(&self, cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> Option<Racks> {
+        let next = without(&self.wanted, rack).filter(|it| it.len() < self.wanted.len())?;
+        (self.is_at_rest && keeps_writes(cluster, ring, &self.wanted, &next)).then_some(next)
     }
 
     /// Warns if engines without such lists count racks that hold no data.
@@ -181,40 +191,43 @@ fn present(cluster: &Cluster, ring: &Ring<'_>, held: &[&[String]]) -> Racks {
     let lists: BTreeSet<&[String]> = held.iter().copied().filter(|l| !l.is_empty()).collect();
     let follows = |list: &&&[String]| {
         let mut others = lists.iter().filter(|other| other != list);
-        others.any(|other| next(cluster, ring, other).as_deref() == Some(**list))
+        others.any(|other| {
+            let leaving = other.iter().filter(|it| cluster.rack_spec(it).is_none());
+            let shorter = leaving.filter_map(|rack| without(other, rack));
+            shorter
+                .chain(next(cluster, ring, other))
+                .any(|it| it == **list)
+        })
     };
     let later = lists.iter().find(follows).or(lists.first());
     later.map(|list| list.to_vec()).unwrap_or_default()
 }
 
-/// The list that follows `present`, if a change is needed.
+fn without(list: &[String], rack: &str) -> Option<Racks> {
+    let others = list.iter().filter(|other| *other != rack);
+    Some(others.cloned().collect()).filter(|racks: &Racks| !racks.is_empty())
+}
+
+/// The list that follows `present`, if a rack is to count, or has no data to lose.
 fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks> {
     let with = |rack: &str| {
         let racks = present.iter().map(String::as_str).chain([rack]);
         let racks: BTreeSet<&str> = racks.collect();
         racks.into_iter().map(str::to_owned).collect()
     };
-    let without = |rack: &String| {
-        let others = present.iter().filter(|other| *other != rack);
-        Some(others.cloned().collect()).filter(|racks: &Racks| !racks.is_empty())
-    };
     let mut declared = cluster.racks.iter().map(|rack| &rack.name);
-    if let Some(rack) = declared.find(|rack| !present.contains(rack) && holds_all_data(ring, rack))
+    if let Some(rack) =
+        declared.find(|rack| !present.contains(rack) && holds_all_data(cluster, ring, rack))
     {
         return Some(with(rack));
     }
     let is_declared = |rack: &String| cluster.rack_spec(rack).is_some();
     let empty = |rack: &&String| is_declared(rack) && has_nothing(ring, rack);
     if let Some(rack) = present.iter().find(empty) {
-        return without(rack);
+        return without(present, rack);
     }
     let gone = |rack: &&String| !is_declared(rack) && !runs(ring, rack);
-    if let Some(rack) = present.iter().find(gone) {
-        return without(rack);
-    }
-    let leaves = present.iter().find(|rack| !is_declared(rack))?;
-    have_all(cluster, ring).ok()?;
-    without(leaves)
+    without(present, present.iter().find(gone)?)
 }
 
 /// A durable ring counts a rack for as long as that rack may be the last holder of a write.
@@ -227,10 +240,14 @@ fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[
 }
 
 /// Whether every node of a declared rack holds the data.
-fn holds_all_data(ring: &Ring<'_>, rack: &str) -> bool {
+fn holds_all_data(cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> bool {
     let level = |node: &Node<'_>| {
         let is_behind = ring.sync.behind(&node.name).is_some();
-        !is_behind && !ring.sync.trails(&node.name) && !node.is_to_renew()
+        // With its vote, the writes that it lacks could lose the comparison.
+        let holdings = ring.sync.holdings(node.token);
+        let is_scattered = holdings.is_some_and(Holdings::is_scattered)
+            && ring.comparison(cluster, node.token) == Comparison::Due;
+        !is_behind && !is_scattered && !ring.sync.trails(&node.name) && !node.is_to_renew()
     };
     ring.of_rack(rack).all(|node| node.ready() && level(node))
 }
@@ -247,9 +264,10 @@ fn has_volume(node: &Node<'_>) -> bool {
     spec.is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Whether a rack that left the spec still has pods.
+/// Whether a rack that left the spec still has pods, or gets them again.
 fn runs(ring: &Ring<'_>, rack: &str) -> bool {
-    ring.leaving.iter().any(|node| node.rack.name == rack)
+    ring.leaving_with_returning()
+        .any(|node| node.rack.name == rack)
 }
 
 /// The replicas of a token that count, and how many of them a quorum needs.
@@ -402,7 +420,10 @@ mod tests {
         );
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
-        assert_eq!(safety::may_leave(&cluster, &ring, &ring.nodes[0]), Ok(()));
+        assert_eq!(
+            safety::may_leave(&cluster, &ring, &ring.nodes[0], world.now),
+            Ok(vec![])
+        );
         // Two of them come, and count once they hold the data.
         world.blocked.truncate(1);
         for node in ["ring-e-0", "ring-f-0"] {

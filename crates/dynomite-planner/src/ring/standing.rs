@@ -394,7 +394,7 @@ mod tests {
                 other: B.to_owned(),
             };
             assert_eq!(
-                safety::may_leave(&cluster, &ring, &ring.nodes[2]),
+                safety::may_leave(&cluster, &ring, &ring.nodes[2], world.now).map(drop),
                 Err(refusal)
             );
             assert!(ring.sync.trails(B) && !ring.sync.trails(C));

@@ -1,12 +1,12 @@
-//! Decides whether a node or a removed rack may leave now, also to copy writes that it missed. A
-//! datacenter has one disruption at a time.
+//! Decides whether the ring stays available if a node leaves now, also to copy writes that it missed. A
+//! datacenter has one disruption at a time. `writes` then decides about the node's data.
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::older_store::copy_helps;
-use super::refusal::{self, of_gap};
+use super::refusal;
 use super::roll::survives_restart;
-use crate::ring::handover::{Gap, have_all};
+use super::writes::{Change, Verdict, may_give_up};
 use crate::ring::quorum_racks::Headroom;
 use crate::ring::write_order::leads;
 use crate::ring::{Node, Ring};
@@ -22,7 +22,16 @@ const RESTART: SignedDuration = SignedDuration::from_mins(1);
 /// Silent, terminating and unproven nodes count as down. In a ring of one rack every roll is a
 /// partial outage. It is allowed if the volume keeps the data, because there is no other way to
 /// apply a change.
-pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
+    can_spare(cluster, ring, node)?;
+    may_give_up(cluster, ring, node.token, Change::Restart(&node.name), now)
+}
+
+pub(super) fn can_spare(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     no_peer_copies(ring, node)?;
     let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
@@ -37,9 +46,6 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
-    ring.holders(node.token)
-        .try_for_each(|it| has_merged(cluster, it))?;
-    keeps_journal(cluster, node)?;
     // The node itself copies a replica when it returns, if it has one.
     let is_relied_on = |it: &&Node<'_>| it.name != node.name || cluster.racks.len() == 1;
     let mut holders = ring.holders(node.token).filter(is_relied_on);
@@ -51,33 +57,6 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return survives_restart(cluster, node);
     }
     has_headroom(cluster, ring, node)
-}
-
-/// A restart ends the node's own lone writes, and the log that can merge those of its replicas.
-fn has_merged(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    if node.awaits_merge(cluster) {
-        let holder = node.name.clone();
-        return Err(LeaveRefusal::WritesUnmerged { holder });
-    }
-    Ok(())
-}
-
-/// Without persistence, a restart drops the node's journal.
-pub(super) fn keeps_journal(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    if cluster.persistent() {
-        Ok(())
-    } else {
-        has_delivered(node)
-    }
-}
-
-/// The reports count pending writes, and do not show whether another replica has the same writes.
-fn has_delivered(node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    if node.has_overdue_writes() {
-        let holder = node.name.clone();
-        return Err(LeaveRefusal::WritesPending { holder });
-    }
-    Ok(())
 }
 
 /// Whether enough replicas of a node's token stay that count for a quorum.
@@ -104,32 +83,13 @@ pub(super) fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Lea
     peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
 }
 
-/// During a partition, a replica on the other side is of no use, and it is unknown which side has
-/// which writes.
+/// During a partition, a replica on the other side is of no use.
 fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let mut cut_off = ring.sync.all_cut_off();
     match cut_off.find(|(other, _)| **other != node.name) {
         Some((other, _)) => Err(LeaveRefusal::OtherCutOff {
             other: other.clone(),
         }),
-        None => Ok(()),
-    }
-}
-
-/// Whether the declared racks can do without all others: they have all data, and no quorum counts
-/// another rack.
-///
-/// A ring that never served has nothing to lose.
-pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
-    if ring.served_since.is_none() {
-        return Ok(());
-    }
-    have_all(cluster, ring).map_err(|gap| of_gap(&gap))?;
-    ring.leaving.iter().try_for_each(has_delivered)?;
-    ring.all().try_for_each(|it| has_merged(cluster, it))?;
-    let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
-    match racks.find(|rack| ring.counted.counts(rack)) {
-        Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),
         None => Ok(()),
     }
 }
@@ -143,7 +103,12 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
 /// Every running replica must be ready. Between two attempts to copy, a renewed node looks like any
 /// other node that is down, and a silent node may be under renewal. A replica whose pod is on its
 /// way is awaited too, because a roll may just have deleted it.
-pub fn may_renew(
+pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
+    can_spare_for_copy(cluster, ring, node, now)?;
+    may_give_up(cluster, ring, node.token, Change::Renewal(&node.name), now)
+}
+
+fn can_spare_for_copy(
     cluster: &Cluster,
     ring: &Ring<'_>,
     node: &Node<'_>,
@@ -169,7 +134,6 @@ pub fn may_renew(
     if let Some(peer) = peers().find(|peer| is_awaited(peer) && !peer.ready()) {
         return Err(refusal::node_down(peer));
     }
-    is_judged_by_all(ring, node)?;
     no_partition(ring, node)?;
     has_room(ring, node)?;
     let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
@@ -195,18 +159,6 @@ pub fn may_renew(
     // The majority loses nothing with this node, and may come back only through the copy.
     let is_ready = |other: &Node<'_>| Some(other.ready());
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
-}
-
-/// Refuses a classical copy that drops writes while a leaving replica cannot be asked. With that
-/// replica, they may be the writes of a majority.
-fn is_judged_by_all(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let drops = ring.sync.behind(&node.name).is_some_and(|it| it.drops > 0);
-    if !drops || ring.sync.is_ordered(&node.name) {
-        return Ok(());
-    }
-    let mut leaving = ring.leaving.iter().filter(|it| it.token == node.token);
-    let doubt = leaving.find_map(|it| Some(Gap::InDoubt(it, it.in_doubt()?)));
-    doubt.map_or(Ok(()), |gap| Err(of_gap(&gap)))
 }
 
 /// Whether only a copy to this node gives its token a majority again. In a durable ring, a leader that has crashed

@@ -1,6 +1,9 @@
-//! Whether the ring can spare a node: `disruption` decides it.
+//! Whether a node or a rack may go now. No other module permits it. Each verdict has two parts:
 //!
-//! `roll` and `replacement` apply this. No other module permits it.
+//! - `disruption`: does the ring stay available?
+//! - `writes`: does the [gate](crate::gate) find acknowledged writes that no replica would have afterwards?
+//!
+//! `roll`, `replacement` and `removal` apply them.
 //! `roll` has the rules for a node without replicas, and `refusal` builds the refusals.
 //! `older_store` has the rules for a store that is too old to follow its leader.
 //!
@@ -11,15 +14,20 @@
 mod disruption;
 mod older_store;
 mod refusal;
+mod removal;
 mod replacement;
 mod roll;
+mod writes;
 
 pub use crate::wait::LeaveRefusal;
-pub use disruption::{may_do_without, may_leave, may_renew};
+pub use disruption::{may_leave, may_renew};
 pub(crate) use older_store::awaits_upgrade;
 pub(crate) use refusal::do_without;
+pub(crate) use removal::{may_remove, next_to_leave, quorum_racks};
 pub(crate) use replacement::{Cause, is_coming, may_replace, risk_of_reviving};
 pub(crate) use roll::{is_exempt_from_roll, may_delete_at_once, may_roll, survives_restart};
+pub(crate) use writes::{Change, may_give_up, may_give_up_any, outvoted};
+pub use writes::{GivenUp, Verdict};
 
 #[cfg(test)]
 mod tests {
@@ -36,7 +44,7 @@ mod tests {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let node = ring.nodes.iter().find(|node| node.name == name);
-        may_leave(&cluster, &ring, node.expect("it is declared"))
+        may_leave(&cluster, &ring, node.expect("it is declared"), world.now).map(drop)
     }
 
     #[test]
@@ -60,7 +68,7 @@ mod tests {
         let mut cluster = world.cluster();
         cluster.consistency.write = ConsistencyLevel::DcQuorum;
         let ring = Ring::new(&cluster, &world.observed);
-        let refused = may_leave(&cluster, &ring, &ring.nodes[0]);
+        let refused = may_leave(&cluster, &ring, &ring.nodes[0], world.now);
         assert_eq!(
             refused,
             Err(LeaveRefusal::NoHeadroom {

@@ -1,6 +1,6 @@
 //! A store that is too old to follow its leader gets the new image next, in place of a copy.
 
-use super::disruption::{has_headroom, keeps_journal, no_peer_copies};
+use super::disruption::{has_headroom, no_peer_copies};
 use super::refusal;
 use crate::observed::pod_status::same_shape;
 use crate::ring::{Node, Ring};
@@ -71,8 +71,8 @@ pub(super) fn may_upgrade(
 ) -> Result<(), LeaveRefusal> {
     no_peer_copies(ring, node)?;
     if node.follows_home() {
-        // The home has every write, except pending local writes.
-        return keeps_journal(cluster, node);
+        // The home has every write, and the gate knows of pending local writes.
+        return Ok(());
     }
     let peers = || ring.holders(node.token).filter(|it| it.name != node.name);
     let reference = ring.sync.behind(&node.name).map(|it| &it.reference);

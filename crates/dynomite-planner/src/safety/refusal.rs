@@ -12,14 +12,19 @@ pub(super) fn node_down(other: &Node<'_>) -> LeaveRefusal {
     }
 }
 
+pub(super) fn node_unknown(other: &Node<'_>) -> LeaveRefusal {
+    LeaveRefusal::OtherUnknown {
+        other: other.name.clone(),
+        why: other
+            .in_doubt()
+            .map_or_else(|| other.lacks(), str::to_owned),
+    }
+}
+
 pub(super) fn of_gap(gap: &Gap<'_>) -> LeaveRefusal {
     let name = |node: &Node<'_>| node.name.clone();
     match *gap {
         Gap::NotReady(node) => node_down(node),
-        Gap::InDoubt(node, why) => LeaveRefusal::OtherUnknown {
-            other: name(node),
-            why: why.to_owned(),
-        },
         Gap::Behind(node) => LeaveRefusal::OtherBehind { other: name(node) },
         Gap::CutOff(node) => LeaveRefusal::OtherCutOff { other: name(node) },
         Gap::NotOnDisk(node) => LeaveRefusal::NotOnDisk { other: name(node) },

@@ -1,8 +1,11 @@
 //! Decides whether a node may be replaced, and whether a pod with a dead container may be deleted.
 
-use super::disruption::no_peer_copies;
+use jiff::Timestamp;
+
+use super::disruption::{can_spare, no_peer_copies};
+use super::refusal;
 use super::roll::survives_restart;
-use super::{may_leave, refusal};
+use super::writes::{Change, Verdict, may_give_up};
 use crate::ring::{Node, Ring, durability};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
@@ -25,23 +28,44 @@ pub(crate) enum Cause {
 }
 
 /// Whether a node may be replaced now.
-///
-/// A serving node leaves by the rule of [`may_leave`]. Any other node takes
-/// nothing from the ring, but its data may be missed later. So every replica
-/// must be ready, except replicas that are lost for good themselves. A durable ring
-/// must also be sure that the others have every acknowledged write.
 pub(crate) fn may_replace(
     cluster: &Cluster,
     ring: &Ring<'_>,
     node: &Node<'_>,
     cause: &Cause,
     cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
-) -> Result<(), LeaveRefusal> {
+    now: Timestamp,
+) -> Verdict {
     let forced = matches!(cause, Cause::Asked { forced: true });
     let keeps_volume = matches!(cause, Cause::HostGone { .. }) && cluster.has_volumes();
     if forced || keeps_volume || ring.served_since.is_none() {
-        return Ok(());
+        return Ok(Vec::new());
     }
+    can_do_without(cluster, ring, node, cause, cause_of)?;
+    let has_data = node.ready() || matches!(cause, Cause::Asked { .. });
+    if !has_data || node.cannot_take_copy() {
+        return Ok(Vec::new());
+    }
+    may_give_up(
+        cluster,
+        ring,
+        node.token,
+        Change::Replacement(&node.name),
+        now,
+    )
+}
+
+/// A serving node leaves by the rule of a roll. Any other node takes
+/// nothing from the ring, but its data may be missed later. So every replica
+/// must be ready, except replicas that are lost for good themselves. A durable ring
+/// must also be sure that the others have every acknowledged write.
+fn can_do_without(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+    cause: &Cause,
+    cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
+) -> Result<(), LeaveRefusal> {
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
     let whole = |peer: &Node<'_>| {
         peer.ready()
@@ -69,7 +93,7 @@ pub(crate) fn may_replace(
         return Err(refusal::node_down(peer));
     }
     if node.ready() {
-        return may_leave(cluster, ring, node);
+        return can_spare(cluster, ring, node);
     }
     // A deleted claim records a decision that was already made.
     if *cause == Cause::ClaimGone || !ring.counts(node) {

@@ -4,10 +4,12 @@
 
 use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
 use dynomite_api::contract::{NodePhase, NodeReport, Persistence, ProofKind};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use super::may_leave;
 use super::older_store::{awaits_upgrade, may_upgrade};
+use super::writes::{Change, Verdict, may_give_up};
 use crate::observed::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
@@ -18,14 +20,16 @@ pub(crate) fn may_roll(
     cluster: &Cluster,
     ring: &Ring<'_>,
     node: &Node<'_>,
-) -> Result<(), LeaveRefusal> {
+    now: Timestamp,
+) -> Verdict {
     if refuses_a_setting(cluster, ring) {
         return Err(LeaveRefusal::SettingRefused);
     }
     if awaits_upgrade(cluster, ring, node) {
-        return may_upgrade(cluster, ring, node);
+        may_upgrade(cluster, ring, node)?;
+        return may_give_up(cluster, ring, node.token, Change::Upgrade(&node.name), now);
     }
-    may_leave(cluster, ring, node)
+    may_leave(cluster, ring, node, now)
 }
 
 /// Whether new pods would start without a setting of the spec. Refusals by stores of another image

@@ -122,7 +122,7 @@ pub fn status(
         racks,
         tokens: view.tokens(),
         hash_tag: ring.tokens.hash_tag.clone(),
-        quorum_racks: ring.counted.wanted.clone(),
+        quorum_racks: crate::safety::quorum_racks(cluster, &ring, now),
         home: home::status::status(
             cluster,
             &ring,

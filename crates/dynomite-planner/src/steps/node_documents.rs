@@ -257,7 +257,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         serve: warm_up::gate_is_open(pass),
         majority_elsewhere: pass.ring.has_majority_without(node),
         consistency: cluster.consistency,
-        quorum_racks: pass.ring.counted.wanted.clone(),
+        quorum_racks: safety::quorum_racks(pass.cluster, pass.ring, pass.now),
         order: write_order::desired(cluster, pass.ring),
         log: write_order::desired_log(cluster, pass.ring, node),
         rescale: pass.ring.rescale.desired().cloned(),

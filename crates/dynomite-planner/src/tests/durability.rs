@@ -287,7 +287,7 @@ fn no_promise_roll_or_hibernation_relies_on_files_that_are_not_whole() {
         );
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
-        let may_leave = |node| safety::may_leave(&cluster, &ring, node).is_ok();
+        let may_leave = |node| safety::may_leave(&cluster, &ring, node, world.now).is_ok();
         assert_eq!(
             ring.nodes.iter().map(may_leave).collect::<Vec<_>>(),
             [false, true, false]
@@ -347,7 +347,9 @@ fn a_node_without_room_for_its_copy_is_replaced_beside_another() {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let asked = Cause::Asked { forced: false };
-        let verdict = safety::may_replace(&cluster, &ring, &ring.nodes[1], &asked, |_| None);
+        let verdict =
+            safety::may_replace(&cluster, &ring, &ring.nodes[1], &asked, |_| None, world.now)
+                .map(drop);
         assert_eq!(verdict.is_ok(), is_allowed, "{verdict:?}");
     }
 }

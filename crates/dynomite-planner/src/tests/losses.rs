@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::OrderFacts;
 use dynomite_api::crd::LossReason::{WritesConflicted, WritesDropped};
-use dynomite_api::crd::{ConsistencySpec, RackStatus, SharedPlace};
+use dynomite_api::crd::{Afterwards, ConsistencySpec, RackStatus, SharedPlace};
 use dynomite_protocol::order::{LoneWrites, Loss, LossCause};
 
 use crate::fake_cluster::FakeCluster;
@@ -37,7 +37,7 @@ fn no_replica_leaves_or_hibernates_beside_lone_writes() {
     let ring = Ring::new(&cluster, &world.observed);
     for node in &ring.nodes {
         let holder = "ring-c-0".to_owned();
-        let verdict = safety::may_leave(&cluster, &ring, node);
+        let verdict = safety::may_leave(&cluster, &ring, node, world.now);
         assert_eq!(verdict, Err(LeaveRefusal::WritesUnmerged { holder }));
     }
     world.edit(|spec| spec.hibernated = true);
@@ -53,6 +53,16 @@ fn a_rack_with_lone_writes_is_removed_after_the_wait_with_a_record() {
         assert_eq!(world.observed.stateful_sets.len(), racks);
         assert_eq!(world.losses(), losses);
     }
+}
+
+#[test]
+fn a_ring_that_asks_waits_for_lone_writes_without_a_limit() {
+    let mut world = with_lone_writes(100_000);
+    world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+    world.edit(|spec| drop(spec.racks.pop()));
+    (0..12).for_each(|_| drop(world.pass()));
+    assert_eq!(world.observed.stateful_sets.len(), 3);
+    assert_eq!(world.losses(), []);
 }
 
 #[test]

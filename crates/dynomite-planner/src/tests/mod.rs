@@ -5,6 +5,7 @@ mod change_chains;
 mod durability;
 mod every_field;
 mod invariants;
+mod last_copies;
 mod losses;
 mod modules;
 mod platforms;

@@ -18,6 +18,8 @@ pub enum LeaveRefusal {
     StoreFull { other: String },
     /// No replica of its token has all writes: their keys are compared first.
     ComparedFirst,
+    /// No replica has all writes of a majority, no comparison can run, and the ring gives nothing up by itself.
+    CannotCompare,
     /// Its store is too old to follow the leader, and the roll replaces that store next.
     UpgradedFirst,
     /// Its store cannot load the data of any replica, and the spec names no other store.
@@ -47,7 +49,7 @@ pub enum LeaveRefusal {
     StillCounted { rack: String },
     /// A setting of the spec is refused: its new pod would come up without it.
     SettingRefused,
-    /// A silent node of a leaving rack may have writes that no other node has.
+    /// A node that cannot be asked may have writes that no other node has.
     OtherUnknown { other: String, why: String },
 }
 
@@ -60,7 +62,7 @@ impl LeaveRefusal {
             Self::OtherBehind { .. } => reason::OTHER_NODE_BEHIND,
             Self::OtherCutOff { .. } | Self::WritesUnmerged { .. } => reason::OTHER_NODE_CUT_OFF,
             Self::StoreFull { .. } => FINDING_STORE_FULL,
-            Self::ComparedFirst => reason::COMPARED_FIRST,
+            Self::ComparedFirst | Self::CannotCompare => reason::COMPARED_FIRST,
             Self::UpgradedFirst => reason::UPGRADED_FIRST,
             Self::StoreTooOld { .. } => reason::STORE_TOO_OLD,
             Self::NoHeadroom { .. } => reason::NO_HEADROOM,
@@ -93,6 +95,9 @@ impl fmt::Display for LeaveRefusal {
             ),
             Self::ComparedFirst => f.write_str(
                 "no replica of the token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
+            ),
+            Self::CannotCompare => f.write_str(
+                "no replica of the token has all writes of a majority, and their keys cannot be compared: set spec.compare.enabled and spec.compare.repair to true. With spec.recovery.afterwards: Serve, those writes are given up",
             ),
             Self::UpgradedFirst => f.write_str(
                 "its store is too old to follow the leader, so its pod gets the new image first",
@@ -133,7 +138,7 @@ impl fmt::Display for LeaveRefusal {
             ),
             Self::WritesUnmerged { holder } => write!(
                 f,
-                "node {holder} has acknowledged writes that no other replica has: repair its network. After spec.recovery.waitSeconds without its replicas, those writes are given up"
+                "node {holder} has acknowledged writes that no other replica has: repair its network. After spec.recovery.waitSeconds without its replicas, those writes are given up, unless spec.recovery.afterwards is Ask"
             ),
             Self::OnlyCopy => f.write_str("no other node is known to hold its data"),
             Self::WouldLoseData => f.write_str(

@@ -10,14 +10,11 @@
 //! `node_documents` sends the document and writes the Event; this step reports the waits.
 
 use dynomite_api::contract::{Distrust, NodeReport};
-use dynomite_api::crd::LossReason;
 
-use super::schedule;
 use crate::capabilities::warm_up::queue::is_to_copy;
 use crate::plan::{Action, Pass, Step};
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
-use crate::ring::write_order::facts;
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
@@ -34,6 +31,9 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
             step.wait(wait_for_contact(pass, node, other));
         }
     }
+    if let Some(round) = pass.compared.round.as_ref().filter(|it| it.is_of_gaps) {
+        step.give_up(pass, safety::outvoted(pass.cluster, pass.ring, round.token));
+    }
     step
 }
 
@@ -46,7 +46,9 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
             ),
             Some(refusal) => {
                 let weight = match refusal {
-                    LeaveRefusal::StoreTooOld { .. } => Weight::AsksPerson,
+                    LeaveRefusal::StoreTooOld { .. } | LeaveRefusal::CannotCompare => {
+                        Weight::AsksPerson
+                    }
                     _ => Weight::Waits,
                 };
                 (
@@ -105,12 +107,12 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
 /// Whether it is the turn of a node that is behind. Among the racks that can be spared, the first
 /// by name goes first, with at most `maxParallel` nodes at once.
 fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    is_spared_and_compared(pass, node)?;
+    may_renew(pass, node)?;
     let place = |node: &Node<'_>| (node.rack.name.clone(), node.ordinal);
     let goes_first = |other: &Node<'_>| {
         place(other) < place(node)
             && pass.ring.sync.behind(&other.name).is_some()
-            && is_spared_and_compared(pass, other).is_ok()
+            && may_renew(pass, other).is_ok()
     };
     let refused = |other: &Node<'_>| {
         Err(LeaveRefusal::OtherBehind {
@@ -144,13 +146,8 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
         .map_or(Ok(()), |other| refused(other))
 }
 
-/// Whether a node can be spared, and no comparison has to come first.
-fn is_spared_and_compared(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    safety::may_renew(pass.cluster, pass.ring, node, pass.now)?;
-    if pass.compared.goes_first(node.token) {
-        return Err(LeaveRefusal::ComparedFirst);
-    }
-    Ok(())
+fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> safety::Verdict {
+    safety::may_renew(pass.cluster, pass.ring, node, pass.now)
 }
 
 /// The Event of a renewal. It must follow the document directly, because an Event belongs to the
@@ -160,6 +157,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let Some(behind) = behind.filter(|_| node.ready()) else {
         return;
     };
+    step.give_up(pass, may_renew(pass, node).unwrap_or_default());
     if behind.is_routine() {
         let message = behind.describe(&node.name);
         let event = Action::normal(reason::NODE_RENEWED, message);
@@ -169,7 +167,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if behind.rejection.is_some() {
         let event = Action::warning(reason::NODE_RENEWED, behind.describe(&node.name));
         step.act(event, "its store has rejected a write");
-        return give_up_writes(pass, node, behind, step);
+        return;
     }
     let (name, reference) = (&node.name, &behind.reference);
     let why = match behind.lacks {
@@ -180,38 +178,12 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let message = format!("node {name} {why}: it copies node {reference} before it serves again");
     let event = Action::warning(reason::NODE_RENEWED, message);
     step.act(event, "it has missed writes");
-    give_up_writes(pass, node, behind, step);
-}
-
-/// An engine that records its losses does so when it gives its data up, and knows the last number.
-fn give_up_writes(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
-    if !pass.ring.sync.is_ordered(&node.name) || facts(node).is_none_or(|it| it.losses.is_none()) {
-        tell_dropped(pass, node, behind, step);
-    }
-}
-
-/// The record of writes that are lost with a node's data, unless the keys were compared before.
-pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
-    if behind.drops == 0 || schedule::has_gone_first(pass.ring, node.token) {
-        return;
-    }
-    let (name, reference) = (&node.name, &behind.reference);
-    let message = format!(
-        "no replica of the token of node {name} has all writes: what node {reference} has counts, and {} writes of node {name} that {reference} lacks are given up",
-        behind.drops
-    );
-    step.lose(
-        pass,
-        node,
-        (LossReason::WritesDropped, behind.drops),
-        message,
-    );
 }
 
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::{CompareReport, CompareTally, ProofKind, Source};
-    use dynomite_api::crd::ConsistencySpec;
+    use dynomite_api::crd::{ConsistencySpec, LossReason};
     use jiff::SignedDuration;
     use proptest::prelude::*;
 
@@ -506,9 +478,6 @@ mod tests {
         received.source_mut("of-a-client").lost(9);
         world.ends_comparison("ring-a-0", CompareTally::default(), None);
         assert!(distrusted(&world.pass()).is_empty());
-        assert_eq!(comparing(&world), 0, "a moment later");
-        world.now += SignedDuration::from_secs(60);
-        assert!(distrusted(&world.pass()).is_empty());
         assert_eq!(comparing(&world), 3);
         world.ends_comparison("ring-a-0", CompareTally::default(), None);
         assert_eq!(
@@ -542,6 +511,16 @@ mod tests {
         }
         assert_eq!(rounds, 6);
         assert!(renewed(&mut world).1, "what is lost is told");
+    }
+
+    #[test]
+    fn a_withdrawn_comparison_is_repeated_soon_and_is_no_failed_attempt() {
+        let mut world = scattered();
+        for _ in 0..10 {
+            assert!(distrusted(&world.pass()).is_empty());
+            assert_eq!(comparing(&world), 3);
+            world.ends_comparison("ring-a-0", CompareTally::default(), Some("Withdrawn"));
+        }
     }
 
     #[test]

@@ -8,16 +8,13 @@
 //! The round numbers come from the nodes' reports, so a restarted operator continues the current
 //! round.
 //!
-//! If no replica of a token has all writes, the token is compared before any of its nodes is
-//! renewed. A copy would lose the writes that the donor lacks.
+//! If the gate finds that a renewal or a removal would lose writes of a majority, the token is compared first.
 //!
 //! ```text
-//!  scattered writes --all of the token ready--> ordered --ended well, nothing missed since--> renewal
-//!                        ^                         |
-//!                        `--broken off, or left----+--ATTEMPTS came to nothing--> renewal, with a loss
+//!  writes at risk --its voters are ready--> ordered --ended well, nothing missed since--> the step goes on
+//!                        ^                    |
+//!                        `-broken off, or left+--six attempts came to nothing--> it goes on, with a loss
 //! ```
-
-use std::collections::BTreeSet;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{CompareOrder, CompareReport, CompareRound, CompareTally, Donor};
@@ -25,7 +22,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::helpers::digest;
 use crate::plan::{NextComparison, Round};
-use crate::ring::{Node, Ring};
+use crate::ring::{Node, Ring, comparisons};
+use crate::safety::{self, Change, LeaveRefusal};
 use crate::spec::Cluster;
 use crate::turns::Underway;
 
@@ -35,13 +33,12 @@ const CALM: SignedDuration = SignedDuration::from_secs(60);
 /// When a comparison that was broken off is tried again.
 pub(super) const AGAIN: SignedDuration = SignedDuration::from_mins(5);
 
+/// The first pause between two comparisons for which nodes wait. It triples with each failed attempt.
+const SOON: SignedDuration = SignedDuration::from_secs(3);
+
 /// Reasons with which a change of the ring ends a round early. The round is retried, and other
 /// steps report the cause.
-const PASSING: [&str; 3] = ["Withdrawn", "ReplicaAway", "StoreAway"];
-
-/// How many comparisons may fail before a renewal. After that, nodes copy an incomplete replica
-/// rather than stay behind for ever.
-const ATTEMPTS: u32 = 6;
+const PASSING: [&str; 3] = [comparisons::WITHDRAWN, "ReplicaAway", "StoreAway"];
 
 /// The replicas of a token that can be compared, in the order in which their
 /// values count; the first leads.
@@ -49,8 +46,8 @@ pub(super) struct Replicas<'r, 'a> {
     pub(crate) token: Token,
     pub(crate) nodes: Vec<&'r Node<'a>>,
     pub(super) said: Vec<&'r CompareReport>,
-    /// A digest of the scattered writes, if they are the reason for the comparison.
-    pub(super) scattered: Option<String>,
+    /// A digest of the missed writes, if they are the reason for the comparison.
+    gaps: Option<&'r str>,
 }
 
 pub(crate) fn next(
@@ -63,7 +60,9 @@ pub(crate) fn next(
         return before_renewal(cluster, underway, ring, now);
     }
     let tokens = ring.tokens.by_ordinal.iter();
-    let all: Vec<Replicas<'_, '_>> = tokens.filter_map(|token| replicas(ring, *token)).collect();
+    let all: Vec<Replicas<'_, '_>> = tokens
+        .filter_map(|it| replicas(*it, ring.holders(*it)))
+        .collect();
     choose(cluster, &all, now)
 }
 
@@ -115,10 +114,12 @@ fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool
         && underway.restore_at_nodes().is_none()
 }
 
-/// The replicas of a token, if all of them support comparisons. Leaving replicas are included:
-/// their data counts until the others have it.
-pub(super) fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Replicas<'r, 'a>> {
-    let nodes: Vec<&Node<'a>> = ring.holders(token).collect();
+/// These replicas of a token, if all of them support comparisons.
+fn replicas<'r, 'a>(
+    token: Token,
+    nodes: impl Iterator<Item = &'r Node<'a>>,
+) -> Option<Replicas<'r, 'a>> {
+    let nodes: Vec<&Node<'a>> = nodes.collect();
     let said = nodes
         .iter()
         .map(|node| node.comparison())
@@ -127,7 +128,7 @@ pub(super) fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Repli
         token,
         nodes,
         said,
-        scattered: None,
+        gaps: None,
     })
 }
 
@@ -145,6 +146,7 @@ impl Replicas<'_, '_> {
             token: self.token,
             number,
             basis: self.basis(),
+            is_of_gaps: self.gaps.is_some(),
         };
         NextComparison {
             round: Some(round),
@@ -156,11 +158,11 @@ impl Replicas<'_, '_> {
         self.said.first()?.last.as_ref()
     }
 
-    /// Identifies the replicas' incarnations, or, before a renewal, the scattered writes and the
+    /// Identifies the replicas' incarnations, or, before a renewal, the missed writes and the
     /// attempt.
     fn basis(&self) -> String {
-        if let Some(scattered) = &self.scattered {
-            return format!("{scattered} {}", self.attempt());
+        if let Some(gaps) = self.gaps {
+            return comparisons::next_basis(gaps, self.last());
         }
         let of = self.nodes.iter().map(|node| {
             (
@@ -187,7 +189,7 @@ impl Replicas<'_, '_> {
     }
 
     fn due(&self, interval: SignedDuration) -> Timestamp {
-        if self.scattered.is_some() {
+        if self.gaps.is_some() {
             return self.due_before_renewal(interval);
         }
         let calm = interval.min(CALM);
@@ -212,49 +214,31 @@ impl Replicas<'_, '_> {
         }
     }
 
-    /// Whether the replicas can be compared although nodes are behind: all serve and take writes,
+    /// Whether the replicas can be compared although nodes are behind: all take writes,
     /// and there is no partition, backup or restore.
     fn are_at_rest(&self, underway: &Underway<'_>, ring: &Ring<'_>) -> bool {
         let mut nodes = self.nodes.iter();
-        nodes.all(|node| node.ready() && !node.refuses_writes())
+        nodes.all(|node| !node.refuses_writes())
             && ring.sync.all_cut_off().next().is_none()
             && !underway.snapshots().contains(&self.token)
             && underway.restore_at_nodes().is_none()
     }
 
-    /// Whether a renewal may start: a comparison completed after the last missed write, or too many
-    /// attempts failed.
-    fn have_gone_first(&self) -> bool {
-        let last = self.last().filter(|last| found_all_equal(last));
-        let compared = last.and_then(attempt).map(|(scattered, _)| scattered);
-        let level = compared.is_some() && compared == self.scattered.as_deref();
-        level || self.attempt() > ATTEMPTS
-    }
-
-    /// The number of the next attempt before a renewal. The leader reports the count with its last
-    /// round, so the count survives a restart of the operator.
-    pub(super) fn attempt(&self) -> u32 {
-        let last = self.last();
-        let Some((last, (_, count))) = last.and_then(|last| Some((last, attempt(last)?))) else {
-            return 1;
-        };
-        // A round that reached its repair limit continues, and is no failed attempt.
-        let goes_on = last.broken.is_none() && last.found.more && last.found.repaired > 0;
-        let counts = last.finished_at.is_some() && !goes_on;
-        count.saturating_add(u32::from(counts))
-    }
-
     /// When a round before a renewal is due: at once, or after a pause if the last round failed.
     fn due_before_renewal(&self, interval: SignedDuration) -> Timestamp {
-        let Some(last) = self.last().filter(|last| attempt(last).is_some()) else {
+        let Some(last) = self
+            .last()
+            .filter(|last| comparisons::basis(last).is_some())
+        else {
             return Timestamp::UNIX_EPOCH;
         };
-        let pause = if last.broken.is_some() {
-            interval.min(AGAIN)
-        } else if last.found.more {
+        let pause = if last.broken.is_none() && last.found.more {
             SignedDuration::ZERO
         } else {
-            interval.min(CALM)
+            let failed = comparisons::attempt(Some(last)) - 1;
+            SOON.saturating_mul(3_i32.saturating_pow(failed))
+                .min(AGAIN)
+                .min(interval)
         };
         after(last.finished_at.unwrap_or(last.started_at), pause)
     }
@@ -272,7 +256,12 @@ pub(crate) fn order(
     node: &Node<'_>,
 ) -> Option<CompareOrder> {
     let round = next.round.as_ref().filter(|r| r.token == node.token)?;
-    let replicas: Vec<Donor> = ring.holders(node.token).map(Node::as_donor).collect();
+    let replicas: Vec<Donor> = if round.is_of_gaps {
+        ring.ready_voters(node.token).map(Node::as_donor).collect()
+    } else {
+        ring.holders(node.token).map(Node::as_donor).collect()
+    };
+    replicas.iter().find(|it| it.name == node.name)?;
     Some(CompareOrder {
         pod_uid: node.pod_uid().to_owned(),
         round: round.number,
@@ -299,72 +288,33 @@ pub(crate) fn failed<'n>(node: &'n Node<'_>) -> Option<&'n str> {
     (!PASSING.contains(&broken.reason.as_str())).then_some(&broken.message)
 }
 
-/// Schedules comparisons for tokens with scattered writes. Their nodes stay behind until the
-/// comparison has ended, so it waits only for the state of its own token.
+/// Schedules the comparisons that the gate asks for. Their nodes stay behind until the comparison has ended, so it
+/// waits only for the state of its own token.
 fn before_renewal(
     cluster: &Cluster,
     underway: &Underway<'_>,
     ring: &Ring<'_>,
     now: Timestamp,
 ) -> NextComparison {
-    let compare = &cluster.spec.compare;
-    if !compare.enabled || !compare.repair || ring.served_since.is_none() {
-        return NextComparison::default();
-    }
-    let knows_none = |node: &Node<'_>| node.report.is_ok() && node.comparison().is_none();
-    let mut first = BTreeSet::new();
-    let mut all = Vec::new();
-    for token in &ring.tokens.by_ordinal {
-        let Some(scattered) = scattered(ring, *token) else {
-            continue;
-        };
-        if ring.holders(*token).any(knows_none) {
-            continue;
-        }
-        let of = replicas(ring, *token).map(|of| Replicas {
-            scattered: Some(scattered),
-            ..of
-        });
-        if of.as_ref().is_some_and(Replicas::have_gone_first) {
-            continue;
-        }
-        first.insert(*token);
-        all.extend(of.filter(|of| of.are_at_rest(underway, ring)));
-    }
-    NextComparison {
-        first,
-        ..choose(cluster, &all, now)
-    }
-}
-
-/// A digest of a token's scattered writes, if any. Another missed write changes the digest; a
-/// renewal does not.
-fn scattered(ring: &Ring<'_>, token: Token) -> Option<String> {
-    let found = ring.sync.scattered(token)?;
-    let reference = ring.holders(token).find(|it| it.name == found.reference)?;
-    let since = reference.heard()?.proof.since;
-    Some(digest(&(&found.reference, since, found.lacks)))
-}
-
-/// The scattered writes and the attempt of a round before a renewal; `None` for any other round.
-fn attempt(round: &CompareRound) -> Option<(&str, u32)> {
-    let (scattered, attempt) = round.basis.split_once(' ')?;
-    Some((scattered, attempt.parse().ok()?))
-}
-
-/// Whether a round has seen all keys, and left none different.
-fn found_all_equal(round: &CompareRound) -> bool {
-    let found = &round.found;
-    round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
-}
-
-/// Whether a comparison of the token completed after the last missed write. Then a copy loses
-/// nothing that a majority had.
-pub(crate) fn has_gone_first(ring: &Ring<'_>, token: Token) -> bool {
-    let leader = ring.holders(token).next();
-    let last = leader.and_then(ended);
-    let compared = last.filter(|last| found_all_equal(last)).and_then(attempt);
-    compared.is_some_and(|(of, _)| scattered(ring, token).is_none_or(|now| now == of))
+    let leaving = safety::next_to_leave(ring).map(Change::Dismissal);
+    let is_asked_for = |token: &Token| {
+        let mut nodes = ring.replicas(*token);
+        let behind = nodes.find(|it| ring.sync.behind(&it.name).is_some());
+        let renewal = behind.map(|it| Change::Renewal(&it.name));
+        renewal.into_iter().chain(leaving).any(|change| {
+            safety::may_give_up(cluster, ring, *token, change, now)
+                == Err(LeaveRefusal::ComparedFirst)
+        })
+    };
+    let of_gaps = |token| {
+        Some(Replicas {
+            gaps: Some(&ring.sync.holdings(token)?.gaps),
+            ..replicas(token, ring.ready_voters(token))?
+        })
+    };
+    let all = ring.sync.tokens().filter(is_asked_for).filter_map(of_gaps);
+    let all: Vec<_> = all.filter(|it| it.are_at_rest(underway, ring)).collect();
+    choose(cluster, &all, now)
 }
 
 /// The end of a sentence on the keys that the last comparisons have skipped, if any.

@@ -50,15 +50,20 @@ pub(crate) fn replace(pass: &Pass<'_>) -> Step {
             continue;
         };
         let cause_of = |peer: &Node<'_>| causes::cause(pass, peer);
-        match safety::may_replace(pass.cluster, pass.ring, node, &cause, cause_of) {
-            Ok(()) if acted => {}
-            Ok(())
+        match safety::may_replace(pass.cluster, pass.ring, node, &cause, cause_of, pass.now) {
+            Ok(_) if acted => {}
+            Ok(_)
                 if goes_for_another(node, &cause)
                     && !successor_and_budgets_allow(pass, node, &cause, &mut step) =>
             {
                 acted = true;
             }
-            Ok(()) => acted = act(pass, node, &cause, &mut step),
+            Ok(given_up) => {
+                acted = act(pass, node, &cause, &mut step);
+                if acted {
+                    step.give_up(pass, given_up);
+                }
+            }
             Err(refusal) => step.wait(wait_for(pass, node, &cause, refusal)),
         }
     }

@@ -57,7 +57,7 @@ pub(super) fn healthy(pass: &Pass<'_>) -> Result<(), Notice> {
     no_rack_leaves(pass)?;
     have_all(pass.cluster, pass.ring).map_err(|gap| {
         until(&match gap {
-            Gap::NotReady(node) | Gap::InDoubt(node, _) => format!("node {} is ready", node.name),
+            Gap::NotReady(node) => format!("node {} is ready", node.name),
             Gap::Behind(node) | Gap::CutOff(node) => {
                 format!("node {} is in sync with its leader", node.name)
             }

@@ -64,7 +64,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
     // nothing. The rest go rack by rack.
     outdated.sort_by_cached_key(|(node, _)| {
         let is_urgent = safety::awaits_upgrade(pass.cluster, pass.ring, node);
-        let goes = is_urgent && safety::may_roll(pass.cluster, pass.ring, node).is_ok();
+        let goes = is_urgent && safety::may_roll(pass.cluster, pass.ring, node, pass.now).is_ok();
         (!goes, node.ready(), !is_urgent)
     });
     // A refusal, such as a wrong zone, may concern only one rack.
@@ -73,9 +73,9 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         if refused.contains(&node.rack.name.as_str()) {
             continue;
         }
-        let may_leave = safety::may_roll(pass.cluster, pass.ring, node);
+        let may_leave = safety::may_roll(pass.cluster, pass.ring, node, pass.now);
         // Do not ask a person to delete a pod if the next pod cannot be created.
-        let decided = matches!(may_leave, Ok(()) | Err(LeaveRefusal::WouldLoseData));
+        let decided = matches!(may_leave, Ok(_) | Err(LeaveRefusal::WouldLoseData));
         if decided && !successor_check::comes(pass, node, false, &mut step) {
             if step.actions.is_empty() {
                 refused.push(&node.rack.name);
@@ -84,7 +84,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
             return step;
         }
         match may_leave {
-            Ok(()) => evict(pass, &mut step, node, why),
+            Ok(given_up) => evict(pass, &mut step, node, why, given_up),
             Err(refusal) => step.wait(Wait::MayNotLeave {
                 node: node.name.clone(),
                 refusal,
@@ -106,10 +106,17 @@ fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
 
 /// Evicts a pod that may serve. The disruption budgets cover a drain that takes a replica at the
 /// same moment.
-fn evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>, why: &str) {
+fn evict(
+    pass: &Pass<'_>,
+    step: &mut Step,
+    node: &Node<'_>,
+    why: &str,
+    given_up: Vec<safety::GivenUp>,
+) {
     if budgets_allow_attempt(pass, step, node) {
         step.act(evict_or_delete(node), why);
         tell(step, node, why);
+        step.give_up(pass, given_up);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Which replicas count as behind, by the numbers of their coordinators.
 
+use dynomite_api::contract::{Received, Source};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use proptest::prelude::*;
 
@@ -203,16 +204,15 @@ fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have(
     let gap = |at| Some(source(9, &[(at, at)], None));
     let whole = || Some(source(9, &[], None));
     for (sources, expected) in [
-        ([gap(1), gap(2), gap(3)], Some(("ring-a-0", 1))),
+        ([gap(1), gap(2), gap(3)], true),
         // The first is the measure, and only one has what it lacks.
-        ([gap(5), gap(5), gap(1)], None),
-        ([gap(1), gap(2), whole()], None),
-        ([gap(1), gap(1), gap(1)], None),
+        ([gap(5), gap(5), gap(1)], false),
+        ([gap(1), gap(2), whole()], false),
+        ([gap(1), gap(1), gap(1)], false),
     ] {
         let world = world(Some("ring-a-0"), sources);
         let sync = sync(&world);
-        let mut found = sync.scattered.values();
-        let found = found.next().map(|s| (s.reference.as_str(), s.lacks));
+        let found = sync.holdings.values().any(Holdings::is_scattered);
         assert_eq!(found, expected);
     }
 }

@@ -59,7 +59,8 @@ fn no_node_leaves_a_token_without_a_leader() {
         (facts.role, facts.majority, facts.admitted) = (OrderRole::Waiting, false, node == A);
     }
     world.tick();
-    let verdict = world.in_pass(|it| safety::may_leave(it.cluster, it.ring, &it.ring.nodes[0]));
+    let verdict = world
+        .in_pass(|it| safety::may_leave(it.cluster, it.ring, &it.ring.nodes[0], it.now).map(drop));
     assert_eq!(
         verdict,
         Err(LeaveRefusal::NoHeadroom {

@@ -59,7 +59,7 @@ pub(super) fn give(
 ) {
     // A lower memory limit may kill the store.
     if shrinks(node, &resources)
-        && let Err(refusal) = safety::may_leave(pass.cluster, pass.ring, node)
+        && let Err(refusal) = safety::may_leave(pass.cluster, pass.ring, node, pass.now)
     {
         step.wait(Wait::MayNotLeave {
             node: node.name.clone(),

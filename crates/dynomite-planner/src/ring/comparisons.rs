@@ -1,0 +1,91 @@
+//! How far the comparison of keys has come that precedes a loss of a majority's writes.
+//!
+//! A comparison repairs keys, but not the numbers of received writes. So its basis names the gaps that it has
+//! made up for, and counts the attempts. The comparing node reports both, so they survive a restart of the operator.
+
+use dynomite_api::Token;
+use dynomite_api::contract::CompareRound;
+
+use super::{Node, Ring};
+use crate::spec::Cluster;
+
+/// How many comparisons may fail. After that, nodes copy an incomplete replica rather than stay behind for ever.
+const ATTEMPTS: u32 = 6;
+
+/// The reason with which a round ends if the operator takes its order back.
+pub(crate) const WITHDRAWN: &str = "Withdrawn";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    /// The voters' keys are equal, and the reference has missed no write since.
+    Done,
+    Due,
+    /// It is turned off, a node cannot compare, or too many attempts have failed.
+    Impossible,
+}
+
+impl<'a> Ring<'a> {
+    /// The replicas whose keys are compared. Racks that acknowledge no write must not outvote a quorum.
+    pub(crate) fn ready_voters(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
+        let votes = |it: &&Node<'a>| it.ready() && self.sync.votes(it);
+        self.holders(token).filter(votes)
+    }
+
+    pub(crate) fn comparison(&self, cluster: &Cluster, token: Token) -> Comparison {
+        let gaps = self.sync.holdings(token).map(|it| it.gaps.as_str());
+        let rounds = self.holders(token).filter_map(last_round);
+        let mut complete = rounds.filter(|it| found_all_equal(it)).filter_map(basis);
+        if complete.any(|(compared, _)| Some(compared) == gaps) {
+            return Comparison::Done;
+        }
+        let voters: Vec<_> = self.ready_voters(token).collect();
+        let compare = &cluster.spec.compare;
+        let is_possible = compare.enabled
+            && compare.repair
+            && self.served_since.is_some()
+            && voters.len() > 1
+            && voters.iter().all(|it| it.comparison().is_some())
+            && (attempt(last_round(voters[0])) <= ATTEMPTS || !cluster.gives_up_by_timer());
+        if is_possible {
+            Comparison::Due
+        } else {
+            Comparison::Impossible
+        }
+    }
+}
+
+pub(super) fn last_round<'a>(node: &Node<'a>) -> Option<&'a CompareRound> {
+    node.comparison()?.last.as_ref()
+}
+
+/// The basis of the round that follows `last`.
+pub(crate) fn next_basis(gaps: &str, last: Option<&CompareRound>) -> String {
+    format!("{gaps} {}", attempt(last))
+}
+
+/// The gaps and the attempt of such a round; `None` for a regular comparison.
+pub(crate) fn basis(round: &CompareRound) -> Option<(&str, u32)> {
+    let (gaps, attempt) = round.basis.split_once(' ')?;
+    Some((gaps, attempt.parse().ok()?))
+}
+
+/// The number of the next attempt.
+pub(crate) fn attempt(last: Option<&CompareRound>) -> u32 {
+    let failed = last.filter(|it| !found_all_equal(it));
+    let Some((last, (_, count))) = failed.and_then(|last| Some((last, basis(last)?))) else {
+        return 1;
+    };
+    // Neither a round that reached its repair limit has failed, nor a round that one lost report has withdrawn.
+    let goes_on = match &last.broken {
+        Some(broken) => broken.reason == WITHDRAWN,
+        None => last.found.more && last.found.repaired > 0,
+    };
+    let counts = last.finished_at.is_some() && !goes_on;
+    count.saturating_add(u32::from(counts)).max(1)
+}
+
+/// Whether a round has seen all keys, and left none different.
+pub(super) fn found_all_equal(round: &CompareRound) -> bool {
+    let found = &round.found;
+    round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
+}
