@@ -192,6 +192,7 @@ impl Supervised {
             pod_uid: report.pod_uid.clone(),
             proof_since,
             why: "its store cannot follow the leader; the engine's log says why".to_owned(),
+            drops: None,
         });
         if distrust != self.distrust {
             self.dir.set_distrust(distrust.as_ref())?;

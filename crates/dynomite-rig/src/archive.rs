@@ -256,6 +256,7 @@ impl Archive {
                 pod_uid: old.pod_uid.clone(),
                 proof_since,
                 why: restore.clone(),
+                drops: None,
             });
             ring.change(node, |it| {
                 (it.hold, it.restore, it.distrust) = (None, None, distrust);

@@ -264,6 +264,10 @@ pub struct Distrust {
     pub proof_since: jiff::Timestamp,
     /// Why, in words.
     pub why: String,
+    /// How many numbered writes of the node its donors had missed when the operator decided. Only so many were
+    /// repaired or given up. Absent if the numbers do not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drops: Option<u64>,
 }
 
 /// Keeps a node out of service: it leaves the endpoints, finishes its open requests, and puts its
@@ -435,7 +439,7 @@ impl NodeDesired {
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),
     /// [`quorum_racks`](Self::quorum_racks), [`order`](Self::order), [`access`](Self::access),
-    /// [`log`](Self::log), [`history`](Self::history), [`ClusterRef::created`],
+    /// [`log`](Self::log), [`history`](Self::history), [`ClusterRef::created`], [`Distrust::drops`],
     /// [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
     pub fn digest(&self) -> String {
         // A struct of strings, numbers and string maps always serialises.
@@ -461,7 +465,7 @@ impl NodeDesired {
             log: super::DesiredLog::default(),
             history: super::RingHistory::default(),
 
-            // Partly outside: these parts change only with the UID, or with the restore's attempt.
+            // Partly outside: these parts change only with the UID, the restore's attempt, or the order to copy.
             cluster: ClusterRef {
                 created: None,
                 ..self.cluster
@@ -471,6 +475,7 @@ impl NodeDesired {
                 remove_expiry: false,
                 ..order
             }),
+            distrust: self.distrust.map(|it| Distrust { drops: None, ..it }),
 
             // Inside the digest.
             cluster_generation: self.cluster_generation,
@@ -480,7 +485,6 @@ impl NodeDesired {
             donors: self.donors,
             copy_not_before: self.copy_not_before,
             grant: self.grant,
-            distrust: self.distrust,
             hold: self.hold,
             snapshot: self.snapshot,
             archive: self.archive,

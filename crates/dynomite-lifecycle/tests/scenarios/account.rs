@@ -316,6 +316,7 @@ fn files_that_served_on_while_other_data_was_accepted_are_kept_aside() {
             pod_uid: world::POD.to_owned(),
             proof_since,
             why: "it was cut off".to_owned(),
+            drops: None,
         });
     });
     world.until("the files are kept", |world| world.kept.is_some());

@@ -209,6 +209,7 @@ fn a_proof_that_is_distrusted_is_given_up_while_the_ring_is_held() {
             pod_uid: POD.to_owned(),
             proof_since: since,
             why: "another was restored".to_owned(),
+            drops: None,
         });
     });
     world.until("copied", |world| {

@@ -68,6 +68,7 @@ fn distrust(world: &mut World) {
             pod_uid: world::POD.to_owned(),
             proof_since: since,
             why: "it lacks 3 writes that c has".to_owned(),
+            drops: None,
         });
     });
 }

@@ -152,6 +152,7 @@ fn happen(world: &mut World, happening: Happening) {
                         pod_uid: world::POD.to_owned(),
                         proof_since: since,
                         why: "it lacks writes".to_owned(),
+                        drops: None,
                     });
                 });
             }

@@ -155,7 +155,7 @@ pub(crate) const OTHER_NODE_BEHIND: &str = "OtherNodeBehind";
 pub(crate) const OTHER_NODE_CUT_OFF: &str = "OtherNodeCutOff";
 /// A node may not leave while another node is not ready.
 pub(crate) const OTHER_NODE_DOWN: &str = "OtherNodeDown";
-/// A rack may not leave, because a silent node of it may have writes that no other node has.
+/// A node or a rack may not leave, because a node that is silent or down may have writes that would be lost.
 pub(crate) const OTHER_NODE_UNKNOWN: &str = "OtherNodeUnknown";
 /// Outdated pods keep running until a maintenance window opens.
 pub(crate) const OUTSIDE_WINDOW: &str = "OutsideWindow";

@@ -186,6 +186,17 @@ impl Holdings {
             })
     }
 
+    /// Whether a copy of this replica is as good as a copy of the reference. The last comparison may have
+    /// passed over a leaving rack that no longer counts.
+    pub(crate) fn is_like_reference(&self, name: &str) -> bool {
+        let x = self.names.iter().position(|it| it == name);
+        x.zip(self.reference).is_none_or(|(x, reference)| {
+            let is_compared = self.replicas[x].votes || self.replicas[x].is_declared;
+            x == reference
+                || is_compared && self.sum(|it| it[reference].gets() && !it[x].gets()) == 0
+        })
+    }
+
     /// Whether even the reference has missed such writes.
     pub(super) fn is_scattered(&self) -> bool {
         self.reference

@@ -312,7 +312,9 @@ impl Question<'_, '_> {
 
     /// A person decides about such a node: its clients may still write.
     fn runs_in_leaving_rack(&self, node: &Node<'_>) -> bool {
-        self.ring.is_leaving(node) && node.in_doubt().is_some()
+        self.change != Change::Hibernation
+            && self.ring.is_leaving(node)
+            && node.in_doubt().is_some()
     }
 
     /// Whether the wait for a node that is not ready goes on.

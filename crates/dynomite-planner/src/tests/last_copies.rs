@@ -132,6 +132,27 @@ fn the_majority_does_not_copy_a_rack_that_has_yet_to_learn_what_it_missed() {
 }
 
 #[test]
+fn a_renewal_names_only_donors_like_the_reference_and_the_writes_that_it_drops() {
+    let mut world = with_gaps(&[(4, 7), (9, 9), (4, 7)]);
+    for (node, last) in [(A, 9), (B, 9), (C, 7)] {
+        receives(&mut world, node, "ended", source(last, &[], Some(1)));
+    }
+    world.tick();
+    let assigned = world
+        .plan()
+        .actions
+        .into_iter()
+        .find_map(|it| match it.action {
+            Action::Assign { node, desired, .. } if node == B => Some(desired),
+            _ => None,
+        });
+    let desired = assigned.expect("a document");
+    let donors: Vec<_> = desired.donors.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(donors, [A]);
+    assert_eq!(desired.distrust.as_ref().and_then(|it| it.drops), Some(4));
+}
+
+#[test]
 fn a_node_does_not_roll_while_a_donor_may_lack_its_writes() {
     let mut world = FakeCluster::settled(3, 1);
     for (node, last) in [(A, 9), (B, 7), (C, 9)] {

@@ -147,6 +147,7 @@ async fn no_copy_begins_until_the_socket_is_withdrawn() {
         pod_uid: site.pod_uid.clone(),
         proof_since: view.report.proof.since.expect("a proof"),
         why: "it missed writes".to_owned(),
+        drops: None,
     });
     node.desire(&desired).await.expect("is taken");
     node.until("out", |view| !view.ready).await;

@@ -248,6 +248,7 @@ impl Testbed {
                 pod_uid: pod.uid.clone(),
                 proof_since,
                 why: "the test asks for a copy".to_owned(),
+                drops: None,
             });
         let mut donors = self.plan.document(node).donors;
         self.random.shuffle(&mut donors);

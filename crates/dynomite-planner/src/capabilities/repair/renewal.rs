@@ -93,9 +93,12 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     }
     let behind = pass.ring.sync.behind(&node.name)?;
     verdict(pass, node).ok()?;
+    let is_counted =
+        !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0 && !node.is_approximate();
     Some(Distrust {
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since?,
+        drops: is_counted.then_some(behind.drops),
         why: if behind.is_routine() || behind.outvoted || behind.rejection.is_some() {
             behind.describe(&node.name)
         } else {

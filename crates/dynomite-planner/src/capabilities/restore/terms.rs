@@ -83,6 +83,7 @@ pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport
         pod_uid: node.pod_uid().to_owned(),
         proof_since,
         why: why.to_owned(),
+        drops: None,
     };
     match phase {
         // Use the recorded proof, not the report: a restarted sidecar may find its old proof later.
@@ -117,6 +118,7 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since.filter(|_| lacks)?,
         why: "it was held while a replica served".to_owned(),
+        drops: None,
     })
 }
 

@@ -14,6 +14,8 @@ use crate::ring::{Node, Ring};
 /// is left out while another replica has them. A replica that is cut off, or differs from its
 /// leader, comes after the other proven replicas. Among equals, the least busy donor comes first,
 /// then the next rack.
+///
+/// The gate has judged the renewal of a classical node by its reference, so that node gets no other data.
 pub(crate) fn donors(ring: &Ring<'_>, node: &Node<'_>) -> Vec<Donor> {
     let mut giving: BTreeMap<&str, usize> = BTreeMap::new();
     let mut replicas: Vec<&Node<'_>> = ring.holders(node.token).collect();
@@ -51,8 +53,14 @@ fn ranked<'r, 'a>(
     let proven = |other: &Node<'_>| other.proven() && !other.terminating();
     let behind = |other: &Node<'_>| ring.sync.behind(&other.name).is_some();
     let whole = others.clone().any(|other| proven(other) && !behind(other));
+    let is_renewed = behind(node) && !ring.sync.is_ordered(&node.name);
+    let holdings = ring.sync.holdings(node.token);
+    let is_reference = |other: &Node<'_>| {
+        proven(other) && holdings.is_some_and(|it| it.is_like_reference(&other.name))
+    };
     let mut donors: Vec<&'r Node<'a>> = others
         .filter(|other| !(whole && behind(other)))
+        .filter(|other| !is_renewed || is_reference(other))
         .copied()
         .collect();
     let mut racks: Vec<&str> = ring.nodes.iter().map(|n| n.rack.name.as_str()).collect();
