@@ -31,6 +31,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if self.life.is_lost() && election::is_last_with_data(&self.view()) {
             tracing::warn!("no other replica has data: the order begins again with this store");
+            // The other replicas may have had commits that this store lacks.
+            if self.group.size() > 1 {
+                self.note_loss(LossCause::GivenUp, 0);
+            }
             self.begin(Beginning {
                 may_differ: true,
                 ..Beginning::default()

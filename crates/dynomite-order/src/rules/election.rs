@@ -119,11 +119,20 @@ fn has_voted(view: &View, peer: &Peer) -> bool {
 }
 
 /// Whether the winner may lack committed writes, because the replicas that had them are given up, or have lost
-/// their data while it followed. If all replicas were down, its host has chosen the data, and knows more.
+/// their data. If all replicas were down, the host has chosen the data, and knows more.
 pub(crate) fn wins_with_loss(view: &View) -> bool {
     let is_given_up = view.group.voters().any(|it| it.is_given_up(view.config));
+    let is_admitted = view.admission.is_granted();
+    // Only a durable ring and a home keep their history after that choice, with a replica that has paid its debt.
+    let may_be_chosen = is_admitted && (view.recovers_from_disk() || view.home().is_some());
+    // The replicas of a datacenter that becomes the home have confirmed nothing that they could forget.
+    let follows_commits = view.life.log().is_some_and(|log| {
+        log.committed() > LogIndex::ZERO
+            && log.last_elected().term.epoch() == view.election.promised().epoch()
+    });
+    let has_followed = is_admitted && view.lag.was_ever_in_sync();
     view.history() != 0
-        && (is_given_up || view.lag.was_ever_in_sync() && view.admission.is_granted())
+        && (is_given_up || has_followed || follows_commits && !may_be_chosen)
         && !admission::remember_enough(view, |peer| has_voted(view, peer))
 }
 

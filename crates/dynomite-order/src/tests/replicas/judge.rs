@@ -1,9 +1,11 @@
 //! The invariants, as far as clients, stores and readers show them.
+//!
+//! Each excuse names its place in `docs/reference/` or in `docs/internals/consensus.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dynomite_protocol::order::{EntryId, LossCause};
+use dynomite_protocol::order::{EntryId, LossCause, Term};
 
 use super::extension::Inert;
 use super::store::{ERROR, LOST, ListStore, Lists};
@@ -17,6 +19,8 @@ pub(super) enum Violation {
     StoresDiffer,
     /// Two replicas have committed different entries.
     CommitsDiffer,
+    /// A new history has begun without the record of a loss.
+    NoRecord,
     /// The faults are over, and the replicas do not return to equal stores and quorum reads.
     NoRecovery,
 }
@@ -25,7 +29,8 @@ pub(super) fn require(holds: bool, otherwise: Violation) -> Result<(), Violation
     holds.then_some(()).ok_or(otherwise)
 }
 
-/// Whether the replica claims that its store has exactly the entries of its position.
+/// Whether the replica claims that its store has exactly the entries of its position. A store that has rejected an
+/// effect "leaves reads of those keys to other racks" (`recovery.md`).
 pub(super) fn is_settled(replica: &Replica<ListStore, Inert>) -> bool {
     let keys = [[0].as_slice(), &[1]].map(Bytes::from_static);
     replica.store().is_settled() && !keys.iter().any(|key| replica.doubts(key))
@@ -38,6 +43,10 @@ fn agree(one: &[u8], other: &[u8]) -> bool {
 /// Quorum requests use this key, and writes at `DC_ONE` use the other.
 const QUORUM_KEY: u8 = 0;
 
+fn quorum_list(replica: &Replica<ListStore, Inert>) -> &[u8] {
+    &replica.store().lists[usize::from(QUORUM_KEY)]
+}
+
 #[derive(Clone, Default)]
 pub(super) struct Judge {
     /// The longest answer at quorum.
@@ -45,14 +54,22 @@ pub(super) struct Judge {
     /// For each open quorum request, the length that its answer must reach.
     open: BTreeMap<u64, usize>,
     last_id: u8,
-    stores: BTreeMap<EntryId, Lists>,
+    /// The lists after each entry, by the data with which the store has begun the order.
+    stores: BTreeMap<(u64, EntryId), Lists>,
+    /// That data's id at the last elected leader.
+    base: Option<u64>,
     /// A reader that asks every replica.
     cursor: Option<Cursor>,
     read: Vec<u8>,
     /// The reader has yet to get the values with which the key goes on after a loss.
     awaits_values: bool,
     losses: BTreeSet<(u64, u64)>,
-    /// A forced promotion may drop committed writes: see "Can I lose a write?" in `docs/reference/consistency.md`.
+    /// Too few replicas are admitted to know every committed write.
+    has_forgotten: bool,
+    /// The data with which replicas have gone on after a recorded loss, and the term of the last such loss.
+    recorded_bases: BTreeSet<u64>,
+    recovered_in: Term,
+    /// A forced promotion loses "the writes that had not reached it" (`consistency.md`).
     may_fork: bool,
 }
 
@@ -61,22 +78,61 @@ impl Judge {
         self.may_fork = true;
     }
 
-    /// No replica has a log any more, so a new history begins: see "Limits" in `docs/internals/consensus.md`.
-    pub(super) fn end_history(&mut self) {
-        self.allow_forks();
-        self.stores.clear();
+    pub(super) fn note_admitted(&mut self, admitted: usize, size: usize) {
+        self.has_forgotten = admitted < size.div_ceil(2);
     }
 
-    /// A recorded rejection costs the rejected command's key: see "A store rejects a write" in
-    /// `docs/reference/recovery.md`. Later answers must agree with each other again.
     fn note_losses(&mut self, replica: &Replica<ListStore, Inert>) {
         for loss in replica.losses() {
-            if loss.cause == LossCause::Rejected && self.losses.insert((loss.id, loss.at)) {
-                self.acknowledged.clear();
-                self.open.values_mut().for_each(|least| *least = 0);
-                self.awaits_values = true;
+            match loss.cause {
+                _ if !self.losses.insert((loss.id, loss.at)) => {}
+                // "The token goes on without the rejected command, and records that" (`recovery.md`).
+                LossCause::Rejected => {
+                    self.go_on_with(&[]);
+                    self.awaits_values = true;
+                }
+                // If too few replicas are admitted, "writes that only the restarted replicas had are lost"
+                // (`consensus.md`). The store that goes on says which writes are still owed.
+                LossCause::GivenUp if self.has_forgotten => self.note_recovery(replica),
+                _ => {}
             }
         }
+    }
+
+    /// Gives up the acknowledged writes that this list lacks. Later answers must agree with each other again.
+    fn go_on_with(&mut self, list: &[u8]) {
+        let pairs = self.acknowledged.iter().zip(list);
+        let kept = pairs.take_while(|(one, other)| one == other).count();
+        self.acknowledged.truncate(kept);
+        for least in self.open.values_mut() {
+            *least = kept.min(*least);
+        }
+    }
+
+    /// The token goes on with this replica's store, and the loss has its record.
+    pub(super) fn note_recovery(&mut self, replica: &Replica<ListStore, Inert>) {
+        self.recorded_bases
+            .extend(replica.position().map(|it| it.base));
+        self.recovered_in = replica.view().election.promised();
+        self.begin_again(replica);
+    }
+
+    fn begin_again(&mut self, replica: &Replica<ListStore, Inert>) {
+        self.go_on_with(quorum_list(replica));
+        (self.cursor, self.read) = (None, Vec::new());
+    }
+
+    /// "Stores may differ when the order begins" (`consensus.md`), until each follower has copied the leader.
+    fn check_leader(
+        &mut self,
+        replica: &Replica<ListStore, Inert>,
+        base: u64,
+    ) -> Result<(), Violation> {
+        if self.base.replace(base).is_some_and(|it| it != base) && !self.may_fork {
+            require(self.recorded_bases.contains(&base), Violation::NoRecord)?;
+            self.begin_again(replica);
+        }
+        Ok(())
     }
 
     /// A new judge for the same coordinators, which have written nothing so far.
@@ -118,6 +174,7 @@ impl Judge {
         !self.open.contains_key(&id)
     }
 
+    /// A request that gets an error "may have taken effect" (`recovery.md`), so it stays open.
     pub(super) fn check_answer(&mut self, id: u64, answer: Bytes) -> Result<(), Violation> {
         if answer != ERROR
             && let Some(least) = self.open.remove(&id)
@@ -138,16 +195,23 @@ impl Judge {
     ) -> Result<(), Violation> {
         self.note_losses(replica);
         let lists = &replica.store().lists;
+        if let Some(position) = replica
+            .position()
+            .filter(|_| replica.elected_term().is_some())
+        {
+            self.check_leader(replica, position.base)?;
+        }
         if let Some(position) = replica.position().filter(|_| is_settled(replica)) {
-            if let Some(known) = self.stores.get(&position.entry()) {
+            let state = (position.base, position.entry());
+            if let Some(known) = self.stores.get(&state) {
                 require(known == lists, Violation::StoresDiffer)?;
             } else {
-                let list = &lists[usize::from(QUORUM_KEY)];
+                let list = quorum_list(replica);
                 require(
                     (1..list.len()).all(|at| !list[..at].contains(&list[at])),
                     Violation::ExecutedTwice,
                 )?;
-                self.stores.insert(position.entry(), lists.clone());
+                self.stores.insert(state, lists.clone());
             }
         }
         self.read_from(replica)
@@ -161,11 +225,22 @@ impl Judge {
         else {
             return Ok(());
         };
-        let cursor = *self.cursor.get_or_insert(position.into());
+        // Old files and backlogs may still have the writes that were given up, until a leader replaces those.
+        if position.elected.term < self.recovered_in || self.base != Some(position.base) {
+            return Ok(());
+        }
+        // A reader begins with a copy of a store that has exactly the committed entries.
+        let may_begin = position.last == position.committed && is_settled(replica);
+        if self.cursor.is_none() && may_begin {
+            (self.cursor, self.read) = (Some(position.into()), quorum_list(replica).to_vec());
+        }
+        let Some(cursor) = self.cursor else {
+            return Ok(());
+        };
         match reader.after(cursor) {
             Ok(entries) => {
                 for (cursor, effects) in entries {
-                    // The heir drops the entries that its former home has written after the seal.
+                    // The heir drops the entries that its former home has written after the seal. They must be empty.
                     if cursor.entry.term.heir().is_some() {
                         require(effects.is_empty(), Violation::CommitsDiffer)?;
                         continue;
@@ -188,6 +263,7 @@ impl Judge {
                 let is_after_seal = last.term.heir().is_some() && cursor.entry.term > last.term;
                 require(is_after_seal, Violation::CommitsDiffer)?;
             }
+            // The reader asks another replica.
             Err(_) => {}
         }
         // After a copy, no replica may have the reader's next entry.

@@ -170,3 +170,19 @@ fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     ];
     assert_eq!(play(world, &schedule), Ok(()));
 }
+
+/// Replica 2 is elected as a new copy, so its log reaches no other replica. Each of those needs a copy, and says
+/// so only when it has fetched all that the backlogs have.
+#[test]
+fn two_replicas_that_fetch_from_backlogs_do_not_copy_each_other_for_ever() {
+    let mut world = World::lasting(3, None).with_receipts();
+    world.load();
+    world.run(4).unwrap();
+    let schedule = [
+        (Fault::Standby(2), 5),
+        (Fault::Freeze(1), 5),
+        (Fault::CrashStore(2), 22),
+        (Fault::OldVolume(0), 1),
+    ];
+    assert_eq!(play(world, &schedule), Ok(()));
+}

@@ -1,5 +1,7 @@
 //! Stores that reject effects, beside the other faults.
 
+use dynomite_protocol::order::LossCause;
+
 use super::judge::Violation;
 use super::world::{FAILOVER, Fault, World};
 use super::{Schedule, after, chosen, play, seeds};
@@ -90,16 +92,26 @@ fn a_lost_key_would_stay_lost_without_the_keys_of_the_requests() {
 
 #[test]
 fn rejections_among_seeded_faults_lose_no_write() {
+    expect_to_survive_seeds(&[Fault::Abort]);
+}
+
+#[test]
+fn repairs_that_fail_among_seeded_faults_lose_no_write_without_a_cause_and_a_record() {
+    expect_to_survive_seeds(&[Fault::Abort, Fault::RejectValues]);
+}
+
+fn expect_to_survive_seeds(rejections: &[fn(usize) -> Fault]) {
     for (size, count) in [(2, 50), (3, 300), (5, 50)] {
         for (has_volumes, world) in [
             (true, World::lasting(size, None)),
             (false, World::new(size, None)),
         ] {
             let mut faults = world.faults_with_stops();
-            faults.extend(
-                (0..size)
-                    .flat_map(|it| [Fault::LoseKey, Fault::LoseKey, Fault::Abort(it)].repeat(2)),
-            );
+            for replica in 0..size {
+                let own = rejections.iter().map(|it| it(replica));
+                let all: Vec<_> = [Fault::LoseKey; 2].into_iter().chain(own).collect();
+                faults.extend(all.repeat(2));
+            }
             for seed in seeds(0..count) {
                 let schedule: Schedule = chosen(&faults, seed);
                 assert_eq!(
@@ -151,5 +163,82 @@ fn a_store_that_rejects_the_values_for_its_suffix_twice_is_copied() -> Result<()
         world.recover()?;
         assert_eq!(world.repairs_and_copies().1, copies, "{times}");
     }
+    Ok(())
+}
+
+fn has_given_up_writes(world: &World) -> bool {
+    let mut losses = (0..world.size()).flat_map(|it| world.facts(it).losses.unwrap_or_default());
+    losses.any(|it| it.cause == LossCause::GivenUp)
+}
+
+/// Replica 0 restarts with salvaged values, so it cannot join its leader, replica 2. That leader crashes just as
+/// replica 0 asks for a copy. Replica 1 leads alone, and lacks the last commits.
+///
+/// "A node that must copy counts as restarted: if its leader crashes too, writes that only these two had can be lost"
+/// (`docs/reference/recovery.md`).
+#[test]
+fn a_copy_during_the_crash_of_its_leader_costs_commits_only_with_a_record() -> Result<(), Violation>
+{
+    let schedule = [
+        (Fault::Delay(1, 0), 1),
+        (Fault::Delay(2, 1), 1),
+        (Fault::CrashStore(0), 84),
+        (Fault::LoseKey, 3),
+        (Fault::Stop(0), 22),
+    ];
+    let world = after(World::lasting(3, None), &schedule)?;
+    let commits = |it| world.facts(it).position.map(|it| it.committed);
+    assert!(world.needs_copy(0) && world.is_leader(2) && commits(0) > commits(1));
+    for crashes in [false, true] {
+        let mut world = world.clone();
+        if crashes {
+            world.inject(Fault::Restart(2));
+        }
+        world.recover()?;
+        assert_eq!(has_given_up_writes(&world), crashes);
+    }
+    Ok(())
+}
+
+/// The leader's store crashes in each round of a repair that its only follower gives up.
+#[test]
+fn a_new_history_after_a_failed_repair_leaves_a_record() -> Result<(), Violation> {
+    let mut calm = World::new(2, None);
+    calm.write(0)?;
+    let (leader, history) = (leader(&calm), |it: &World| {
+        it.facts(0).position.map(|it| it.history)
+    });
+    let mut new_histories = 0;
+    for rounds in 0..12 {
+        let schedule = [
+            (Fault::RejectValues(1 - leader), 0),
+            (Fault::LoseKey, rounds),
+            (Fault::CrashStore(leader), 1),
+            (Fault::Delay(leader, 1 - leader), 8),
+        ];
+        let mut world = after(calm.clone(), &schedule)?;
+        world.recover()?;
+        world.write(1)?;
+        if history(&world) != history(&calm) {
+            assert!(has_given_up_writes(&world), "{rounds}");
+            new_histories += 1;
+        }
+    }
+    assert!(new_histories > 0);
+    Ok(())
+}
+
+/// The leader and the follower that has its commits both lose their stores, and copy the third replica.
+#[test]
+fn a_new_copy_that_is_elected_without_the_last_commits_records_that() -> Result<(), Violation> {
+    let schedule = [
+        (Fault::Cut(1, 0), 1),
+        (Fault::RejectValues(2), 1),
+        (Fault::LoseKey, 1),
+        (Fault::CrashStore(0), 30),
+    ];
+    let mut world = after(World::new(3, None), &schedule)?;
+    world.recover()?;
+    assert!(has_given_up_writes(&world));
     Ok(())
 }

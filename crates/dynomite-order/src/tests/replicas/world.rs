@@ -13,6 +13,7 @@ use super::store::ListStore;
 use crate::interface::millis;
 use crate::limits::{SECOND, TICK};
 use crate::log::Entry;
+use crate::state::Life;
 use crate::{
     Beginning, CallerId, Config, Member, Membership, Message, Now, Output, PeerId, Protection,
     Replica, Reply, Store as _, Waiter,
@@ -66,6 +67,8 @@ pub(super) enum Fault {
     LoseKey,
     /// Its store rejects the next entries.
     Abort(usize),
+    /// Its store rejects the values of its next repair, so the replica gives that repair up.
+    RejectValues(usize),
     /// These two replicas run, and hear each other.
     Mend(usize, usize),
     MendAll,
@@ -320,7 +323,7 @@ impl World {
         self.faults().into_iter().chain(restarts).collect()
     }
 
-    /// The guarantee ends when a majority has forgotten.
+    /// The guarantee ends when "too few replicas are admitted" (`docs/internals/consensus.md`).
     fn may_forget(&self, a: usize) -> bool {
         let forgets =
             |b: &usize| !self.facts(*b).admitted || self.nodes[*b].replica.config().leaves;
@@ -383,6 +386,7 @@ impl World {
                 }
             }
             Fault::Abort(a) => self.replica(a).store_mut().aborts = true,
+            Fault::RejectValues(a) => self.replica(a).store_mut().rejects_values = 1,
             Fault::Mend(a, b) => {
                 self.connect(a, b, true);
                 for (own, other) in [(a, b), (b, a)] {
@@ -459,6 +463,10 @@ impl World {
     pub(super) fn run(&mut self, rounds: u32) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.round += 1;
+            // `may_forget` cannot foresee that a replica gives up a repair, or needs a copy.
+            let admissions = self.nodes.iter().map(|it| it.replica.view().admission);
+            let admitted = admissions.filter(|it| it.is_granted()).count();
+            self.judge.note_admitted(admitted, self.size);
             let mut sent = Vec::new();
             for index in 0..self.size {
                 self.use_disk(index);
@@ -490,12 +498,7 @@ impl World {
                     self.copy_if_needed(index);
                 }
             }
-            // `may_forget` cannot foresee that the last store gives up the repair of a rejected effect.
-            if self.nodes.iter().all(|it| it.replica.position().is_none())
-                && self.repairs_and_copies().1 > 0
-            {
-                self.judge.end_history();
-            }
+            self.recover_if_all_are_down();
             for (from, to, message, waits) in sent {
                 let connection = &mut self.nodes[to].incoming[from];
                 if connection.is_up {
@@ -563,20 +566,44 @@ impl World {
         }
     }
 
-    /// The part of sidecar and operator. A replica without usable data copies any replica that it
-    /// reaches, however stale. Of two sides that are apart, the side that is behind copies the other.
+    /// The part of sidecar and operator. A replica without usable data copies any replica that it reaches, however
+    /// stale. Of two sides that are apart, the side that is behind copies the other. A follower that has begun with
+    /// other data copies its leader.
     fn copy_if_needed(&mut self, index: usize) {
         let own = self.facts(index);
         let rank = |facts: &OrderFacts| facts.position.map(|at| (at.elected, at.entry()));
         let helps = |donor: &usize| {
-            self.nodes[index].incoming[*donor].is_up
-                && (self.needs_copy(index) || own.apart && rank(&self.facts(*donor)) > rank(&own))
+            let theirs = self.facts(*donor);
+            let both = own.position.zip(theirs.position);
+            let differs = own.leader == donor.to_string()
+                && own.majority
+                && both.is_some_and(|(a, b)| a.base != b.base);
+            self.needs_copy(index) || own.apart && rank(&theirs) > rank(&own) || differs
         };
-        let mut donors: Vec<_> = self.others(index).filter(helps).collect();
+        let is_reached = |donor: &usize| self.nodes[index].incoming[*donor].is_up;
+        let mut donors: Vec<_> = self
+            .others(index)
+            .filter(is_reached)
+            .filter(helps)
+            .collect();
         // Two replicas that are too far behind would copy each other for ever. The operator names them last, too.
-        donors.sort_by_key(|it| rank(&self.facts(*it)) == rank(&own));
+        donors.sort_by_key(|it| rank(&self.facts(*it)) <= rank(&own));
         if let Some(copy) = donors.into_iter().find_map(|it| self.copy_of(it)) {
             self.load_copy(index, copy);
+        }
+    }
+
+    /// The operator's part "after all replicas were down" (`docs/reference/recovery.md`), which has its own record.
+    fn recover_if_all_are_down(&mut self) {
+        let is_down = |it: &Node| matches!(it.replica.view().life, Life::Off) && it.home.is_none();
+        if self.nodes.iter().all(is_down) {
+            let replicas = self.nodes.iter_mut().map(|it| &mut it.replica);
+            let freshest = replicas.max_by_key(|it| it.store().lists[0].len()).unwrap();
+            freshest.begin(Beginning {
+                may_differ: true,
+                ..Beginning::default()
+            });
+            self.judge.note_recovery(freshest);
         }
     }
 
@@ -644,7 +671,7 @@ impl World {
                     && world.nodes[index].replica.store().is_idle()
             })
         })?;
-        // A new copy that leads lets the requests of one timeout fail.
+        // A new copy that leads "executes nothing for one request timeout" (`docs/internals/consensus.md`).
         let mut read = || {
             let id = self.submit(0, false, true);
             self.run_until(|world| world.judge.has_succeeded(id))
