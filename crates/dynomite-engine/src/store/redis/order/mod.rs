@@ -201,6 +201,7 @@ impl Backend for Redis {
         }
         self.ask_for_syncs(links);
         self.follow_engine(links);
+        role::end_earlier_pause(links);
         self.ask(links, &["INFO"], Expected::Attached);
     }
 
@@ -237,6 +238,7 @@ impl Backend for Redis {
     fn release(&mut self, links: &mut StoreLinks) {
         self.phase = StorePhase::Releasing;
         self.put_limit_back(links);
+        role::end_earlier_pause(links);
         self.ask(links, &["REPLICAOF", "NO", "ONE"], Expected::Released);
     }
 

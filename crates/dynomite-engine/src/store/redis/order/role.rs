@@ -16,6 +16,12 @@ use crate::store::own::{StoreLinks, Strays};
 /// How long a change of role may take. The pause ends by then even if this engine has died.
 const PAUSE: Duration = Duration::from_secs(5);
 
+/// A copy, or the end of an engine, may have interrupted a change of role. Its pause would outlast a small copy,
+/// and a paused replica executes no entry.
+pub(super) fn end_earlier_pause(links: &mut StoreLinks) {
+    links.tell(&["CLIENT", "UNPAUSE"]);
+}
+
 impl Redis {
     /// Changes the role once the store answers. A store with a long script would refuse the change, and
     /// a stuck store would begin its pause long after the pause's time has begun to count.
