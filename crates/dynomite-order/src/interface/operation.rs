@@ -45,7 +45,7 @@ pub enum Reply {
     Answers(Vec<(u64, Bytes)>),
     /// This replica cannot serve: submit all unanswered operations to another.
     Refused,
-    /// There is no order, and no operation after this id was executed.
+    /// There is no order, and no operation after this id was executed, unless another replica was sent it too.
     Returned(u64),
 }
 

@@ -203,6 +203,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     pub(super) fn leave_order(&mut self) {
         tracing::info!("one order of writes has ended");
         self.kept_log = None;
+        self.step_down();
+        self.pending.give_up_doubtful::<S::Dialect>();
         let log = self.drop_log();
         let position = log.as_ref().map(Log::position).unwrap_or_default();
         self.out.push(Output::Ended(position));

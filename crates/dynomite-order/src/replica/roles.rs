@@ -147,6 +147,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Role::Follower(_) | Role::Reader(_) => {}
         }
         self.election.note_leader_gone();
+        // The leader that has ended the order has executed only what the log shows.
+        if !self.life.log().is_some_and(Log::has_ended) {
+            self.pending.note_leader_gone();
+        }
         self.pending.forward_again();
     }
 

@@ -48,6 +48,9 @@ struct Queue {
     requests: VecDeque<Waiting>,
     /// The last id that the present leader was sent.
     forwarded: u64,
+    /// The last id that any leader was sent, and the same without the present leader.
+    sent: u64,
+    in_doubt: u64,
     /// Some requests may have their entry in the log already.
     must_search: bool,
 }
@@ -313,6 +316,26 @@ impl Pending {
         }
     }
 
+    pub(crate) fn note_leader_gone(&mut self) {
+        for queue in self.by_origin.values_mut() {
+            queue.in_doubt = queue.sent;
+        }
+    }
+
+    /// Fails the requests that an earlier leader may have executed. Only a leader recognises a retry, so their
+    /// coordinators must not distribute them after the order.
+    pub(crate) fn give_up_doubtful<D: Dialect>(&mut self) {
+        for queue in self.by_origin.values_mut() {
+            let requests = queue.requests.iter_mut();
+            let doubtful = requests.take_while(|it| it.operation.id <= queue.in_doubt);
+            for request in doubtful.filter(|it| !it.operation.repeatable) {
+                request
+                    .outcome
+                    .get_or_insert_with(|| (LogIndex::ZERO, D::error(Failure::UnknownOutcome)));
+            }
+        }
+    }
+
     pub(crate) fn forget_answers_after(&mut self, number: LogIndex) {
         for request in self.requests() {
             request.outcome.take_if(|(entry, _)| *entry > number);
@@ -370,6 +393,8 @@ impl Pending {
             sender,
             requests: VecDeque::new(),
             forwarded: 0,
+            sent: 0,
+            in_doubt: 0,
             must_search: true,
         });
         queue.sender = sender;
@@ -408,7 +433,7 @@ impl Pending {
                 last = request.operation.id;
                 operations.extend(request.own.is_none().then(|| request.operation.clone()));
             }
-            queue.forwarded = last;
+            (queue.forwarded, queue.sent) = (last, last.max(queue.sent));
         }
         operations
     }

@@ -79,7 +79,7 @@ pub(crate) struct Situation {
     /// False while an uncommitted entry is likely to be dropped: between two leaders, and at a leader
     /// that may just have been deposed.
     answers_tentatively: bool,
-    /// Errors overtake the requests that go on waiting, or that go to another replica.
+    /// Errors overtake the requests that go on waiting, go to another replica, or are given back.
     may_overtake: bool,
     is_available: bool,
     /// How long operations wait for an order to begin.
@@ -110,7 +110,10 @@ impl Situation {
                 Role::Reader(_) => false,
                 Role::Waiting => has_ended,
             },
-            may_overtake: no_majority || !view.is_available() || view.health.is_stuck,
+            may_overtake: no_majority
+                || view.life.log().is_none()
+                || !view.is_available()
+                || view.health.is_stuck,
             is_available: view.is_available(),
             patience: if stays_off {
                 Duration::ZERO

@@ -1,7 +1,9 @@
-//! The first second of a ring, in which the engines learn about each other.
+//! The first second of an order, in which the engines learn about each other, and its end.
 
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::order::{DesiredOrder, OrderRole};
 use dynomite_sim::ring::Node;
+use dynomite_sim::store::Value;
 use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
@@ -52,5 +54,61 @@ fn reads_at_dc_one_stay_in_their_rack_as_soon_as_its_replicas_serve() {
         let engines = world.nodes.iter().filter_map(Node::engine);
         let elsewhere = engines.map(|it| it.report().counters.read_failover_requests);
         assert_eq!(elsewhere.sum::<u64>(), 0, "seed {seed}");
+    }
+}
+
+/// Node 0 misses the end of an order, and the beginning of the next. The two others then copy it, and the sidecar
+/// of their leader takes the store away while the engine has paused it for a change of role.
+#[test]
+fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
+    for seed in 0..8 {
+        let mut world = Testbed::new(Plan {
+            seed,
+            delay: ms(40),
+            ..Plan::lasting(3)
+        });
+        world.copies_when_apart = true;
+        world.ask(0, "SET k old");
+        // A log that still has its first entry could be joined.
+        world.run(ms(3000));
+        world.isolate(0);
+        world.expect(ms(3000), "a new leader", |it| it.leader(0) > Some(0));
+        world.plan.desired = None;
+        (1..3).for_each(|node| world.tell_desired(node));
+        world.expect(ms(3000), "the order ends", |it| {
+            (1..3).all(|node| it.facts(node).role == OrderRole::Classical)
+        });
+        world.ask(1, "SET k v");
+        world.plan.desired = Some(DesiredOrder::default());
+        (1..3).for_each(|node| world.tell_desired(node));
+        world.heal_network();
+        world.expect(ms(15_000), "the copies end", |it| {
+            it.copies > 0 && it.all().all(|node| it.keeps_data(node))
+        });
+        world.settle(ms(2000));
+    }
+}
+
+/// A follower has forwarded a write, and is cut off before its answer. It then ends the order alone.
+#[test]
+fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
+    for seed in 0..4 {
+        let mut world = Testbed::new(Plan {
+            seed,
+            ..Plan::racks(3)
+        });
+        world.settle(ms(5000));
+        let leader = world.leader(0).unwrap();
+        let follower = (leader + 1) % 3;
+        let client = world.client(follower);
+        world.block(leader, follower);
+        world.call(client, "INCR c");
+        world.plan.desired = None;
+        world.run(ms(50));
+        world.all().for_each(|node| world.tell_desired(node));
+        world.await_replies(&[client]);
+        world.heal_network();
+        world.run(ms(1000));
+        assert_eq!(world.keys(leader)["c"].value, Value::Text("1".into()));
     }
 }

@@ -16,6 +16,7 @@ use dynomite_sim::ring::{Freeze, SEVERAL_DATABASES};
 use dynomite_sim::time::ms;
 use test_tier::seeds;
 
+use crate::audit::Audit;
 use crate::load::Load;
 use crate::testbed::{Plan, Testbed};
 
@@ -27,6 +28,8 @@ const FAULTS: usize = 4;
 struct Chaos {
     world: Testbed,
     load: Load,
+    /// Whether a fault keeps some node from hearing another.
+    has_silent_node: bool,
 }
 
 impl Chaos {
@@ -66,7 +69,11 @@ impl Chaos {
         if level == Consistency::DcOne {
             load.add_sequences();
         }
-        Self { world, load }
+        Self {
+            world,
+            load,
+            has_silent_node: false,
+        }
     }
 
     /// Lets the load run for a random time between two limits, in milliseconds.
@@ -119,7 +126,9 @@ impl Chaos {
         let other = self.other_replica(node);
         let may_forget = self.may_forget(node);
         let world = &mut self.world;
-        match world.random.below(16) {
+        let fault = world.random.below(16);
+        self.has_silent_node |= matches!(fault, 0..=4 | 6 | 10..=12);
+        match fault {
             0 | 1 => world.isolate(node),
             2 => world.separate(node, other),
             3 => world.block(node, other),
@@ -205,6 +214,7 @@ impl Chaos {
     }
 
     fn heal(&mut self) {
+        self.has_silent_node = false;
         self.world.heal_network();
         for node in self.world.all() {
             self.revive(node);
@@ -229,14 +239,92 @@ impl Chaos {
         self.heal();
     }
 
-    /// Every request gets a reply, and every replica follows a leader again.
-    fn recover(&mut self) -> Result<(), String> {
+    /// Plays faults while the order is switched on and off, and heals the ring.
+    fn play_with_switches(&mut self) -> Result<Audit, String> {
+        let mut audit = Audit::new(&self.world);
+        for _ in 0..FAULTS {
+            self.strike();
+            self.pass(0, 300);
+            audit.look(&self.world);
+            let is_on = self.world.random.one_in(2);
+            self.world.plan.desired = is_on.then_some(DesiredOrder::default());
+            audit.note_switch(&self.world, self.has_silent_node)?;
+            self.world.say(format!("the order is wanted: {is_on}"));
+            for node in self.world.all() {
+                self.world.tell_desired(node);
+                self.pass(0, 100);
+                audit.look(&self.world);
+            }
+            self.pass(0, 1500);
+            audit.look(&self.world);
+            if self.world.random.one_in(2) {
+                self.heal();
+            }
+        }
+        self.heal();
+        Ok(audit)
+    }
+
+    fn run_with_switches(&mut self) -> Result<(), String> {
+        let audit = self.play_with_switches()?;
+        if audit.was_always_ordered() {
+            self.recover()?;
+            return self.judge();
+        }
+        let world = &mut self.world;
+        let is_classical = |world: &Testbed, node| {
+            world.facts(node).role == OrderRole::Classical
+                && world.state(node) == Some(RunState::Normal)
+                && world.nodes[node].is_primary()
+        };
+        let is_done = world.reaches(ms(10_000), |world| match world.plan.desired {
+            Some(_) => world.is_in_sync(),
+            None => world.all().all(|node| is_classical(world, node)),
+        });
+        check(is_done, || "the switch does not end".to_owned())?;
+        self.await_replies()?;
+        // A classical write may still be on its way to the last replica.
+        let world = &mut self.world;
+        world.reaches(ms(2000), |it| audit.judge_owed_writes(it).is_ok());
+        audit.judge_owed_writes(world)?;
+        if world.plan.desired.is_some() {
+            self.copy_leaders()?;
+        }
+        audit.judge_repeated_writes(&self.world)
+    }
+
+    /// The operator's part of a switch: each follower that has begun with other data copies its leader.
+    fn copy_leaders(&mut self) -> Result<(), String> {
+        let world = &mut self.world;
+        let base = |world: &Testbed, node| world.facts(node).position.map(|it| it.base);
+        // A copy may move the lead, so each node may need a second copy.
+        for node in world.all().chain(world.all()) {
+            world.reaches(ms(10_000), Testbed::is_in_sync);
+            if let Some(leader) = world.leader(node)
+                && base(world, node) != base(world, leader)
+            {
+                world.distrust_for(node, leader);
+                let has_copied = world.reaches(ms(10_000), Testbed::is_in_sync);
+                check(has_copied, || format!("n{node} does not copy its leader"))?;
+            }
+        }
+        let is_equal = world.reaches(ms(2000), |it| it.difference().is_none());
+        check(is_equal, || "the stores differ".to_owned())
+    }
+
+    fn await_replies(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let is_answered = |it: &Testbed| it.operations.iter().all(|it| it.reply.is_some());
         check(world.reaches(ms(10_000), is_answered), || {
             let open = world.operations.iter().find(|it| it.reply.is_none());
             format!("no reply: {open:?}")
-        })?;
+        })
+    }
+
+    /// Every request gets a reply, and every replica follows a leader again.
+    fn recover(&mut self) -> Result<(), String> {
+        self.await_replies()?;
+        let world = &mut self.world;
         check(world.reaches(ms(10_000), Testbed::is_in_sync), || {
             "the ring does not recover".to_owned()
         })?;
@@ -380,40 +468,14 @@ fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
     assert!(in_racks > 0, "no follower has answered a read");
 }
 
-/// Distributed writes promise no equal stores under faults, so only the roles are judged.
 #[test]
 fn the_order_begins_and_ends_under_random_faults() {
     let failure = |seed| {
         let mut chaos = Chaos::new(seed, None);
         // A replica may miss an end and a new beginning.
         chaos.world.copies_when_apart = true;
-        for _ in 0..FAULTS {
-            chaos.strike();
-            chaos.pass(0, 300);
-            let is_on = chaos.world.random.one_in(2);
-            chaos.world.plan.desired = is_on.then_some(DesiredOrder::default());
-            chaos.world.say(format!("the order is wanted: {is_on}"));
-            for node in chaos.world.all() {
-                chaos.world.tell_desired(node);
-                chaos.pass(0, 100);
-            }
-            chaos.pass(0, 1500);
-            if chaos.world.random.one_in(2) {
-                chaos.heal();
-            }
-        }
-        chaos.heal();
-        let world = &mut chaos.world;
-        let is_classical = |world: &Testbed, node| {
-            world.facts(node).role == OrderRole::Classical
-                && world.state(node) == Some(RunState::Normal)
-                && world.nodes[node].is_primary()
-        };
-        let is_done = world.reaches(ms(10_000), |world| match world.plan.desired {
-            Some(_) => world.is_in_sync(),
-            None => world.all().all(|node| is_classical(world, node)),
-        });
-        (!is_done).then(|| format!("seed {seed}: {}", world.report()))
+        let fault = chaos.run_with_switches().err()?;
+        Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
     // With these seeds, the order ends just before a node resumes, and while it does.
     let found = [1_799_087_063, 1_799_088_791];

@@ -8,11 +8,12 @@
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `idle` | the work of an idle ring, and its failures |
 //! | `archive` | the stamped entries in the backlogs |
-//! | `chaos` | random faults in one order |
+//! | `chaos`, `audit` | random faults in one order, and while the order is switched |
 //! | `cut/` | random faults around the exact cut of the classical mode |
 //! | `rescale/` | faults around the move of a range |
 
 mod archive;
+mod audit;
 mod beginning;
 mod chaos;
 mod clients;

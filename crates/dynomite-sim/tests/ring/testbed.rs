@@ -262,6 +262,13 @@ impl Testbed {
         });
     }
 
+    /// The same with this donor alone.
+    pub(super) fn distrust_for(&mut self, node: usize, donor: usize) {
+        self.distrust(node);
+        let name = self.nodes[donor].name.clone();
+        self.edit(node, |it| it.donors.retain(|donor| donor.name == name));
+    }
+
     /// Whether a node has a proof, and no order to give it up.
     pub(super) fn keeps_data(&self, node: usize) -> bool {
         let pod = &self.nodes[node];

@@ -17,7 +17,7 @@ use crate::error_text;
 use crate::interface::{LinkId, SessionId};
 use crate::job::Job;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
-use crate::link::{Links, OrderMessage, PartId};
+use crate::link::{Link, Links, OrderMessage, PartId};
 use crate::replicate::context::{Context, View};
 use crate::ring::Ring;
 use crate::store::{ask_for_effects, is_block};
@@ -56,6 +56,8 @@ struct Route {
     is_leaving: bool,
     /// The last id that the target was sent.
     sent: u64,
+    /// The last id that an earlier target may still pass to a leader, or has passed on.
+    in_doubt: u64,
     /// Since when the target has owed an answer.
     since: Duration,
     /// Replicas that were silent or have refused, and when.
@@ -186,6 +188,9 @@ impl Routes {
                 if route.awaits_local_writes(cx.now.since_start) {
                     continue;
                 }
+                if !route.has_left_order(cx, own, token) {
+                    route.in_doubt = route.in_doubt.max(route.sent);
+                }
                 route.turn_to(cx, best);
             }
             let Some(target) = best else {
@@ -260,7 +265,15 @@ impl Routes {
                     .iter()
                     .map(|it| it.operation.payload.len())
                     .sum::<usize>();
-                return Some(returned.iter().map(|it| it.part).collect());
+                // This replica may have left the order without the entries of those requests.
+                let is_doubtful =
+                    |it: &&Submitted| it.operation.id <= route.in_doubt && !it.operation.repeatable;
+                let (doubtful, unexecuted): (Vec<_>, Vec<_>) =
+                    returned.iter().partition(is_doubtful);
+                for request in doubtful {
+                    cx.fail_part(request.part, error_text::UNKNOWN_OUTCOME);
+                }
+                return Some(unexecuted.iter().map(|it| it.part).collect());
             }
         }
         None
@@ -372,6 +385,13 @@ impl Route {
         });
     }
 
+    /// Whether the target is heard and has no order. It has then answered all requests that a leader may have.
+    fn has_left_order(&self, cx: &Context<'_>, own: &Replica, token: Token) -> bool {
+        let is_heard = |id| cx.links.get(id).is_some_and(|link| !self.doubts(id, link));
+        replicas_of(cx.ring, cx.links, own, token)
+            .any(|(id, state)| Some(id) == self.target && state == OrderState::Off && is_heard(id))
+    }
+
     /// A new copy guards against duplicates only for as long as the timeout. So a request that has
     /// waited longer, behind a slow request, goes to no other replica.
     fn turn_to(&mut self, cx: &mut Context<'_>, target: Option<LinkId>) {
@@ -384,6 +404,13 @@ impl Route {
         (self.target, self.sent, self.since) = (target, 0, now);
     }
 
+    /// Whether another engine's replica has been silent.
+    fn doubts(&self, replica: LinkId, link: &Link) -> bool {
+        let is_silent =
+            |(who, at): &(LinkId, Duration)| *who == replica && link.last_received() <= *at;
+        replica != LinkId::STORE && (link.is_suspect() || self.silent.iter().any(is_silent))
+    }
+
     fn best_replica(&self, cx: &Context<'_>, own: &Replica, token: Token) -> Option<LinkId> {
         let now = cx.now.since_start;
         let usable = replicas_of(cx.ring, cx.links, own, token).filter_map(|(replica, state)| {
@@ -391,16 +418,13 @@ impl Route {
             let is_own = replica == LinkId::STORE;
             let has_refused =
                 |(who, at): &(LinkId, Duration)| *who == replica && now < *at + REFUSAL_HOLDS;
-            let is_silent =
-                |(who, at): &(LinkId, Duration)| *who == replica && link.last_received() <= *at;
             let is_open = if is_own {
                 own.is_available()
             } else {
                 link.takes_requests()
             };
-            let doubt = !is_own && (link.is_suspect() || self.silent.iter().any(is_silent));
             let rank = (
-                doubt,
+                self.doubts(replica, link),
                 state != OrderState::Serving,
                 !is_own && !link.is_serving(),
             );
