@@ -14,12 +14,18 @@ const LIBRARY: &str = r"
 
 int clock_gettime(clockid_t clock, struct timespec *at) {
     int result = syscall(SYS_clock_gettime, clock, at);
-    if (clock == CLOCK_REALTIME) at->tv_sec += AHEAD;
+    if (clock == CLOCK_REALTIME) {
+        long long nanos = at->tv_sec * 1000000000LL + at->tv_nsec + AHEAD * 1000000LL;
+        at->tv_sec = nanos / 1000000000;
+        at->tv_nsec = nanos % 1000000000;
+    }
     return result;
 }
 int gettimeofday(struct timeval *at, void *zone) {
     int result = syscall(SYS_gettimeofday, at, zone);
-    at->tv_sec += AHEAD;
+    long long micros = at->tv_sec * 1000000LL + at->tv_usec + AHEAD * 1000LL;
+    at->tv_sec = micros / 1000000;
+    at->tv_usec = micros % 1000000;
     return result;
 }
 time_t time(time_t *out) {
@@ -30,25 +36,25 @@ time_t time(time_t *out) {
 }
 ";
 
-/// Gives a program a clock that is `seconds` ahead. The library is kept in `dir`.
-pub(crate) fn ahead(command: Command, seconds: usize, dir: &Path) -> Command {
-    if seconds == 0 {
+/// Gives a program a clock that is `millis` ahead. The library is kept in `dir`.
+pub(crate) fn ahead(command: Command, millis: usize, dir: &Path) -> Command {
+    if millis == 0 {
         return command;
     }
-    shifted(command, seconds.cast_signed(), dir)
+    shifted(command, millis.cast_signed(), dir)
 }
 
 /// A store with this clock loads and shows the keys that have expired during a test.
 pub fn an_hour_ago(command: Command, dir: &Path) -> Command {
-    shifted(command, -3600, dir)
+    shifted(command, -3_600_000, dir)
 }
 
-fn shifted(mut command: Command, seconds: isize, dir: &Path) -> Command {
-    let (source, library) = (dir.join("clock.c"), dir.join(format!("clock-{seconds}.so")));
+fn shifted(mut command: Command, millis: isize, dir: &Path) -> Command {
+    let (source, library) = (dir.join("clock.c"), dir.join(format!("clock-{millis}.so")));
     if !library.exists() {
         fs::write(&source, LIBRARY).unwrap();
         let mut compile = Command::new("cc");
-        compile.args(["-shared", "-fPIC", &format!("-DAHEAD={seconds}"), "-o"]);
+        compile.args(["-shared", "-fPIC", &format!("-DAHEAD={millis}"), "-o"]);
         compile.arg(&library).arg(source);
         assert!(compile.status().unwrap().success());
     }

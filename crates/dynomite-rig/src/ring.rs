@@ -113,7 +113,7 @@ impl Ring {
     /// Starts all stores together, and then all engines.
     fn start_members(&self, nodes: &[usize], programs: &[&Path], on_standby: bool) -> Vec<Member> {
         let (shape, dir, tokens) = (self.shape, &*self.dir, self.shape.tokens.len());
-        let skewed = |command, node| clock::ahead(command, node / tokens * shape.skew, dir);
+        let skewed = |command, node| clock::ahead(command, shape.clock_of(node / tokens), dir);
         let start_store = |&node: &usize| {
             let program = programs[node % programs.len()];
             let (name, volume, feed_port) = (name_of(node), self.volume(node), free_port());

@@ -27,7 +27,9 @@ pub struct Shape {
     /// The delay of the relays between the nodes, if there are relays.
     pub(crate) relayed: Option<Duration>,
     /// Seconds by which each rack's clock is ahead of the rack before it.
-    pub(crate) skew: usize,
+    skew: usize,
+    /// By how many milliseconds the clock of the first rack is ahead.
+    first_clock: usize,
     pub(crate) storage: Storage,
     pub(crate) has_store_relays: bool,
     pub(crate) seeds_interval: Duration,
@@ -56,6 +58,7 @@ impl Shape {
             ordered: true,
             relayed: None,
             skew: 0,
+            first_clock: 0,
             storage: Storage::Memory,
             has_store_relays: false,
             seeds_interval: Duration::from_millis(250),
@@ -143,6 +146,21 @@ impl Shape {
     pub fn skewed(mut self, seconds: usize) -> Self {
         self.skew = seconds;
         self
+    }
+
+    /// The first rack leads the first token.
+    #[must_use]
+    pub fn with_first_clock_ahead(mut self, millis: usize) -> Self {
+        self.first_clock = millis;
+        self
+    }
+
+    /// By how many milliseconds the clock of a rack is ahead.
+    pub(crate) fn clock_of(&self, rack: usize) -> usize {
+        match rack {
+            0 => self.first_clock,
+            _ => rack * self.skew * 1000,
+        }
     }
 
     /// The timeout of requests.

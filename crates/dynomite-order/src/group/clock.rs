@@ -1,5 +1,7 @@
 //! Clock offsets from round trips, as in Cristian's algorithm. They shift expiry times, and never decide what commits.
 
+use std::time::Duration;
+
 use crate::interface::{Now, millis};
 use crate::limits::{CLOCK_TOLERANCE_MS, LATE_CLOCK_MS};
 use crate::message::Status;
@@ -30,6 +32,13 @@ impl Skew {
         self.shift() == 0 && self.ahead >= -LATE_CLOCK_MS
     }
 
+    /// By how much the peer's clock may be ahead of ours, after the shift of its expiry times.
+    pub(super) fn lead(self) -> Duration {
+        let behind = self.shift().saturating_sub(self.ahead);
+        let millis = self.round_trip.saturating_add_signed(behind);
+        Duration::from_millis(millis.min(CLOCK_TOLERANCE_MS + GOOD_ROUND_TRIP))
+    }
+
     pub(super) fn shift(self) -> i64 {
         let differs =
             self.ahead.unsigned_abs().saturating_sub(self.round_trip) > CLOCK_TOLERANCE_MS;
@@ -41,4 +50,23 @@ impl Skew {
 pub(crate) fn has_jumped(before: Now, now: Now) -> bool {
     let passed = millis(now.since_start.saturating_sub(before.since_start));
     (before.unix_millis + passed).abs_diff(now.unix_millis) > CLOCK_TOLERANCE_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clock_that_may_be_ahead_after_the_shift_has_a_lead() {
+        for (ahead, round_trip, lead) in [
+            (0, 0, 0),
+            (400, 2, 0),
+            (-99, 2, 101),
+            (-600_000, 2, 2),
+            (-900, 30_000, 1250),
+        ] {
+            let skew = Skew { ahead, round_trip };
+            assert_eq!(skew.lead(), Duration::from_millis(lead), "{skew:?}");
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! A heartbeat failure detector for one other replica: whether it is heard, silent or away.
 
+use std::time::Duration;
+
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
 use super::clock::Skew;
@@ -188,6 +190,11 @@ impl Peer {
     /// The milliseconds to add to its expiry times; `None` until its clock is measured.
     pub(crate) fn clock_shift(&self) -> Option<i64> {
         self.skew.map(Skew::shift)
+    }
+
+    /// See [`Skew::lead`].
+    pub(crate) fn clock_lead(&self) -> Option<Duration> {
+        self.skew.map(Skew::lead)
     }
 
     pub(crate) fn has_same_time(&self) -> bool {

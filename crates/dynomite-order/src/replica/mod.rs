@@ -106,6 +106,8 @@ pub struct Replica<S, E> {
     role: Role,
     /// A deposed leader's store may still finish writes. Their entries get this unelected term.
     late_term: Term,
+    /// When the own clock will have passed the time at which the last entry's leader wrote that entry.
+    log_time: Duration,
     /// Whether an input may have changed who should lead or follow.
     must_review: bool,
     lag: Lag,
@@ -151,6 +153,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             election: Election::default(),
             role: Role::Waiting,
             late_term: Term::default(),
+            log_time: Duration::ZERO,
             must_review: false,
             lag: Lag::default(),
             backfill: Backfill::default(),

@@ -8,10 +8,12 @@ use dynomite_protocol::order::{BacklogSize, EntryId, LogIndex};
 use super::Replica;
 use crate::extension::Extension;
 use crate::follower::Follower;
+use crate::group::Peer;
 use crate::interface::{Operation, Waiter};
 use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
 use crate::log::Entry;
+use crate::remote::Channel;
 use crate::request::{Situation, Submission, answers};
 use crate::rules::{admission, durability, epoch, handover, rack_reads, receipts};
 use crate::state::Role;
@@ -95,6 +97,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             leader.may_execute(self.now, &self.group)
                 && !handover::awaits_older_store(&view, leader)
                 && self.source.detects_duplicates()
+                && !self.could_revive_expired_data()
         });
         let refuses_growth = may_execute && view.refuses_growth();
         let driver = &mut self.driver;
@@ -143,6 +146,23 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             };
             self.write_entry(end, None);
         }
+    }
+
+    /// A read at the last leader may have found data expired, and its store may not have deleted that data. So a
+    /// leader whose clock is behind waits until the data has expired by its own clock too.
+    fn could_revive_expired_data(&self) -> bool {
+        self.now.since_start < self.log_time && self.store().hides_expired_data()
+    }
+
+    /// Each quorum read has an entry, which arrives after that read. Any peer may have written the entry.
+    fn note_log_time(&mut self) {
+        let channels = self
+            .remotes
+            .channels()
+            .filter(|_| self.role.reader().is_some());
+        let peers = self.group.peers().chain(channels.map(Channel::peer));
+        let lead = peers.filter_map(Peer::clock_lead).max().unwrap_or_default();
+        self.log_time = self.log_time.max(self.now.since_start + lead);
     }
 
     /// In a large group, the read index is the next entry. An idle store would cause none.
@@ -274,6 +294,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     /// Appends entries of the leader. Returns false at an entry that is not the next.
     pub(super) fn append(&mut self, entries: Vec<Entry>, clock_shift: i64) -> bool {
+        self.note_log_time();
         let Some(log) = self.life.log_mut() else {
             return false;
         };

@@ -108,6 +108,11 @@ pub trait Store {
     /// after it has rejected [repairable](EffectFormat::is_repairable) effects.
     fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>);
 
+    /// Whether a leading store may hide expired data from a read, without an effect that deletes that data.
+    fn hides_expired_data(&self) -> bool {
+        false
+    }
+
     /// Says whether another replica could take the writes that this store refuses.
     fn set_substitute(&mut self, exists: bool);
 

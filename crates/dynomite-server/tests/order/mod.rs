@@ -11,6 +11,7 @@ mod disk_hunt;
 mod durability;
 mod each_store;
 mod eviction;
+mod expiry;
 mod following;
 mod forwarding;
 mod heavy;

@@ -78,6 +78,8 @@ pub(in crate::store) trait Backend: Debug + Send {
     }
     /// Whether a batch of reads may have effects, as when a read deletes an expired key.
     fn reads_have_effects(&self) -> bool;
+    /// See [`Store::hides_expired_data`](dynomite_order::Store::hides_expired_data).
+    fn hides_expired_data(&self) -> bool;
     /// The store gets this effect of another replica next.
     fn prepare_repeat(&mut self, _links: &mut StoreLinks, _effect: &Bytes) {}
 

@@ -274,6 +274,10 @@ impl Store for OwnStore {
         self.backend.cut(&mut self.links, id, position);
     }
 
+    fn hides_expired_data(&self) -> bool {
+        self.backend.hides_expired_data()
+    }
+
     fn set_substitute(&mut self, exists: bool) {
         self.has_substitute = exists;
     }

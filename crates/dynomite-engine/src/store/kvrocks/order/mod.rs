@@ -225,6 +225,11 @@ impl Backend for Kvrocks {
         false
     }
 
+    /// Only a later compaction drops an expired key.
+    fn hides_expired_data(&self) -> bool {
+        true
+    }
+
     fn prepare_repeat(&mut self, links: &mut StoreLinks, effect: &Bytes) {
         for command in commands(effect) {
             for (key, _) in renewals(command.arg(1)).filter(|(_, at)| at.is_some()) {

@@ -75,6 +75,10 @@ impl EffectStream {
         self.corrector.has_doubts()
     }
 
+    pub(super) fn has_field_lifetimes(&self) -> bool {
+        self.corrector.has_field_lifetimes()
+    }
+
     pub(super) fn marked_batches(&self) -> usize {
         self.marked.len()
     }

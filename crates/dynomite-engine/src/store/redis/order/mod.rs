@@ -304,6 +304,12 @@ impl Backend for Redis {
         true
     }
 
+    /// A read deletes an expired key. But Valkey deletes an expired field only in the background, and so does Redis
+    /// after `HGETALL`, `HTTL` and others.
+    fn hides_expired_data(&self) -> bool {
+        self.stream.has_field_lifetimes()
+    }
+
     fn take_reply(
         &mut self,
         links: &mut StoreLinks,

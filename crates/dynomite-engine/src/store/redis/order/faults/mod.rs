@@ -114,6 +114,10 @@ impl Corrector {
         self.doubts = Doubts::default();
     }
 
+    pub(super) fn has_field_lifetimes(&self) -> bool {
+        self.has_field_lifetimes
+    }
+
     pub(super) fn has_doubts(&self) -> bool {
         !self.doubts.is_empty() || self.restatement.is_some()
     }
