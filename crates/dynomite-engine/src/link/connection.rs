@@ -25,6 +25,9 @@ use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Attempt, LinkId, Settings, millis};
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
 
+/// Even a short message may arrive in two pieces. The first piece then does not show that a connection is busy.
+const SMALL_PIECE_BYTES: usize = 4 << 10;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
     Down { retry_at: Duration },
@@ -431,8 +434,13 @@ impl Link {
         let header = self.header.take_if(|_| reply.is_some());
         let is_order = header.is_some_and(|it| it.kind == Kind::Order);
         // A follower passes on the leader's answers even while its store is frozen. So a message of the
-        // order excuses a late read only while it is still arriving.
-        if !(is_order && self.owes_read()) {
+        // order excuses a late read only while it is still arriving, and only if it is large.
+        let begins_order = self
+            .header
+            .as_ref()
+            .is_some_and(|it| it.kind == Kind::Order);
+        let is_small_piece = begins_order && self.inbox.len() < SMALL_PIECE_BYTES;
+        if !((is_order || is_small_piece) && self.owes_read()) {
             (self.last_answered, self.suspect) = (self.last_received, false);
         }
         let Some(reply) = reply else {

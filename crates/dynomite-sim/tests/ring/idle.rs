@@ -106,9 +106,11 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
         (Consistency::DcOne, &requests[..]),
         (Consistency::DcQuorum, &requests[..]),
     ] {
-        for racks_after_leader in [0, 1] {
+        // Each seed cuts other messages into pieces.
+        for (seed, racks_after_leader) in (1..).zip([1, 0].repeat(4)) {
             let timeout = ms(5000);
             let mut world = Testbed::new(Plan {
+                seed,
                 tokens: 2,
                 level,
                 timeout,
