@@ -225,11 +225,12 @@ impl View<'_> {
     }
 
     /// A copy of an unelected leader first gets that leader's earlier entries. Without them, it could not merge
-    /// the writes of a replica that has copied a moment before.
+    /// the writes of a replica that has copied a moment before. A leader that only ends the order takes no writes.
     fn awaits_earlier_entries(&self) -> bool {
         let lacks =
             |log: &Log| log.committed() < log.first() && !log.term_at(log.first()).is_elected();
         !self.recovers_from_disk()
+            && self.config.desired.is_some()
             && self.life.log().is_some_and(lacks)
             && !self.lag.was_ever_in_sync()
             && self.election.ticks_leaderless() < EARLIER_ENTRIES

@@ -271,7 +271,8 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
     if !group.votes() && group.voters().any(Peer::is_connected) {
         return false;
     }
-    if merging::is_unmergeable(view) && waited < MERGE && !group.peers().all(Peer::is_away) {
+    let awaits_merge = merging::is_unmergeable(view) && view.config.desired.is_some();
+    if awaits_merge && waited < MERGE && !group.peers().all(Peer::is_away) {
         return false;
     }
     let patience = if is_best(view, |_| true) {

@@ -112,3 +112,26 @@ fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
         assert_eq!(world.keys(leader)["c"].value, Value::Text("1".into()));
     }
 }
+
+/// Node 2 copies writes that node 1 has taken alone, and is cut off before it has their entries.
+#[test]
+fn a_new_copy_of_an_unelected_leader_leaves_the_order_without_a_leader() {
+    let mut world = Testbed::new(Plan {
+        level: Consistency::DcOne,
+        delay: ms(40),
+        ..Plan::racks(3)
+    });
+    world.ask(1, "SET k old");
+    world.isolate(0);
+    world.kill(2);
+    world.run(ms(3000));
+    assert!(world.ask(1, "SET k alone").text().is_some());
+    world.restart(2);
+    world.expect(ms(10_000), "the copy", |it| it.facts(2).position.is_some());
+    world.isolate(2);
+    world.plan.desired = None;
+    world.all().for_each(|node| world.tell_desired(node));
+    world.expect(ms(3000), "the order ends", |it| {
+        it.facts(2).role == OrderRole::Classical
+    });
+}
