@@ -65,6 +65,7 @@
 //! | `losses` | part | the last losses of acknowledged writes, which all replicas keep |
 //! | `pace` | part | how quick this replica is, and the pauses between handovers for slowness |
 //! | `driver`, `rejection`, `repair` | part | keeps the store in step with the log; two ways to mend its keys |
+//! | `merge` | rule | which writes at `DC_ONE` stay after a split |
 //! | `volume` | part | what outlasts a restart |
 //! | `output`, `backlog`, `message` | for the host | what to send and to save |
 //! | `log` | part | the entries, their compaction, and their readers |
@@ -90,6 +91,7 @@ pub mod limits;
 mod local;
 mod log;
 mod losses;
+mod merge;
 mod message;
 mod output;
 mod pace;

@@ -17,6 +17,14 @@ pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     }
 }
 
+/// The key of a common request, if that is also its encoded form.
+pub(super) fn plain_key_in(payload: &[u8]) -> Option<&[u8]> {
+    let mut words = first_words(payload);
+    let class = command::lookup(words.next()?)?.class;
+    let key = words.next()?;
+    (matches!(class, Class::Keyed(Keys::First)) && !key.starts_with(b"\0")).then_some(key)
+}
+
 pub(super) fn keys_in(payload: &Bytes) -> Vec<QualifiedKey> {
     let payload = unwrapped(payload);
     let (database, payload) = command::split_database(&payload);
@@ -81,6 +89,7 @@ mod tests {
                     .map(QualifiedKey::encode)
                     .collect();
                 assert_eq!(found.concat(), keys.as_bytes(), "{wrapped:?}");
+                assert!(plain_key_in(&wrapped).is_none_or(|key| found == [key]));
             }
         }
     }

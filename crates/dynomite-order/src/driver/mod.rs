@@ -5,7 +5,7 @@ mod damage;
 mod receipts;
 mod recovery;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,10 +18,10 @@ pub(crate) use self::damage::{Damage, Stage};
 use self::receipts::Receipts;
 use self::recovery::Recovery;
 use crate::interface::{Attempt, CutId, Now, Operation, Protection, Protections};
-use crate::log::{Log, Span};
+use crate::log::{KeyHash, Log, RequestId, Span, Writes};
+use crate::merge::{Merge, Repetition};
 use crate::output::{Outbox, Output};
 use crate::rejection::shortcut;
-use crate::repair::Merge;
 use crate::store::{Dialect as _, Requester, Store, StoreCut, StorePhase};
 
 /// The store, and the work that it has open. That work outlasts a term.
@@ -40,8 +40,10 @@ pub(crate) struct Driver<S> {
     /// Cuts that wait for an idle store, and cuts that wait for its answer.
     waiting_cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
-    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`.
-    merging: Option<Merging>,
+    /// The store's next entries repeat another replica's writes at `DC_ONE`.
+    repetitions: VecDeque<Repetition>,
+    /// So many of them may lack an effect that the store has refused.
+    doubted_repetitions: usize,
     /// Keys that have lost such a write, and the lost writes that are not recorded yet.
     conflicts: u64,
     unmerged_writes: u64,
@@ -50,6 +52,8 @@ pub(crate) struct Driver<S> {
     recovery: Recovery,
     /// The keys of the writes in the store whose effects may lack a key, by coordinator and request id.
     request_keys: BTreeMap<(u64, u64), Vec<Bytes>>,
+    /// The keys of the writes at `DC_ONE` in the store, in their order.
+    named_keys: VecDeque<(RequestId, KeyHash)>,
 }
 
 impl<S: Store> Driver<S> {
@@ -65,12 +69,14 @@ impl<S: Store> Driver<S> {
             taken: BTreeMap::new(),
             waiting_cuts: Vec::new(),
             asked_cuts: Vec::new(),
-            merging: None,
+            repetitions: VecDeque::new(),
+            doubted_repetitions: 0,
             conflicts: 0,
             unmerged_writes: 0,
             deviates: false,
             recovery: Recovery::default(),
             request_keys: BTreeMap::new(),
+            named_keys: VecDeque::new(),
         }
     }
 
@@ -205,7 +211,9 @@ impl<S: Store> Driver<S> {
     pub(crate) fn note_attached(&mut self) {
         self.taken.clear();
         self.request_keys.clear();
-        self.merging = None;
+        self.named_keys.clear();
+        self.repetitions.clear();
+        self.doubted_repetitions = 0;
     }
 
     pub(crate) fn detach(&mut self, out: &mut Outbox) {
@@ -268,8 +276,31 @@ impl<S: Store> Driver<S> {
             self.request_keys
                 .insert((operation.origin, operation.id), keys);
         }
+        if operation.is_write_at_one() {
+            let (request, named) = ((operation.origin, operation.id), &mut self.named_keys);
+            let before = named.len();
+            S::Dialect::visit_keys(&operation.payload, |key| {
+                named.push_back((request, KeyHash::of(key)));
+            });
+            named.extend((named.len() == before).then_some((request, KeyHash::NONE)));
+        }
         self.store
             .execute(operation, Requester::new(operation, from));
+    }
+
+    /// The writes at `DC_ONE` of the batch with these answers.
+    pub(crate) fn take_writes(&mut self, answers: &[(Requester, Bytes)]) -> Option<Writes> {
+        let writes = answers.iter().filter_map(|(it, _)| {
+            it.retries_at_one()
+                .map(|retries| ((it.origin, it.id), retries))
+        });
+        // Batches end in their order, and a store may leave requests unanswered.
+        let (last, _) = writes.clone().next_back()?;
+        let named = &mut self.named_keys;
+        let first = named.iter().position(|it| it.0 == last)?;
+        let count = named.range(first..).take_while(|it| it.0 == last).count();
+        let retries = writes.filter(|it| it.1 > 0).collect();
+        Writes::new(named.drain(..first + count), retries)
     }
 
     /// See [`Entry::request_keys`](crate::log::Entry::request_keys).
@@ -309,9 +340,9 @@ impl<S: Store> Driver<S> {
         self.store.feed(vec![commands, values], last, marking);
     }
 
-    /// Repeats writes from the other side of a partition, as one batch.
-    pub(crate) fn merge(&mut self, merge: &Merge, origins: Vec<(u64, u64)>) {
-        if merge.lost_keys > 0 {
+    /// Repeats writes from the other side of a partition, in the batches that they had there.
+    pub(crate) fn merge(&mut self, merge: Merge) {
+        if merge.lost_writes > 0 {
             tracing::warn!(
                 keys = merge.lost_keys,
                 writes = merge.lost_writes,
@@ -320,20 +351,24 @@ impl<S: Store> Driver<S> {
         }
         self.conflicts += merge.lost_keys;
         self.unmerged_writes += merge.lost_writes;
-        for unit in &merge.repeated {
-            self.store.repeat(&unit.commands);
-        }
-        self.store.end_batch();
-        if !self.store.is_idle() {
-            self.taken.extend(origins.iter().copied());
-            let writes = merge.repeated.len().max(1) as u64;
-            self.merging = Some(Merging { origins, writes });
+        for (units, repetition) in merge.batches {
+            for (origin, id) in repetition.requests() {
+                let taken = self.taken.entry(origin).or_default();
+                *taken = id.max(*taken);
+            }
+            self.store.repeat(&units);
+            self.repetitions.push_back(repetition);
         }
     }
 
-    /// Present if the batch that has just ended was a merge.
-    pub(crate) fn finish_merge(&mut self) -> Option<Merging> {
-        self.merging.take()
+    /// Present if the batch that has just ended was a part of a merge.
+    pub(crate) fn take_repetition(&mut self) -> Option<Repetition> {
+        let mut repetition = self.repetitions.pop_front()?;
+        if self.doubted_repetitions > 0 {
+            self.doubted_repetitions -= 1;
+            repetition.doubt_answers();
+        }
+        Some(repetition)
     }
 
     pub(crate) fn take_unmerged_writes(&mut self) -> u64 {
@@ -341,6 +376,7 @@ impl<S: Store> Driver<S> {
     }
 
     pub(crate) fn note_not_repeated(&mut self, why: &str) {
+        self.doubted_repetitions = self.repetitions.len();
         self.conflicts += 1;
         self.unmerged_writes += 1;
         if self.conflicts.is_power_of_two() {
@@ -386,13 +422,6 @@ impl<S: Store> Driver<S> {
         self.asked_cuts.retain(|asked| *asked != id);
         out.push(Output::Cut(id, cut));
     }
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct Merging {
-    /// The last request id of each coordinator behind the writes.
-    pub origins: Vec<(u64, u64)>,
-    pub writes: u64,
 }
 
 /// How far the store is with the log.

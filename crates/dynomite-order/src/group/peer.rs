@@ -262,6 +262,7 @@ impl Peer {
             earlier_serial: self.starts.earlier_serial(),
             repairs_rejections: true,
             knows_receipts: true,
+            merges_entries: true,
             ..Status::default()
         })
     }

@@ -27,6 +27,28 @@ pub struct Operation {
     /// A repeatable quorum read that a follower may answer from its own store. Only its coordinator's replica
     /// sees this.
     pub in_rack: bool,
+    /// Grows whenever a write at `DC_ONE` is sent again. If both sides of a partition have executed the write, the
+    /// higher number shows which side has answered its client.
+    pub retries: u64,
+}
+
+impl Operation {
+    /// Whether a replica may answer this write before its commit.
+    pub fn is_write_at_one(&self) -> bool {
+        self.write && !self.quorum
+    }
+
+    /// Its coordinator sends it to another replica. That outweighs all retries of the former replica, whose number
+    /// the coordinator does not know.
+    pub fn note_other_replica(&mut self) {
+        self.add_retries(1 << 32);
+    }
+
+    pub(crate) fn add_retries(&mut self, count: u64) {
+        if self.is_write_at_one() {
+            self.retries = self.retries.saturating_add(count);
+        }
+    }
 }
 
 /// Where the replies to a coordinator go.

@@ -1,4 +1,4 @@
-//! The leader's answers to replicas that ask to follow, with a [`repair`] where one is needed.
+//! The leader's answers to replicas that ask to follow, with a [`merge`] and a [`repair`] where they are needed.
 
 use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
@@ -7,25 +7,30 @@ use super::Leader;
 use super::progress::Progress;
 use crate::driver::Driver;
 use crate::group::Peer;
-use crate::interface::{Attempt, Incarnation, Now, Protection, Protections};
+use crate::interface::{Attempt, Incarnation, Now, PeerId, Protection, Protections};
 use crate::log::{Entry, Log};
+use crate::merge::{self, Hints, Step, Suffix};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::repair;
-use crate::store::{Dialect, EffectFormat, Failure, Store};
+use crate::store::{Dialect as _, EffectFormat, Failure, Store};
 
 /// A request to join that needs the leader's store.
 #[derive(Debug, Clone)]
 pub(super) struct Repair {
     join: Join,
+    peer: PeerId,
+    /// Present until its writes are merged.
+    suffix: Option<Suffix>,
+    awaits_values: bool,
     /// The leader's last entry when the values were asked for.
     dumped_at: Option<LogIndex>,
 }
 
 impl Leader {
-    pub(crate) fn handle_join(
+    pub(crate) fn handle_join<S: Store>(
         &mut self,
-        format: &dyn EffectFormat,
+        store: &S,
         peer: &Peer,
         mut join: Join,
         log: &Log,
@@ -41,18 +46,45 @@ impl Leader {
         self.forget(peer.id());
         self.followers
             .push(Progress::new(peer.id(), join.attempt, common));
-        if join.keys.is_empty() {
+        self.unanswered
+            .insert(Some(peer.id()), std::mem::take(&mut join.unanswered));
+        // A repair may write, and nothing is written after a seal.
+        let is_sealed = self.term.heir().is_some();
+        let unknown = S::Dialect::error(Failure::UnknownOutcome);
+        let suffix = Suffix::take(store.effect_format(), &mut join, shift, &unknown);
+        if join.keys.is_empty() && (suffix.is_none() || is_sealed) {
             let until = if join.has_suffix { log.last() } else { common };
             self.welcome(&join, until, Some(Bytes::new()), log, out);
-        } else if self.term.heir().is_some() {
-            // A repair may write, and nothing is written after a seal.
+        } else if is_sealed {
             self.welcome(&join, common, None, log, out);
         } else {
-            join.acknowledged = format.shifted(&join.acknowledged, shift);
             self.repairs.push_back(Repair {
                 join,
+                peer: peer.id(),
+                suffix,
+                awaits_values: false,
                 dumped_at: None,
             });
+        }
+    }
+
+    /// Handles the values that a merge has asked a joining replica for.
+    pub(crate) fn handle_values(
+        &mut self,
+        format: &dyn EffectFormat,
+        peer: &Peer,
+        attempt: Attempt,
+        values: &Bytes,
+    ) {
+        let mut repairs = self.repairs.iter_mut();
+        if let Some(repair) = repairs.find(|it| it.join.attempt == attempt)
+            && let Some(suffix) = &mut repair.suffix
+        {
+            suffix.set_values(
+                format,
+                &format.shifted(values, peer.clock_shift().unwrap_or(0)),
+            );
+            repair.awaits_values = false;
         }
     }
 
@@ -77,28 +109,50 @@ impl Leader {
                 .iter()
                 .any(|it| it.attempt() == repair.join.attempt)
         });
-        for Repair { join, dumped_at } in
-            self.repairs.iter_mut().filter(|it| it.dumped_at.is_none())
-        {
-            if driver.store().is_idle() && !join.acknowledged.is_empty() {
-                let acknowledged = std::mem::take(&mut join.acknowledged);
-                if !protections.has(Protection::SharedRequests) {
-                    join.executed.clear();
+        let is_due = |it: &Repair| it.dumped_at.is_none() && !it.awaits_values;
+        if !self.repairs.iter().any(is_due) {
+            return true;
+        }
+        if !driver.store().is_idle() {
+            return false;
+        }
+        let hints = self.hints::<S>(protections);
+        for repair in self.repairs.iter_mut().filter(|it| is_due(it)) {
+            let (attempt, common) = (repair.join.attempt, repair.join.common);
+            if driver.store().is_idle()
+                && let Some(mut suffix) = repair.suffix.take()
+                // Without the entries since then, no conflict would be found. The replica is told to copy.
+                && log.reaches(common)
+            {
+                match merge::next_step(format, log.after(common.number), &mut suffix, &hints) {
+                    Step::Merge(merge) => driver.merge(merge),
+                    Step::Ask(keys) => {
+                        // Requests go on meanwhile, so the merge is worked out anew when the values are here.
+                        out.send(repair.peer, Body::Wanted(attempt, keys));
+                        (repair.suffix, repair.awaits_values) = (Some(suffix), true);
+                        continue;
+                    }
                 }
-                let merged = <S::Dialect as Dialect>::error(Failure::UnknownOutcome);
-                let merge = repair::merge(format, log, join, &acknowledged, &merged);
-                let mut origins = std::mem::take(&mut join.origins);
-                origins.retain(|(origin, id)| *id > log.last_id(*origin));
-                driver.merge(&merge, origins);
             }
             if !driver.store().is_idle() {
                 return false;
             }
-            let damaged = repair::damaged_keys(format, log, join);
-            *dumped_at = Some(log.last());
-            driver.store_mut().dump(join.attempt.0, damaged.into_iter());
+            let damaged = repair::damaged_keys(format, log, &repair.join);
+            repair.dumped_at = Some(log.last());
+            driver.store_mut().dump(attempt.0, damaged.into_iter());
         }
         true
+    }
+
+    fn hints<S: Store>(&self, protections: Protections) -> Hints {
+        let joining = self.repairs.iter().filter(|it| it.dumped_at.is_none());
+        let waiting = joining.filter_map(|it| self.unanswered.get(&Some(it.peer)));
+        Hints {
+            unanswered: self.unanswered.values().flatten().copied().collect(),
+            still_waiting: waiting.flatten().map(|it| it.0).collect(),
+            unknown: S::Dialect::error(Failure::UnknownOutcome),
+            finds_shared_requests: protections.has(Protection::SharedRequests),
+        }
     }
 
     /// Handles the values that the store has read. Returns the repair entry, if they were read for one.

@@ -4,7 +4,7 @@ mod joins;
 mod progress;
 mod repair_requests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::interface::{
     Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, streak,
 };
 use crate::limits::{ALONE, LARGE_BYTES, WINDOW_BYTES};
-use crate::log::Log;
+use crate::log::{Log, RequestId};
 use crate::message::{Body, DirectAnswer, RepairRequest};
 use crate::output::Outbox;
 use crate::store::{Requester, Store};
@@ -52,6 +52,9 @@ pub(crate) struct Leader {
     /// The requests that only need the next entry, as their read index.
     index_requests: Vec<Requester>,
     repairs: VecDeque<Repair>,
+    /// The [`Join::unanswered`](crate::message::Join::unanswered) of each peer's last join, and without a peer those of
+    /// this replica when it began to lead.
+    unanswered: BTreeMap<Option<PeerId>, Vec<(RequestId, u64)>>,
     repair_requests: RepairRequests,
     /// The last entry with large effects or answers.
     last_large: LogIndex,
@@ -83,6 +86,7 @@ impl Leader {
         founders: Vec<NodeId>,
         before: Option<&Self>,
         grace: u32,
+        unanswered: Vec<(RequestId, u64)>,
     ) -> Self {
         let unheard = match before {
             Some(before) => before.unheard,
@@ -95,6 +99,7 @@ impl Leader {
             start,
             founders,
             unheard,
+            unanswered: [(None, unanswered)].into(),
             ..Self::default()
         }
     }

@@ -6,6 +6,7 @@ use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, LogIndex};
 
 use super::Span;
+use super::writes::{Source, Writes};
 use crate::limits::MESSAGE_BYTES;
 use crate::store::EffectFormat;
 use crate::wire::{Field, fields};
@@ -20,6 +21,9 @@ const REQUEST_KEYS: (u64, u64) = (u64::MAX - 2, 0);
 const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
 /// The same for its stamp, which comes last, so that earlier releases find the other marks in their places.
 const STAMP: (u64, u64) = (u64::MAX - 4, 0);
+/// The same for its writes at `DC_ONE`, and for its source. Both follow the requests' answers.
+const WRITES: (u64, u64) = (u64::MAX - 5, 0);
+const SOURCE: (u64, u64) = (u64::MAX - 6, 0);
 /// Room for a tally or a stamp.
 const MARK_BYTES: usize = 64;
 /// Effects or answers of this size are a large part of their message, so a follower need not copy them.
@@ -69,6 +73,28 @@ impl Entry {
 
     pub(crate) fn set_request_keys(&mut self, keys: &Vec<Bytes>) {
         self.append(REQUEST_KEYS, keys);
+    }
+
+    /// `None` for writes at quorum, and in the entries of release 0.5.
+    pub(crate) fn writes(&self) -> Option<Writes> {
+        self.answer(WRITES)
+    }
+
+    pub(crate) fn set_writes(&mut self, writes: &Writes) {
+        self.append(WRITES, writes);
+    }
+
+    pub(crate) fn source(&self) -> Option<Source> {
+        self.answer(SOURCE)
+    }
+
+    pub(crate) fn set_source(&mut self, source: &Source) {
+        self.append(SOURCE, source);
+    }
+
+    /// Whether it says that it has writes at `DC_ONE`.
+    pub(crate) fn is_at_one(&self) -> bool {
+        answers_in(&self.answers).any(|it| [WRITES, SOURCE].contains(&(it.0, it.1)))
     }
 
     pub(crate) fn stamp(&self) -> Option<Stamp> {

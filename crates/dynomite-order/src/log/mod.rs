@@ -2,6 +2,7 @@
 
 mod entry;
 mod reader;
+mod writes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 pub(crate) use self::entry::{Entry, answers_in, put_answer};
 pub(crate) use self::reader::Run;
 pub use self::reader::{Cursor, LogReader, ReadError};
+pub(crate) use self::writes::{KeyHash, RequestId, Source, Writes};
 use crate::limits::{ENTRY_KEPT, LARGE_BYTES, MESSAGE_BYTES, ORIGIN_KEPT, SPARE_LOG_BYTES};
 
 /// Bytes that an entry takes beside its contents.
@@ -208,10 +210,13 @@ impl Log {
         })
     }
 
-    pub(crate) fn acknowledged_after(&self, number: LogIndex) -> impl Iterator<Item = &Entry> {
+    /// The later entries, each with whether this replica counts it as acknowledged at `DC_ONE`.
+    pub(crate) fn with_acknowledgements_after(
+        &self,
+        number: LogIndex,
+    ) -> impl Iterator<Item = (&Entry, bool)> {
         let kept = self.entries.range(self.index_after(number)..);
-        kept.filter(|kept| kept.acknowledged > 0)
-            .map(|kept| &kept.entry)
+        kept.map(|kept| (&kept.entry, kept.acknowledged > 0))
     }
 
     pub(crate) fn bytes_after(&self, number: LogIndex) -> u64 {

@@ -12,9 +12,9 @@ use crate::interface::{Delays, Operation};
 use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Operation { origin id quorum write payload } (apart repeatable local in_rack)
+    Operation { origin id quorum write payload } (apart repeatable local in_rack retries)
     DirectAnswer { origin id reply }
-    Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks]
+    Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks entries unanswered]
     Welcome { attempt history too_large origins entries values } [later earlier]
     Append { attempt committed entries } [later is_unawaited]
     Beacon { serves asks reads hears tally }
@@ -28,7 +28,7 @@ fields! {
 macro_rules! letters {
     ($($letter:literal $kind:ident($($field:ident),*))*) => {
         impl Message {
-            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjwBEFLNOPRS`;
+            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjqvwBEFLNOPRS`;
             /// the extension and the host may use others.
             pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
                 match &self.0 {
@@ -65,6 +65,8 @@ letters! {
     b'b' Status(status)
     b'j' Join(join)
     b'w' Welcome(welcome)
+    b'q' Wanted(attempt, keys)
+    b'v' Values(attempt, values)
     b'e' Append(append)
     b'd' Direct(attempt, number, answers)
     b'c' Confirm(attempt, applied, echo)
@@ -113,7 +115,8 @@ impl Field for Status {
             ))
             .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
-            .field(&(state.wanted_leader, self.gives_read_index));
+            .field(&(state.wanted_leader, self.gives_read_index))
+            .field(&self.merges_entries);
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -158,6 +161,7 @@ impl Field for Status {
         layout.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
         (state.wanted_leader, status.gives_read_index) = (later(from), later(from));
+        status.merges_entries = later(from);
         Some(status)
     }
 }
@@ -177,18 +181,19 @@ impl Operation {
                 .rposition(is_set)
                 .map_or(0, |last| last + 1)
         };
-        let in_rack = flagged(|it| it.in_rack);
-        let local = if in_rack > 0 {
-            operations.len()
-        } else {
-            flagged(|it| it.local)
-        };
+        let before = |next: usize, own: usize| if next > 0 { operations.len() } else { own };
+        let retries = flagged(|it| it.retries > 0);
+        let in_rack = before(retries, flagged(|it| it.in_rack));
+        let local = before(in_rack, flagged(|it| it.local));
         let to = operations[..local]
             .iter()
             .fold(to, |to, it| to.field(&it.local));
-        operations[..in_rack]
+        let to = operations[..in_rack]
             .iter()
-            .fold(to, |to, it| to.field(&it.in_rack))
+            .fold(to, |to, it| to.field(&it.in_rack));
+        operations[..retries]
+            .iter()
+            .fold(to, |to, it| to.field(&it.retries))
     }
 
     /// Decodes what [`write_list`](Self::write_list) has encoded.
@@ -202,6 +207,9 @@ impl Operation {
         }
         for operation in &mut operations {
             operation.in_rack = later(from);
+        }
+        for operation in &mut operations {
+            operation.retries = later(from);
         }
         Some(operations)
     }
@@ -232,14 +240,16 @@ mod tests {
                 origins,
                 executed: Vec::new(),
                 lacks: None,
+                entries: Vec::new(),
+                unanswered: Vec::new(),
             })))
         };
         let mut out = BytesMut::new();
         join(vec![(3, 4)]).write(&mut out);
         let read = |end| Message::read(out[0], &mut Bytes::copy_from_slice(&out[1..end]));
         assert_eq!(read(out.len()), Ok(Some(join(vec![(3, 4)]))));
-        // An earlier release ends before the two lists and the option.
-        assert_eq!(read(out.len() - 33), Ok(Some(join(Vec::new()))));
+        // An earlier release ends before the four lists and the option.
+        assert_eq!(read(out.len() - 49), Ok(Some(join(Vec::new()))));
     }
 
     #[test]
@@ -259,9 +269,10 @@ mod tests {
             }),
             ..Status::default()
         };
-        let operation = |repeatable| Operation {
+        let operation = |repeatable: bool| Operation {
             local: false,
             in_rack: false,
+            retries: u64::from(!repeatable),
             origin: 1,
             id: 2,
             quorum: true,
@@ -272,6 +283,8 @@ mod tests {
         for message in [
             Body::Forward(Attempt(1), [false, true].map(operation).into()),
             Body::Confirm(Attempt(1), LogIndex(2), Uptime(3)),
+            Body::Wanted(Attempt(1), vec!["key".into()]),
+            Body::Values(Attempt(1), "values".into()),
             Body::Append(Append {
                 attempt: Attempt(1),
                 committed: LogIndex(2),

@@ -16,7 +16,7 @@ pub(crate) use self::peer_state::{
     Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::interface::{Attempt, Delays, NodeId, Now, Opaque, Operation, Uptime, WallTime};
-use crate::log::{Cursor, Entry, Log, Run, Span};
+use crate::log::{Cursor, Entry, Log, RequestId, Run, Span};
 use crate::wire::Sink;
 
 /// A message between two replicas. The host carries it without looking inside.
@@ -82,6 +82,8 @@ pub(crate) struct Status {
     pub layout: LayoutNote,
     /// False for engines that would give a request without a payload to their store.
     pub gives_read_index: bool,
+    /// False for engines that ignore [`Join::entries`].
+    pub merges_entries: bool,
 }
 
 /// What a heartbeat carries for the [host](crate::layout). The operators of linked rings learn from it when to
@@ -102,7 +104,7 @@ impl Status {
 }
 
 /// A follower's request for the leader's entries. It does Raft's consistency check once for the whole connection.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Join {
     pub term: Term,
     /// Identifies this request; later messages name it.
@@ -113,7 +115,7 @@ pub(crate) struct Join {
     pub has_suffix: bool,
     /// The keys of these entries.
     pub keys: Vec<Bytes>,
-    /// The effects among them that were acknowledged at `DC_ONE`.
+    /// Only to or from release 0.5, like `origins` and `executed`: their effects that were acknowledged at `DC_ONE`.
     pub acknowledged: Bytes,
     /// The entry at which the replica's store was copied, if it knows no request ids before it.
     pub copied_at: LogIndex,
@@ -123,6 +125,10 @@ pub(crate) struct Join {
     pub executed: Vec<(u64, u64)>,
     /// The last commit and the number before the first entry, if the replica's log begins after that commit.
     pub lacks: Option<(LogIndex, LogIndex)>,
+    /// The further entries that write, each with whether the replica knows it to be acknowledged at `DC_ONE`.
+    pub entries: Vec<(Entry, bool)>,
+    /// The writes at `DC_ONE` that it will send again, with their retries. No client has their earlier results.
+    pub unanswered: Vec<(RequestId, u64)>,
 }
 
 /// The leader's answer to a [`Join`]. A replica with an uncommitted suffix applies all of it in one step.
@@ -188,6 +194,10 @@ pub(crate) enum Body {
     Status(Box<Status>),
     Join(Box<Join>),
     Welcome(Box<Welcome>),
+    /// Before a `Welcome`: the merge needs the joining replica's values of these keys.
+    Wanted(Attempt, Vec<Bytes>),
+    /// The answer: the commands that restore those values, or none if they are too large.
+    Values(Attempt, Bytes),
     /// To any replica with a backlog: send some entries after this one.
     Fetch(Cursor),
     /// The answer, which has no entries if the backlog lacks the next one.

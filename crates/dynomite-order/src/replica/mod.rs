@@ -260,13 +260,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 if let Some(log) = self.life.log()
                     && !log.has_effects_after(self.driver.applied())
                 {
-                    let format = self.driver.store().effect_format();
                     // A new copy may have a few ids, such as those of merged writes. The follower would take them for
                     // all ids, and could then lead and execute a retry again.
                     if !self.source.detects_duplicates() {
                         join.copied_at = LogIndex::ZERO;
                     }
-                    leader.handle_join(format, peer, *join, log, &mut self.out);
+                    leader.handle_join(self.driver.store(), peer, *join, log, &mut self.out);
                 }
             }
             (Body::Forward(attempt, operations), Role::Leader(leader))
@@ -278,6 +277,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 leader.handle_confirmation(peer, attempt, applied, echo);
                 // The follower's next message may say that it has left.
                 self.commit();
+            }
+            (Body::Wanted(attempt, keys), Role::Follower(follower))
+                if follower.awaits_welcome(attempt).is_some() =>
+            {
+                self.driver.store_mut().dump(attempt.0, keys.into_iter());
+            }
+            (Body::Values(attempt, values), Role::Leader(leader)) => {
+                leader.handle_values(self.driver.store().effect_format(), peer, attempt, &values);
             }
             (Body::Welcome(welcome), Role::Follower(_)) => self.handle_welcome(from, *welcome),
             (Body::Append(append), Role::Follower(follower))

@@ -8,7 +8,7 @@ use super::Replica;
 use crate::driver::{Damage, Stage};
 use crate::extension::{Event, Extension};
 use crate::group::Peer;
-use crate::interface::{Protection, Recipient};
+use crate::interface::{Attempt, Protection, Recipient};
 use crate::limits::ALONE;
 use crate::log::{Entry, Log, last_ids};
 use crate::message::{Body, PeerState, RepairRequest, Status};
@@ -192,6 +192,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 None => self.give_up_repair("the keys around it are too large"),
             };
         }
+        if self.role.follower().is_some() {
+            return self.send_values(Attempt(ticket), values);
+        }
         if let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log())
             && let Some(entry) = leader.handle_dump(self.now, ticket, values, log, &mut self.out)
         {
@@ -219,7 +222,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if !self.protections.has(Protection::SalvagedIds) {
             ids.clear();
         }
-        let answers = answers::of_merge::<S::Dialect>(&ids);
+        let answers = answers::unknown::<S::Dialect>(&ids);
         log.truncate(log.position_at(span.after).entry());
         self.pending.forget_answers_after(span.after);
         self.notify(Event::StoreRewound);

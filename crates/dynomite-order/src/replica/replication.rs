@@ -13,11 +13,12 @@ use crate::interface::{Operation, Waiter};
 use crate::leader::{Application, Leader};
 use crate::limits::LOG_BYTES;
 use crate::log::Entry;
+use crate::merge::Repetition;
 use crate::remote::Channel;
 use crate::request::{Situation, Submission, answers};
 use crate::rules::{admission, durability, epoch, handover, rack_reads, receipts};
 use crate::state::Role;
-use crate::store::{Requester, Store, StorePhase};
+use crate::store::{Dialect as _, Failure, Requester, Store, StorePhase};
 use crate::volume::Volume;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
@@ -178,7 +179,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     /// Makes an entry of a batch that the own store has executed.
     pub(super) fn log_batch(&mut self, effects: Bytes, mut answers: Vec<(Requester, Bytes)>) {
-        let merged = self.driver.finish_merge();
+        if let Some(repetition) = self.driver.take_repetition() {
+            return self.log_repetition(effects, repetition);
+        }
+        let writes_at_one = self.driver.take_writes(&answers);
         let request_keys = self.driver.take_request_keys(&answers);
         let mut writes = answers.iter().filter(|(it, _)| it.writes()).count();
         let Some(log) = self.life.log() else { return };
@@ -196,9 +200,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         );
         let mut entry = Entry {
             effects,
-            answers: merged
-                .as_ref()
-                .map_or(answers, |it| answers::of_merge::<S::Dialect>(&it.origins)),
+            answers,
             ..Entry::default()
         };
         if let Some(extension) = &mut self.extension {
@@ -212,6 +214,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if !request_keys.is_empty() && !entry.effects.is_empty() {
             entry.set_request_keys(&request_keys);
         }
+        if let Some(writes) = &writes_at_one {
+            entry.set_writes(writes);
+        }
         if let Role::Leader(leader) = &mut self.role {
             leader.note_entry(log.last() + 1, entry.bytes() + direct_bytes);
             self.meter.note_entry(entry.bytes() + direct_bytes);
@@ -219,10 +224,6 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.write_entry(entry, tally);
         if let Some(log) = self.life.log_mut() {
             log.note_direct_answers(direct_bytes);
-            // The other replica gives these writes up. If their entry is dropped, repeat them again.
-            if let Some(merged) = merged {
-                log.acknowledge(log.last(), merged.writes);
-            }
             if let Some(term) = self
                 .role
                 .leader()
@@ -231,6 +232,22 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             {
                 log.acknowledge_all(term, log.last().back(1));
             }
+        }
+    }
+
+    /// Makes an entry of a batch of a merge.
+    fn log_repetition(&mut self, effects: Bytes, repetition: Repetition) {
+        let unknown = S::Dialect::error(Failure::UnknownOutcome);
+        let (entry, writes) = repetition.into_entry(effects, &unknown);
+        if let Role::Leader(leader) = &mut self.role {
+            leader.note_entry(self.life.last() + 1, entry.bytes());
+            self.meter.note_entry(entry.bytes());
+        }
+        let tally = self.tally().filter(|_| !entry.effects.is_empty());
+        self.write_entry(entry, tally);
+        // The other replica gives these writes up, so only this log may have them.
+        if let Some(log) = self.life.log_mut() {
+            log.acknowledge(log.last(), writes);
         }
     }
 

@@ -9,8 +9,9 @@ use crate::follower::Follower;
 use crate::group::Peer;
 use crate::interface::{Attempt, Beginning, NodeId, Protection, identify};
 use crate::leader::Leader;
-use crate::log::{Log, last_ids};
-use crate::message::{Join, Welcome};
+use crate::log::Log;
+use crate::merge;
+use crate::message::{Body, Join, Welcome};
 use crate::repair;
 use crate::rules::{admission, election, epoch, following, handover, merging};
 use crate::state::{Admission, Role};
@@ -131,7 +132,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.pending.forward_again();
         self.pace.note_lead();
         let grace = self.view().election_ticks();
-        let leader = Leader::new(term, last + 1, founders, self.role.leader(), grace);
+        let (before, unanswered) = (self.role.leader(), self.pending.retried_writes());
+        let leader = Leader::new(term, last + 1, founders, before, grace, unanswered);
         self.role = Role::Leader(Box::new(leader));
     }
 
@@ -184,6 +186,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let Some(common) = status.and_then(|status| following::common_entry(&view, status)) else {
             return;
         };
+        let takes_entries = status.is_some_and(|it| it.merges_entries);
         let attempt = Attempt(self.incarnation.unique());
         // The leader takes a request only from a replica that says it follows.
         self.send_statuses();
@@ -196,21 +199,31 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.must_review = true;
             return;
         };
-        let join = Join {
+        let mut join = Join {
             term: follower.term(),
             attempt,
             common,
             has_suffix: common.number < log.last(),
             keys: keys.into_iter().collect(),
-            acknowledged: repair::acknowledged(log, common.number),
             copied_at: self.source.unknown_ids(),
-            origins: last_ids(log.acknowledged_after(common.number)),
-            executed: repair::first_requests(log, common.number),
+            unanswered: self.pending.retried_writes(),
             lacks: (log.committed() < log.first()
                 && self.protections.has(Protection::EarlierEntries))
             .then(|| (log.committed(), log.first())),
+            ..Join::default()
         };
+        merge::offer(&mut join, log, takes_entries);
         follower.join(self.now, join, &mut self.out);
+    }
+
+    /// Passes the values that the store has read to the leader, if its merge waits for them.
+    pub(super) fn send_values(&mut self, attempt: Attempt, values: Option<Bytes>) {
+        if let Some(follower) = self.role.follower()
+            && follower.awaits_welcome(attempt).is_some()
+        {
+            let values = Body::Values(attempt, values.unwrap_or_default());
+            self.out.send(follower.leader(), values);
+        }
     }
 
     pub(super) fn handle_welcome(&mut self, from: usize, mut welcome: Welcome) {

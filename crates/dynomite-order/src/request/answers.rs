@@ -63,10 +63,9 @@ pub(crate) fn distribute<D: Dialect>(
     (exact(logged), direct_bytes)
 }
 
-/// The answers of an entry that repeats another replica's writes. A coordinator may have missed that
-/// replica's answers, and these ids keep its retries from taking effect a second time. A merge leaves
-/// out conflicting writes, so the first answers may no longer be true.
-pub(crate) fn of_merge<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
+/// The answers of an entry with salvaged values. These ids keep the retries of its requests from taking effect a
+/// second time.
+pub(crate) fn unknown<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
     let mut answers = BytesMut::new();
     for &(origin, id) in origins {
         put_answer(&mut answers, origin, id, &D::error(Failure::UnknownOutcome));

@@ -10,7 +10,7 @@ use super::rack_reads::{Offer, OwnAnswer, READ_INDEX, RackReads};
 use super::verdict::{Situation, Verdict};
 use super::{Sender, Submission};
 use crate::interface::{Attempt, Now, Operation, Protection, Protections, Reply};
-use crate::log::{Entry, Log, answers_in};
+use crate::log::{Entry, Log, RequestId, answers_in};
 use crate::message::{Body, DirectAnswer};
 use crate::output::{Outbox, Output};
 use crate::state::Life;
@@ -78,6 +78,12 @@ impl Queue {
                 request.outdated_answers -= 1;
             } else if request.own.is_none() {
                 request.operation.in_rack = false;
+                // A merge may replace the result of a write by that of the other side.
+                let is_replaced =
+                    |(entry, _): &mut (LogIndex, _)| (LogIndex(1)..number).contains(entry);
+                if request.operation.retries > 0 {
+                    request.outcome.take_if(is_replaced);
+                }
                 request.outcome.get_or_insert((number, reply));
             }
         }
@@ -349,6 +355,7 @@ impl Pending {
             queue.forwarded = 0;
             for request in &mut queue.requests {
                 request.outdated_answers = 0;
+                request.operation.add_retries(1);
             }
             let requests = queue.requests.iter_mut();
             let behind = requests.skip_while(|it| it.operation.repeatable || it.outcome.is_some());
@@ -357,6 +364,13 @@ impl Pending {
                 read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
             }
         }
+    }
+
+    /// See [`Join::unanswered`](crate::message::Join::unanswered).
+    pub(crate) fn retried_writes(&self) -> Vec<(RequestId, u64)> {
+        let requests = self.by_origin.values().flat_map(|it| &it.requests);
+        let retried = requests.map(|it| &it.operation).filter(|it| it.retries > 0);
+        retried.map(|it| ((it.origin, it.id), it.retries)).collect()
     }
 
     /// The log was replaced.

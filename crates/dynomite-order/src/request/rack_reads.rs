@@ -174,6 +174,7 @@ impl RackReads {
             repeatable: true,
             local: false,
             in_rack: false,
+            retries: 0,
         })
     }
 

@@ -237,6 +237,7 @@ mod tests {
                 let operation = Operation {
                     local: false,
                     in_rack: false,
+                    retries: 0,
                     origin: 1,
                     id: 1,
                     quorum,

@@ -1,6 +1,6 @@
 //! What becomes of writes at `DC_ONE` that only their replica has.
 //!
-//! A leader [merges](crate::repair) them if its log reaches back to the entry at which the two have parted. The
+//! A leader [merges](crate::merge) them if its log reaches back to the entry at which the two have parted. The
 //! log of a replica that has restarted since does not. So the replica with the writes names a follower whose log
 //! does, and the leader hands over to that follower.
 
@@ -93,7 +93,12 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     view.group.peers().any(|peer| {
         let is_apart = |it: &Status| {
             let has_more = it.position.is_some_and(|at| {
-                ends_unelected(it) && shared_with(log, it, LogIndex::ZERO) < Some(at.last)
+                // A deposed leader goes on in its elected term. The present leader has all entries of its own term.
+                let is_deposed = Some(at.term) != term;
+                match shared_with(log, it, LogIndex::ZERO) {
+                    Some(shared) => shared < at.last && (ends_unelected(it) || is_deposed),
+                    None => ends_unelected(it),
+                }
             });
             has_more && (term.is_none() || it.state.leads() != term)
         };

@@ -9,6 +9,16 @@ pub trait EffectFormat {
     /// Splits effects into their atomic parts. Only a repair calls it.
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a>;
 
+    /// The keys that a unit changes, without the keys that it only reads.
+    fn written_keys(&self, unit: &Unit) -> Vec<Bytes> {
+        unit.keys.clone()
+    }
+
+    /// Where a unit appends to keys whose positions must rise, as the ids of a stream do.
+    fn positions(&self, _unit: &Unit) -> Vec<(Bytes, u128)> {
+        Vec::new()
+    }
+
     /// Whether this key keeps its value through this [unbounded](Unit::unbounded) unit.
     fn survives_flush(&self, unit: &Unit, key: &[u8]) -> bool;
 
@@ -22,8 +32,15 @@ pub trait EffectFormat {
     }
 
     /// Whether effects are the store's records, so that they overwrite another execution of their request.
+    /// They fit only the exact records of their author.
     fn is_physical(&self) -> bool {
         false
+    }
+
+    /// Takes back those [physical](Self::is_physical) records of a unit that another execution of its request may
+    /// not overwrite. That execution follows, and writes each key again.
+    fn undoing(&self, _unit: &Unit) -> Option<Unit> {
+        None
     }
 
     /// Whether a store of their author's release executes these effects, whatever its keys hold.
@@ -55,6 +72,13 @@ pub trait Dialect {
     /// The keys that a request names.
     fn keys(payload: &Bytes) -> Vec<Bytes>;
 
+    /// The same keys, for each write at `DC_ONE`. So a common request should need no allocation.
+    fn visit_keys(payload: &Bytes, mut visit: impl FnMut(&[u8])) {
+        for key in Self::keys(payload) {
+            visit(&key);
+        }
+    }
+
     /// The answer that reports a failure.
     fn error(failure: Failure) -> Bytes;
 
@@ -78,7 +102,7 @@ pub enum Failure {
 }
 
 /// Commands that take effect together: one command, or a transaction. They do not depend on the units before them.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Unit {
     pub commands: Vec<Bytes>,
     /// The keys that the commands read or change.

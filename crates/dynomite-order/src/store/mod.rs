@@ -95,17 +95,17 @@ pub trait Store {
     }
 
     /// While it leads: adds an operation to the open batch. A batch must not mix writes that need a
-    /// quorum with other writes, because a repair repeats only the latter, and repeats whole entries.
+    /// quorum with other writes, because a merge repeats only the latter, and repeats whole entries.
     fn execute(&mut self, operation: &Operation, requester: Requester);
 
-    /// While it leads: adds the commands of one [`Unit`] of another replica's effects to the open batch.
-    fn repeat(&mut self, unit: &[Bytes]);
+    /// While it leads and has no open batch: executes another replica's effects as one batch, even if they are none.
+    fn repeat(&mut self, units: &[Unit]);
 
     /// Closes the open batch, if there is one. Each batch becomes one entry.
     fn end_batch(&mut self);
 
     /// Reads the present values of these keys, for [`StoreEvent::Dumped`]. A following store is asked only
-    /// after it has rejected [repairable](EffectFormat::is_repairable) effects.
+    /// if its effects are not [physical](EffectFormat::is_physical).
     fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>);
 
     /// Whether a leading store may hide expired data from a read, without an effect that deletes that data.
@@ -210,6 +210,8 @@ pub struct Requester {
     pub id: u64,
     write: bool,
     pub repeatable: bool,
+    /// The [retries](Operation::retries) of a write at `DC_ONE`.
+    retries: Option<u64>,
     /// The attempt of the follower that has forwarded it; `None` for the leader's own request.
     attempt: Option<Attempt>,
 }
@@ -221,12 +223,17 @@ impl Requester {
             id: operation.id,
             write: operation.write,
             repeatable: operation.repeatable,
+            retries: operation.is_write_at_one().then_some(operation.retries),
             attempt,
         }
     }
 
     pub(crate) fn attempt(&self) -> Option<Attempt> {
         self.attempt
+    }
+
+    pub(crate) fn retries_at_one(&self) -> Option<u64> {
+        self.retries
     }
 
     /// Whether the operation may change data.

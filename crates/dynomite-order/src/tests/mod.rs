@@ -7,4 +7,5 @@
 mod messages;
 mod model;
 mod replicas;
+mod splits;
 mod volume;

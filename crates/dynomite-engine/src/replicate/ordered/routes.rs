@@ -144,6 +144,7 @@ impl Routes {
                 && handling.is_in_rack
                 && found.needs_quorum()
                 && !found.needs_decider,
+            retries: 0,
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {
@@ -401,6 +402,14 @@ impl Route {
             cx.fail_part(old.part, error_text::UNKNOWN_OUTCOME);
         }
         self.give_up_local_writes(cx);
+        let sent = self.sent;
+        for request in self
+            .requests
+            .iter_mut()
+            .take_while(|it| it.operation.id <= sent)
+        {
+            request.operation.note_other_replica();
+        }
         (self.target, self.sent, self.since) = (target, 0, now);
     }
 

@@ -7,7 +7,7 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::store::effect_request::write_in;
-use crate::store::request_keys::keys_in;
+use crate::store::request_keys::{keys_in, plain_key_in};
 use crate::{command, error_text};
 
 #[derive(Debug)]
@@ -23,6 +23,13 @@ impl Dialect for Resp {
             .into_iter()
             .map(QualifiedKey::encode)
             .collect()
+    }
+
+    fn visit_keys(payload: &Bytes, mut visit: impl FnMut(&[u8])) {
+        match plain_key_in(payload) {
+            Some(key) => visit(key),
+            None => Self::keys(payload).iter().for_each(|it| visit(it)),
+        }
     }
 
     fn no_home(name: Option<&str>) -> Bytes {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynomite_order::{
     CutId, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, ReadTicket, Requester,
-    Store, StoreEvent, StoreHealth, StorePhase, Ticket, Transaction,
+    Store, StoreEvent, StoreHealth, StorePhase, Ticket, Transaction, Unit,
 };
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
@@ -236,21 +236,25 @@ impl Store for OwnStore {
         }
     }
 
-    fn repeat(&mut self, unit: &[Bytes]) {
-        let (commands, is_transaction) = match unit {
-            [_multi, commands @ .., _exec] => (commands, true),
-            _ => (unit, false),
-        };
-        let mut effects = Bytes::from(commands.concat());
-        self.batches.add(&effects, None, true);
-        self.backend.prepare_repeat(&mut self.links, &effects);
-        self.backend.recipient().adapt_effects(&mut effects);
-        if is_transaction {
-            self.links
-                .send_transaction(&effects, commands.len() as u64, Expected::Repeated);
-        } else {
-            self.links.send_as_it_is(&effects, Expected::Repeated);
+    fn repeat(&mut self, units: &[Unit]) {
+        self.batches.add(b"merge", None, true);
+        for unit in units {
+            let (commands, is_transaction) = match &unit.commands[..] {
+                [_multi, commands @ .., _exec] => (commands, true),
+                commands => (commands, false),
+            };
+            let mut effects = Bytes::from(commands.concat());
+            self.batches.add(&effects, None, true);
+            self.backend.prepare_repeat(&mut self.links, &effects);
+            self.backend.recipient().adapt_effects(&mut effects);
+            if is_transaction {
+                self.links
+                    .send_transaction(&effects, commands.len() as u64, Expected::Repeated);
+            } else {
+                self.links.send_as_it_is(&effects, Expected::Repeated);
+            }
         }
+        self.end_batch();
     }
 
     fn end_batch(&mut self) {

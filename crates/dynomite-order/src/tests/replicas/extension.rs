@@ -9,7 +9,7 @@ use crate::request::Submission;
 use crate::view::View;
 
 #[derive(Clone, Default)]
-pub(super) struct Inert;
+pub(in crate::tests) struct Inert;
 
 impl<S> Extension<S> for Inert {
     fn handle(&mut self, _: &mut Context<S>, _: Event) {}

@@ -167,6 +167,7 @@ impl Judge {
             local: false,
             repeatable: !write,
             in_rack: quorum && !write,
+            retries: 0,
         }
     }
 

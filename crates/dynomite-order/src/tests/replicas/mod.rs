@@ -2,7 +2,7 @@
 
 mod datacenters;
 mod disk;
-mod extension;
+pub(super) mod extension;
 mod judge;
 mod merging;
 mod rack_reads;

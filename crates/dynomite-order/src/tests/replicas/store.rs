@@ -323,8 +323,10 @@ impl Store for ListStore {
             .push((operation.payload.clone(), Some(requester)));
     }
 
-    fn repeat(&mut self, unit: &[Bytes]) {
-        self.batch.extend(unit.iter().map(|it| (it.clone(), None)));
+    fn repeat(&mut self, units: &[Unit]) {
+        let commands = units.iter().flat_map(|it| &it.commands);
+        let batch = commands.map(|it| (it.clone(), None));
+        self.jobs.push(Job::Batch(batch.collect()));
     }
 
     fn end_batch(&mut self) {

@@ -6,6 +6,7 @@ use dynomite_protocol::resp::Request;
 
 use super::compaction::Renewal;
 use super::layout::{MESSAGES, METADATA, Metadata, split_key};
+use super::undoing::undoing;
 use super::write_batch::{Operation, Record, WriteBatch, records};
 use crate::store::commands;
 use crate::store::own::ChangedKeys;
@@ -20,6 +21,12 @@ impl EffectFormat for WriteBatches {
 
     fn is_physical(&self) -> bool {
         true
+    }
+
+    fn undoing(&self, unit: &Unit) -> Option<Unit> {
+        let effect = commands(unit.commands.first()?).next()?;
+        let undoing = commands(&undoing(effect.arg(1))).next()?;
+        Some(unit_of(&undoing))
     }
 
     fn survives_flush(&self, _: &Unit, _: &[u8]) -> bool {

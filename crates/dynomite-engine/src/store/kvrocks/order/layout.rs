@@ -13,12 +13,12 @@ use bytes::Buf as _;
 use super::write_batch::{Operation, Record};
 
 /// The column families.
-const ELEMENTS: usize = 0;
+pub(super) const ELEMENTS: usize = 0;
 pub(super) const METADATA: usize = 1;
-const SCORES: usize = 2;
+pub(super) const SCORES: usize = 2;
 pub(super) const MESSAGES: usize = 3;
 pub(super) const SCRIPTS: usize = 4;
-const STREAMS: usize = 5;
+pub(super) const STREAMS: usize = 5;
 
 /// The default namespace, behind its length.
 const NAMESPACE: &[u8] = b"\x0b__namespace";
@@ -27,6 +27,7 @@ const NAMESPACE: &[u8] = b"\x0b__namespace";
 const TYPE: u8 = 0x0f;
 const WIDE: u8 = 0x80;
 const STRING: u8 = 1;
+const SET: u8 = 4;
 const SORTED_SET: u8 = 5;
 const STREAM: u8 = 8;
 const JSON: u8 = 10;
@@ -82,6 +83,10 @@ impl<'a> Metadata<'a> {
             expiry,
             rest,
         })
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.flags & TYPE == SET
     }
 
     /// The column families of the key's elements.

@@ -13,6 +13,7 @@ mod replies;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod undoing;
 mod write_batch;
 
 use std::collections::VecDeque;

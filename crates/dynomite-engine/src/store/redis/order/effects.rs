@@ -1,5 +1,7 @@
 //! The commands in an entry: their keys, and their expiry times.
 
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{EffectFormat, Unit};
 use dynomite_protocol::database::{QualifiedKey, StoreDatabase};
@@ -8,6 +10,7 @@ use dynomite_protocol::resp::Request;
 
 use super::applied_position::{EXEC, MULTI};
 use super::databases::{SELECT_ZERO, located, select, target_of, within};
+use super::destinations::changed_places;
 use super::{infallible, rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
@@ -56,6 +59,29 @@ impl EffectFormat for Commands {
             }
             Some(unit)
         }))
+    }
+
+    fn written_keys(&self, unit: &Unit) -> Vec<Bytes> {
+        if unit.keys.len() < 2 {
+            return unit.keys.clone();
+        }
+        let written = located(&unit.commands.concat()).flat_map(|(database, effect)| {
+            let (keys, places) = (keys_of(database, &effect), key_places(&effect));
+            let changed = BTreeSet::from_iter(changed_places(&effect, &places).to_vec());
+            // `MOVE` has one place and two keys.
+            let is_read = move |at: usize| places.get(at).is_some_and(|it| !changed.contains(it));
+            let keys = keys.into_iter().flatten().enumerate();
+            keys.filter_map(move |(at, key)| (!is_read(at)).then(|| key.encode()))
+        });
+        written.collect()
+    }
+
+    fn positions(&self, unit: &Unit) -> Vec<(Bytes, u128)> {
+        let positions = located(&unit.commands.concat()).filter_map(|(database, effect)| {
+            let id = stream_id_of(&effect)?;
+            Some((keys_of(database, &effect)?.pop()?.encode(), id))
+        });
+        positions.collect()
     }
 
     fn shifted(&self, effects: &Bytes, ahead_ms: i64) -> Bytes {
@@ -121,6 +147,26 @@ fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
         unit.messages.push(effect.raw().clone());
     }
     unit.commands.push(effect.raw().clone());
+}
+
+/// The id that an `XADD` gives its entry. It is the first word of that form that is not the limit of a trim.
+fn stream_id_of(effect: &Request) -> Option<u128> {
+    let is_limit = |at: usize| {
+        ["minid", "=", "~"]
+            .iter()
+            .any(|it| effect.arg_is(at - 1, it))
+    };
+    let mut places = (2..effect.len()).take_while(|_| effect.arg_is(0, "xadd"));
+    places.find_map(|at| {
+        let mut parts = effect.arg(at).split(|byte| *byte == b'-').map(|digits| {
+            digits.iter().try_fold(0_u64, |sum, digit| {
+                let digit = digit.is_ascii_digit().then(|| digit - b'0')?;
+                sum.checked_mul(10)?.checked_add(digit.into())
+            })
+        });
+        let (time, serial) = (parts.next()??, parts.next()??);
+        (at == 2 || !is_limit(at)).then_some(u128::from(time) << 64 | u128::from(serial))
+    })
 }
 
 /// The keys of an effect; `None` if a repair cannot carry one of them.
@@ -226,6 +272,37 @@ pub(super) mod tests {
             found,
             expected.map(|(keys, all)| (keys.as_bytes().to_vec(), all))
         );
+    }
+
+    #[test]
+    fn a_unit_does_not_write_the_keys_that_it_only_reads() {
+        for (text, expected) in [
+            ("SET a 1", "0a"),
+            ("SUNIONSTORE a b c", "0a"),
+            ("MULTI; COPY a b DB 16; RENAME c d; EXEC", "1b0c0d"),
+            ("MOVE a 16", "0a1a"),
+        ] {
+            let unit = Commands.units(&effects(text)).next().unwrap();
+            let shown = Commands.written_keys(&unit).into_iter().map(|key| {
+                let (database, key) = QualifiedKey::split_encoded(&key);
+                format!("{database}{}", key.escape_ascii())
+            });
+            assert_eq!(shown.collect::<String>(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_position_of_a_stream_entry_is_its_id() {
+        for (text, expected) in [
+            ("XADD 1-1 5-2 f 9-9", Some(5 << 64 | 2)),
+            ("XADD 1-1 NOMKSTREAM MINID = 3-0 5-2 f v", Some(5 << 64 | 2)),
+            ("MULTI; SET a 7-7; XADD 1-1 MAXLEN 3 0-1 f v; EXEC", Some(1)),
+            ("RPUSH 1-1 5-2", None),
+        ] {
+            let unit = Commands.units(&effects(text)).next().unwrap();
+            let expected = Vec::from_iter(expected.map(|it| (Bytes::from("1-1"), it)));
+            assert_eq!(Commands.positions(&unit), expected, "{text}");
+        }
     }
 
     #[test]

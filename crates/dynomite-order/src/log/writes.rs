@@ -1,0 +1,99 @@
+//! What an entry says about its writes at `DC_ONE`, for a [merge](crate::merge).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use dynomite_protocol::order::EntryId;
+
+use crate::interface::identify_bytes;
+use crate::wire::fields;
+
+/// A coordinator, and the id of one of its requests.
+pub(crate) type RequestId = (u64, u64);
+
+/// Stands for a key among the few keys of one entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeyHash(u32);
+
+impl KeyHash {
+    /// Of a request that names no key.
+    pub(crate) const NONE: Self = Self(0);
+
+    pub(crate) fn of(key: &[u8]) -> Self {
+        Self(low_half(identify_bytes(key)).max(1))
+    }
+}
+
+fn low_half(number: u64) -> u32 {
+    u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default()
+}
+
+/// Stands for a request among the requests of one entry.
+fn tag((origin, id): RequestId) -> u32 {
+    low_half((origin.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) ^ id)
+}
+
+/// Effects do not name their requests. So an entry says which keys each write has named.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Writes {
+    /// A request's tag and a key's hash, for each key.
+    keys: Bytes,
+    /// The [retries](crate::Operation::retries) of the requests that have any.
+    retries: Vec<(RequestId, u64)>,
+}
+
+/// One write of an entry.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NamedKeys {
+    pub keys: BTreeSet<KeyHash>,
+    pub retries: u64,
+}
+
+impl Writes {
+    /// `None` without a write.
+    pub(crate) fn new(
+        keys: impl Iterator<Item = (RequestId, KeyHash)>,
+        retries: Vec<(RequestId, u64)>,
+    ) -> Option<Self> {
+        let mut encoded = Vec::with_capacity(8 * keys.size_hint().0);
+        for (request, key) in keys {
+            encoded.put_u32_le(tag(request));
+            encoded.put_u32_le(key.0);
+        }
+        let keys = Bytes::from(encoded);
+        (!keys.is_empty()).then_some(Self { keys, retries })
+    }
+
+    /// Decodes the list. The result finds a request of the entry, unless that request is a read.
+    pub(crate) fn index(&self) -> impl Fn(RequestId) -> Option<NamedKeys> + use<> {
+        let (mut by_tag, mut rest) = (BTreeMap::<_, BTreeSet<_>>::new(), &self.keys[..]);
+        while let (Ok(tag), Ok(key)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) {
+            by_tag.entry(tag).or_default().insert(KeyHash(key));
+        }
+        let retries: BTreeMap<_, _> = self.retries.iter().copied().collect();
+        move |request| {
+            Some(NamedKeys {
+                keys: by_tag.get(&tag(request))?.clone(),
+                retries: retries.get(&request).copied().unwrap_or(0),
+            })
+        }
+    }
+}
+
+/// Marks an entry by which a merge has repeated an entry of another log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Source {
+    /// The entry that first had these writes, through any number of merges.
+    pub entry: EntryId,
+    /// The keys whose effects were left out as conflicts.
+    pub lost: Vec<Bytes>,
+    /// The keys whose effects were left out because this entry or a later entry has their values.
+    pub replaced: Vec<Bytes>,
+    /// The keys whose values this entry has.
+    pub restored: Vec<Bytes>,
+}
+
+fields! {
+    Writes { keys retries }
+    Source { entry lost replaced restored }
+}

@@ -1,0 +1,337 @@
+//! Applies [the rule](super) to each effect of the joining replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::branch::{Batch, Cause, Effect, Execution};
+use super::comparison::{Comparison, Hints};
+use crate::log::RequestId;
+use crate::store::EffectFormat;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// Our store executes it.
+    Repeated,
+    /// Our side has it, or keeps its own execution of the request. Or no client knows of it.
+    Skipped,
+    /// Their values of its keys contain it.
+    Replaced,
+    Lost,
+}
+
+/// Keys that atomic effects link, so that all of them get their values or none.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub keys: Vec<Bytes>,
+    /// The last of their batches that concerns the keys.
+    pub batch: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Decision {
+    /// Of each of their effects.
+    pub fates: Vec<Fate>,
+    pub replaced: Vec<Group>,
+    /// How many of their batches the merge covers. No client knows of the later batches.
+    pub batches: usize,
+    /// The keys of each shared request whose client was told a result that gives way to another.
+    pub overruled: Vec<Vec<Bytes>>,
+    /// The shared requests that get the result of their side in place of ours.
+    pub adopted: BTreeSet<RequestId>,
+}
+
+/// The effects of a shared request that only one of its two executions has had.
+#[derive(Default)]
+struct Difference<'a> {
+    ours: Vec<&'a Effect>,
+    theirs: Vec<&'a Effect>,
+}
+
+impl Difference<'_> {
+    fn keys(&self) -> Vec<Bytes> {
+        let effects = self.ours.iter().chain(&self.theirs);
+        effects.flat_map(|it| it.written.iter().cloned()).collect()
+    }
+}
+
+struct Decider<'a> {
+    format: &'a dyn EffectFormat,
+    both: &'a Comparison,
+    differences: BTreeMap<RequestId, Difference<'a>>,
+    batches: usize,
+}
+
+/// `has_value` says whether their value of a key is to be had.
+pub(super) fn decide(
+    format: &dyn EffectFormat,
+    both: &Comparison,
+    hints: &Hints,
+    has_value: impl Fn(&Bytes) -> bool,
+) -> Decision {
+    // A write that no client knows of is better executed anew, unless later writes rest on it.
+    let mut batches = both.theirs.batches.iter();
+    let last = batches.rposition(|it| may_be_told(both, hints, it));
+    let mut decider = Decider {
+        format,
+        both,
+        differences: differences(both),
+        batches: last.map_or(0, |it| it + 1),
+    };
+    loop {
+        let decision = decider.decide(&has_value);
+        match decision.replaced.iter().map(|it| it.batch).max() {
+            // The values contain such writes, so their retries must not run.
+            Some(last) if last >= decider.batches => decider.batches = last + 1,
+            _ => return decision,
+        }
+    }
+}
+
+/// Whether a client may have got an answer from this batch of theirs, at any replica of their side.
+fn may_be_told(both: &Comparison, hints: &Hints, batch: &Batch) -> bool {
+    let is_told = |it: &Execution| {
+        let shared = both.shared.get(&it.request);
+        !hints.is_unanswered(it) && shared.is_none_or(|it| it.is_told_there)
+    };
+    batch.is_repetition || batch.is_at_one && batch.executions.iter().any(is_told)
+}
+
+fn differences(both: &Comparison) -> BTreeMap<RequestId, Difference<'_>> {
+    let mut all = BTreeMap::<_, Difference>::new();
+    for (branch, is_ours) in [(&both.ours, true), (&both.theirs, false)] {
+        for effect in branch.effects.iter().filter(|it| !it.has_twin()) {
+            if let Cause::Shared(request) = effect.cause {
+                let Difference { ours, theirs } = all.entry(request).or_default();
+                if is_ours { ours } else { theirs }.push(effect);
+            }
+        }
+    }
+    all
+}
+
+impl Decider<'_> {
+    fn decide(&self, has_value: impl Fn(&Bytes) -> bool) -> Decision {
+        let (mut conflicts, misfits) = (self.both.changed.clone(), self.misfits());
+        self.fates(&mut conflicts, &BTreeSet::new(), |_, _| false);
+        let is_unfit = |at: usize, conflicts: &BTreeSet<Bytes>| {
+            let keys = &self.both.theirs.effects[at].unit.keys;
+            misfits.contains(&at) || keys.iter().any(|it| conflicts.contains(it))
+        };
+        let needed = self.needed_values(|at| is_unfit(at, &conflicts));
+        let kept = self.results_at_quorum();
+        let is_free =
+            |key: &Bytes| !conflicts.contains(key) && !kept.contains(key) && has_value(key);
+        let mut groups = self.groups(needed, &conflicts);
+        groups.retain(|it| it.keys.iter().all(is_free));
+        let replaced = groups.iter().flat_map(|it| &it.keys).collect();
+        let (adopted, overruled) = self.results(&replaced);
+        Decision {
+            fates: self.fates(&mut self.both.changed.clone(), &replaced, is_unfit),
+            overruled,
+            adopted,
+            replaced: groups,
+            batches: self.batches,
+        }
+    }
+
+    fn their_batch(&self, request: &RequestId) -> &Batch {
+        &self.both.theirs.batches[self.both.shared[request].batch]
+    }
+
+    /// The differences that no earlier merge has decided.
+    fn open_differences(&self) -> impl Iterator<Item = (&RequestId, &Difference<'_>)> {
+        let all = self.differences.iter();
+        all.filter(|(request, _)| !self.their_batch(request).is_on_both_sides)
+    }
+
+    /// Whether our store must execute this effect of theirs, unless its keys are replaced.
+    fn is_owed(&self, effect: &Effect) -> bool {
+        let is_new = match &effect.cause {
+            Cause::Shared(request) => {
+                let is_only_theirs = |it: &Difference| it.ours.is_empty();
+                !effect.has_twin()
+                    && self.both.shared[request].is_told_there
+                    && self.differences.get(request).is_some_and(is_only_theirs)
+            }
+            Cause::Own | Cause::Unclear(_) => true,
+        };
+        is_new
+            && !effect.is_merged
+            && effect.batch < self.batches
+            && self.both.theirs.batches[effect.batch].is_at_one
+    }
+
+    /// An effect that is lost makes conflicts of all keys that it changes.
+    fn fates(
+        &self,
+        conflicts: &mut BTreeSet<Bytes>,
+        replaced: &BTreeSet<&Bytes>,
+        is_unfit: impl Fn(usize, &BTreeSet<Bytes>) -> bool,
+    ) -> Vec<Fate> {
+        let fate = |(at, effect): (usize, &Effect)| {
+            let mut written = effect.written.iter();
+            if !effect.is_merged && written.clone().any(|it| replaced.contains(it)) {
+                Fate::Replaced
+            } else if !self.is_owed(effect) {
+                Fate::Skipped
+            } else if is_unfit(at, conflicts) || written.any(|it| conflicts.contains(it)) {
+                conflicts.extend(effect.written.iter().cloned());
+                Fate::Lost
+            } else {
+                Fate::Repeated
+            }
+        };
+        let effects = self.both.theirs.effects.iter().enumerate();
+        effects.map(fate).collect()
+    }
+
+    /// The places of their effects that our store cannot execute on top of its own execution of a shared request.
+    fn misfits(&self) -> BTreeSet<usize> {
+        let (mut differing, mut positions) = (BTreeSet::new(), BTreeMap::new());
+        for effect in self.differences.values().flat_map(|it| &it.ours) {
+            differing.extend(&effect.written);
+            for (key, position) in self.format.positions(&effect.unit) {
+                let highest = positions.entry(key).or_insert(position);
+                *highest = position.max(*highest);
+            }
+        }
+        for key in &self.both.replaced {
+            differing.remove(key);
+            positions.remove(key);
+        }
+        let (mut misfits, is_physical) = (BTreeSet::new(), self.format.is_physical());
+        for (at, effect) in self.both.theirs.effects.iter().enumerate() {
+            if !self.is_owed(effect) {
+                // Later records also rest on the effects that our store never gets.
+                let is_missing = is_physical && !effect.has_twin() && !effect.is_merged;
+                differing.extend(effect.written.iter().filter(|_| is_missing));
+            } else if effect.written.iter().any(|it| differing.contains(it)) {
+                let is_passed = |(key, position)| positions.get(&key) >= Some(&position);
+                let mut own = self.format.positions(&effect.unit).into_iter();
+                let may_be_shared = matches!(effect.cause, Cause::Unclear(_));
+                misfits.extend((is_physical || may_be_shared || own.any(is_passed)).then_some(at));
+            }
+        }
+        misfits.extend(self.overtaken());
+        misfits
+    }
+
+    /// The places of their effects that come before a twin on their side, and would come after it on ours.
+    fn overtaken(&self) -> Vec<usize> {
+        // For each key, the first of our effects among the later twins.
+        let (mut later, mut overtaken) = (BTreeMap::new(), Vec::new());
+        for effect in self.both.theirs.effects.iter().rev() {
+            let (keys, place) = (&effect.unit.keys, effect.twin.unwrap_or(usize::MAX));
+            if !effect.is_merged
+                && keys
+                    .iter()
+                    .any(|it| later.get(it).is_some_and(|it| *it < place))
+            {
+                overtaken.push(effect.place);
+            }
+            if let (Cause::Shared(request), Some(place)) = (&effect.cause, effect.twin)
+                && self.both.shared[request].keeps_their_order
+                && !effect.is_merged
+            {
+                for key in keys {
+                    let first = later.entry(key).or_insert(place);
+                    *first = place.min(*first);
+                }
+            }
+        }
+        overtaken
+    }
+
+    /// The keys that no repetition of effects would bring to the values that their clients know.
+    fn needed_values(&self, is_unfit: impl Fn(usize) -> bool) -> Vec<Bytes> {
+        let mut needed = Vec::new();
+        for (request, difference) in self.open_differences() {
+            let shared = &self.both.shared[request];
+            if shared.is_told_there && shared.batch < self.batches && !difference.ours.is_empty() {
+                needed.extend(difference.keys());
+            }
+        }
+        for (at, effect) in self.both.theirs.effects.iter().enumerate() {
+            // The earlier merge may have been cut off before the entry with the value.
+            let was_replaced = effect
+                .written
+                .iter()
+                .any(|it| self.both.replaced.contains(it));
+            let is_needed = self.is_owed(effect) && (was_replaced || is_unfit(at))
+                || effect.has_twin() && effect.batch < self.batches && is_unfit(at);
+            if is_needed {
+                needed.extend(effect.written.iter().cloned());
+            }
+        }
+        needed
+    }
+
+    /// No value may replace what our side has told a client at quorum.
+    fn results_at_quorum(&self) -> BTreeSet<&Bytes> {
+        let all = self.differences.iter();
+        let at_quorum = all.filter(|(request, _)| !self.their_batch(request).is_at_one);
+        let effects = at_quorum.flat_map(|(_, it)| &it.ours);
+        effects.flat_map(|it| &it.written).collect()
+    }
+
+    /// The groups of the `needed` keys. A conflict that an effect only reads does not belong to its group.
+    fn groups(&self, needed: Vec<Bytes>, conflicts: &BTreeSet<Bytes>) -> Vec<Group> {
+        if needed.is_empty() {
+            return Vec::new();
+        }
+        let effects = self.both.theirs.effects.iter().filter(|it| !it.is_merged);
+        let of_effects = effects.map(|effect| {
+            let read = effect
+                .unit
+                .keys
+                .iter()
+                .filter(|it| !conflicts.contains(*it));
+            Group {
+                keys: read.chain(&effect.written).cloned().collect(),
+                batch: effect.batch,
+            }
+        });
+        let of_requests = self.open_differences().map(|(request, it)| Group {
+            keys: it.keys(),
+            batch: self.both.shared[request].batch,
+        });
+        let mut links: Vec<_> = of_effects.chain(of_requests).collect();
+        let mut by_key = BTreeMap::<_, Vec<_>>::new();
+        for (at, link) in links.iter().enumerate() {
+            for key in &link.keys {
+                by_key.entry(key.clone()).or_default().push(at);
+            }
+        }
+        let group_of = |key| {
+            let (mut group, mut open) = (Group::default(), vec![key]);
+            while let Some(key) = open.pop() {
+                if let Some(places) = by_key.remove(&key) {
+                    group.keys.push(key);
+                    for at in places {
+                        group.batch = group.batch.max(links[at].batch);
+                        open.append(&mut links[at].keys);
+                    }
+                }
+            }
+            (!group.keys.is_empty()).then_some(group)
+        };
+        needed.into_iter().filter_map(group_of).collect()
+    }
+
+    /// Returns [`Decision::adopted`] and [`Decision::overruled`].
+    fn results(&self, replaced: &BTreeSet<&Bytes>) -> (BTreeSet<RequestId>, Vec<Vec<Bytes>>) {
+        let (mut adopted, mut overruled) = (BTreeSet::new(), Vec::new());
+        for (request, difference) in self.open_differences() {
+            let (shared, keys) = (&self.both.shared[request], difference.keys());
+            let is_adopted = keys.iter().any(|it| replaced.contains(it))
+                || shared.is_told_there && difference.ours.is_empty();
+            adopted.extend(is_adopted.then_some(*request));
+            if is_adopted != shared.is_told_there && shared.answers_differ && !shared.is_unanswered
+            {
+                overruled.push(keys);
+            }
+        }
+        (adopted, overruled)
+    }
+}

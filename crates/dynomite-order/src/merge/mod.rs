@@ -1,0 +1,315 @@
+//! Brings the writes at `DC_ONE` of a replica's uncommitted suffix into its leader's log.
+//!
+//! # The rule
+//!
+//! A key is a *conflict* if the leader's side has changed it by a request that the replica's side has not
+//! executed, by expiry or by eviction. The replica's writes to a conflict are lost, and make conflicts of the keys
+//! that they change atomically with it. **Every other write stays.** A request that both sides have executed takes
+//! effect once, with the result that its client was told.
+//!
+//! # What follows from it
+//!
+//! | the rule asks | the answer |
+//! |---|---|
+//! | Which writes are owed? | Any replica of a side may have answered. So each passes on all its entries at `DC_ONE`, up to the last that a client may know. |
+//! | Which entries has the leader got already? | It repeats each entry as one entry, with its requests, its answers and its [`Source`]. |
+//! | Which request has caused an effect? | An entry names the keys of its [`Writes`], and effects come in the order of their requests. |
+//! | Which side has told the client? | A request is sent again only while it has no answer, so the side with more [retries](crate::Operation::retries). |
+//! | How is the leader's own result undone? | No effect can do that, so the leader asks for the replica's values of those keys. Physical effects take its records back, and overwrite it. |
+//!
+//! ```text
+//!   leader    3  4'(XADD k 9-0)                 5'(no effect)  6'(RESTORE k)
+//!   replica   3  4 (XADD k 5-0, told)  5 (XADD k 6-0)
+//! ```
+//!
+//! A told result gives way only if other writes rest on the other result, or if the values are not to be had.
+//! That counts as a lost write.
+
+mod branch;
+mod comparison;
+mod decision;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::order::{EntryId, LogIndex, Term};
+
+use self::branch::{Batch, Cause, Effect, Execution};
+use self::comparison::Comparison;
+pub(crate) use self::comparison::Hints;
+use self::decision::{Decision, Fate};
+use crate::log::{
+    Entry, KeyHash, Log, RequestId, Source, Writes, last_ids, put_answer, request_ids,
+};
+use crate::message::Join;
+use crate::store::{EffectFormat, Unit};
+
+/// So many requests a leader of release 0.5 is told that it may have executed too.
+const REQUESTS_IN_FLIGHT: usize = 4096;
+
+/// Puts the own suffix into a request to join. A leader of release 0.5 takes only the acknowledged effects.
+pub(crate) fn offer(join: &mut Join, log: &Log, takes_entries: bool) {
+    let common = join.common.number;
+    if takes_entries {
+        let entries = log.with_acknowledgements_after(common);
+        let changing = entries.filter(|(it, _)| !it.effects.is_empty() || it.is_at_one());
+        join.entries = changing.map(|(it, told)| (it.clone(), told)).collect();
+        return;
+    }
+    let acknowledged = || {
+        let entries = log.with_acknowledgements_after(common);
+        entries.filter(|it| it.1).map(|it| it.0)
+    };
+    let effects: Vec<_> = acknowledged().map(|it| &it.effects[..]).collect();
+    join.acknowledged = effects.concat().into();
+    join.origins = last_ids(acknowledged());
+    let requests = acknowledged().flat_map(request_ids);
+    join.executed = requests.take(REQUESTS_IN_FLIGHT).collect();
+}
+
+/// What a joining replica has offered.
+#[derive(Debug, Clone)]
+pub(crate) struct Suffix {
+    /// Each entry, and whether the replica knows it to be acknowledged.
+    entries: Vec<(Entry, bool)>,
+    /// False for a replica of release 0.5, whose effects and requests stand in one entry. It gives no values.
+    has_entries: bool,
+    /// For each key that the replica was asked for, the commands that restore its value, if it has sent them.
+    values: BTreeMap<Bytes, Vec<Unit>>,
+}
+
+impl Suffix {
+    /// Takes the suffix out of a request to join; `None` if it is empty.
+    pub(crate) fn take(
+        format: &dyn EffectFormat,
+        join: &mut Join,
+        clock_shift: i64,
+        unknown: &Bytes,
+    ) -> Option<Self> {
+        let mut entries = std::mem::take(&mut join.entries);
+        let has_entries = join.acknowledged.is_empty();
+        if !has_entries {
+            let requests: BTreeSet<_> = join.executed.iter().chain(&join.origins).collect();
+            let mut answers = BytesMut::new();
+            for (origin, id) in requests {
+                put_answer(&mut answers, *origin, *id, unknown);
+            }
+            let mut entry = Entry {
+                effects: std::mem::take(&mut join.acknowledged),
+                answers: answers.freeze(),
+                ..Entry::default()
+            };
+            let (counter, leader) = (0, join.attempt.0);
+            let (term, number) = (Term { counter, leader }, LogIndex::ZERO);
+            entry.set_source(&Source {
+                entry: EntryId { term, number },
+                ..Source::default()
+            });
+            entries = vec![(entry, true)];
+        }
+        for (entry, _) in &mut entries {
+            entry.effects = format.shifted(&entry.effects, clock_shift);
+        }
+        (!entries.is_empty()).then_some(Self {
+            entries,
+            has_entries,
+            values: BTreeMap::new(),
+        })
+    }
+
+    /// Takes the replica's answer to [`Step::Ask`]. It is empty if the values are too large.
+    pub(crate) fn set_values(&mut self, format: &dyn EffectFormat, values: &Bytes) {
+        for unit in format.units(values) {
+            if let Some(value) = unit.keys.first().and_then(|it| self.values.get_mut(it)) {
+                value.push(unit);
+            }
+        }
+    }
+}
+
+/// What a leader does next with a suffix.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// It asks the replica for the values of these keys.
+    Ask(Vec<Bytes>),
+    Merge(Merge),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Merge {
+    /// The units of each batch for the store, with the rest of its entry.
+    pub batches: Vec<(Vec<Unit>, Repetition)>,
+    pub lost_keys: u64,
+    pub lost_writes: u64,
+}
+
+/// The entry that repeats an entry of the suffix, apart from its effects.
+#[derive(Debug, Clone)]
+pub(crate) struct Repetition {
+    /// A retry finds its answer here, and is not executed again. `None` if that answer may no longer be true.
+    answers: Vec<(RequestId, Option<Bytes>)>,
+    writes: Option<Writes>,
+    source: Source,
+}
+
+impl Repetition {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = RequestId> {
+        self.answers.iter().map(|it| it.0)
+    }
+
+    pub(crate) fn doubt_answers(&mut self) {
+        self.answers.iter_mut().for_each(|it| it.1 = None);
+    }
+
+    /// Returns the entry, and the number of its writes.
+    pub(crate) fn into_entry(self, effects: Bytes, unknown: &Bytes) -> (Entry, u64) {
+        let mut answers = BytesMut::new();
+        for ((origin, id), answer) in &self.answers {
+            put_answer(
+                &mut answers,
+                *origin,
+                *id,
+                answer.as_ref().unwrap_or(unknown),
+            );
+        }
+        let writes = if effects.is_empty() {
+            0
+        } else {
+            self.answers.len().max(1)
+        };
+        let mut entry = Entry {
+            effects,
+            answers: answers.freeze(),
+            ..Entry::default()
+        };
+        self.writes.iter().for_each(|it| entry.set_writes(it));
+        entry.set_source(&self.source);
+        (entry, writes as u64)
+    }
+}
+
+/// `ours` are the leader's entries after the last entry that both logs have. Its store has no further effects.
+pub(crate) fn next_step<'a>(
+    format: &dyn EffectFormat,
+    ours: impl Iterator<Item = &'a Entry>,
+    suffix: &mut Suffix,
+    hints: &Hints,
+) -> Step {
+    let both = Comparison::new(format, ours, suffix, hints);
+    // Their records of a key stand for its value.
+    let effects = both.theirs.effects.iter().filter(|_| format.is_physical());
+    let recorded: BTreeSet<_> = effects.flat_map(|it| &it.written).collect();
+    let has_value = |key: &Bytes| {
+        if format.is_physical() {
+            return recorded.contains(key);
+        }
+        suffix.has_entries && suffix.values.get(key).is_none_or(|it| !it.is_empty())
+    };
+    let decision = decision::decide(format, &both, hints, has_value);
+    // Another replica's merge may have added keys since the last question.
+    let keys = decision.replaced.iter().flat_map(|it| &it.keys);
+    let is_missing = |key: &&Bytes| !format.is_physical() && !suffix.values.contains_key(*key);
+    let missing: Vec<_> = keys.filter(is_missing).cloned().collect();
+    if !missing.is_empty() {
+        let asked = missing.iter().map(|it| (it.clone(), Vec::new()));
+        suffix.values.extend(asked);
+        return Step::Ask(missing);
+    }
+    let values = std::mem::take(&mut suffix.values);
+    Step::Merge(carry_out(format, both, decision, values))
+}
+
+fn carry_out(
+    format: &dyn EffectFormat,
+    both: Comparison,
+    decision: Decision,
+    mut values: BTreeMap<Bytes, Vec<Unit>>,
+) -> Merge {
+    let mut merge = Merge {
+        lost_writes: decision.overruled.len() as u64,
+        ..Merge::default()
+    };
+    let mut lost_keys: BTreeSet<_> = decision.overruled.into_iter().flatten().collect();
+    let mut restored = BTreeMap::<_, Vec<_>>::new();
+    if !format.is_physical() {
+        for group in decision.replaced {
+            restored.entry(group.batch).or_default().extend(group.keys);
+        }
+    }
+    let is_undone = |it: &&Effect| match it.cause {
+        Cause::Shared(request) => !it.has_twin() && decision.adopted.contains(&request),
+        Cause::Own | Cause::Unclear(_) => false,
+    };
+    let undone = both.ours.effects.iter().rev().filter(is_undone);
+    let mut undoing: Vec<_> = undone.filter_map(|it| format.undoing(&it.unit)).collect();
+    let mut has_effects = BTreeSet::new();
+    let effects = both.theirs.effects.into_iter();
+    let mut effects = effects.zip(decision.fates).peekable();
+    let batches = both.theirs.batches.into_iter().take(decision.batches);
+    for (at, batch) in batches.enumerate() {
+        let (mut units, mut lost, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
+        let is_write = batch.write_test();
+        while let Some((effect, fate)) = effects.next_if(|(it, _)| it.batch == at) {
+            match fate {
+                Fate::Skipped => {}
+                Fate::Replaced if !format.is_physical() => replaced.extend(effect.written),
+                Fate::Replaced => units.extend(undoing.drain(..).chain([effect.unit])),
+                Fate::Repeated => units.push(effect.unit),
+                Fate::Lost => {
+                    merge.lost_writes += u64::from(is_write(&effect.written));
+                    lost.extend(effect.written);
+                }
+            }
+        }
+        lost_keys.extend(lost.iter().cloned());
+        has_effects.extend(replaced.iter().cloned());
+        let restored = restored.remove(&at).unwrap_or_default();
+        units.extend(restored.iter().filter_map(|it| values.remove(it)).flatten());
+        // A value may also only undo our execution of a request.
+        let undoes = restored.iter().filter(|it| !has_effects.contains(*it));
+        replaced.extend(undoes.cloned());
+        let is_needed = batch.is_at_one || !units.is_empty() || !replaced.is_empty();
+        if is_needed && !batch.is_on_both_sides {
+            let (is_at_one, hashes) = (batch.is_at_one, hashes_of(&replaced));
+            let is_theirs = |it: &Execution| {
+                !both.shared.contains_key(&it.request)
+                    || decision.adopted.contains(&it.request)
+                    || is_at_one && it.may_name_any(&hashes)
+            };
+            let mut repetition = repetition(batch, lost, replaced, is_theirs);
+            repetition.source.restored.extend(restored);
+            merge.batches.push((units, repetition));
+        }
+    }
+    merge.lost_keys = lost_keys.len() as u64;
+    merge
+}
+
+fn hashes_of<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> BTreeSet<KeyHash> {
+    keys.into_iter().map(|it| KeyHash::of(it)).collect()
+}
+
+fn repetition(
+    batch: Batch,
+    lost: Vec<Bytes>,
+    replaced: Vec<Bytes>,
+    is_theirs: impl Fn(&Execution) -> bool,
+) -> Repetition {
+    let (mut source, lost) = (batch.source, BTreeSet::from_iter(lost));
+    let lost_hashes = hashes_of(&lost);
+    let executions = batch.executions.into_iter();
+    let answers = executions.filter(is_theirs).map(|it| {
+        let stays = batch.is_at_one && !it.may_name_any(&lost_hashes);
+        (it.request, stays.then_some(it.answer))
+    });
+    let answers = answers.collect();
+    source.lost.extend(lost);
+    source.replaced.extend(BTreeSet::from_iter(replaced));
+    Repetition {
+        answers,
+        writes: batch.writes,
+        source,
+    }
+}

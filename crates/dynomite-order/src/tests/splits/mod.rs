@@ -1,0 +1,292 @@
+//! What a healed split leaves of the writes at `DC_ONE`.
+//!
+//! The clients decide which keys can be conflicts, so the judge needs no knowledge of the logs:
+//!
+//! | keys | written by | after the heal |
+//! |---|---|---|
+//! | two of each replica | its own client, at any time | exactly what the clients were told |
+//! | two of each side | all clients of that side, and by the others once the whole side has returned | the same |
+//! | the contested key | all clients | each write at most once, and a record counts each lost write |
+
+mod ring;
+mod store;
+
+use std::collections::BTreeSet;
+
+use test_tier::seeds;
+
+use self::ring::{FAILOVER, Link, Ring};
+use self::store::{Action, Streams, VERBS, Verb};
+use crate::{Protection, identify};
+
+const CONTESTED: u8 = 0;
+
+fn keys_of_replica(index: usize) -> [u8; 2] {
+    [10, 20].map(|it| it + u8::try_from(index).unwrap())
+}
+
+fn keys_of_side(side: usize) -> [u8; 2] {
+    [30, 40].map(|it| it + u8::try_from(side).unwrap())
+}
+
+/// Heals the ring, and compares its stores and records with what the clients were told. A merge that a further
+/// split cuts off is done again, so each of the `heals` may count a lost write.
+fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
+    ring.heal();
+    if (1..ring.size()).any(|it| ring.streams(it) != ring.streams(0)) {
+        return Err("the stores differ".to_owned());
+    }
+    let (mut told, mut removed, mut failed) = (BTreeSet::new(), BTreeSet::new(), 0);
+    for write in ring.writes() {
+        match write.told() {
+            None if write.keys == [CONTESTED] => failed += 1,
+            None => return Err(format!("{write:?} has failed without a conflict")),
+            Some(changes) => {
+                for it in changes {
+                    let is_insert = it.action == Action::Insert;
+                    let set = if is_insert { &mut told } else { &mut removed };
+                    set.insert((it.key, it.id, it.item));
+                }
+            }
+        }
+    }
+    let (told, found) = (&told - &removed, elements(ring.streams(0)));
+    let recorded = ring.recorded_writes();
+    // A write that is in flight at a cut and again at the heal may get further writes on top of both its results.
+    // One result then gives way: see "With a leader" in `docs/reference/recovery.md`.
+    let forked = ring
+        .writes()
+        .iter()
+        .filter(|it| it.changes > 1 && recorded > 0);
+    let forked: BTreeSet<_> = forked.flat_map(|it| &it.keys).collect();
+    let mut differences = told.symmetric_difference(&found);
+    if let Some(element) = differences.find(|it| it.0 != CONTESTED && !forked.contains(&it.0)) {
+        let fault = if told.contains(element) {
+            "lost"
+        } else {
+            "never told"
+        };
+        return Err(format!("key, id and item {element:?} was {fault}"));
+    }
+    let items = found.iter().filter(|it| it.0 == CONTESTED).map(|it| it.2);
+    if items.clone().count() != items.collect::<BTreeSet<_>>().len() {
+        return Err("a write has taken effect twice".to_owned());
+    }
+    let lost = told.difference(&found).count();
+    let unrecorded = || format!("{lost} lost, {failed} failed, and {recorded} recorded");
+    let least = told
+        .difference(&found)
+        .filter(|it| it.0 == CONTESTED)
+        .count();
+    (least..=heals * (lost + failed))
+        .contains(&recorded)
+        .then_some(())
+        .ok_or_else(unrecorded)
+}
+
+fn elements(streams: &Streams) -> BTreeSet<(u8, u32, u32)> {
+    let all = streams.iter();
+    all.flat_map(|(key, stream)| stream.iter().map(|(id, item)| (*key, *id, *item)))
+        .collect()
+}
+
+/// A seeded split, and the return of its replicas.
+struct Scene {
+    ring: Ring,
+    seed: u64,
+    draws: u64,
+    /// Where each replica is, and the side whose keys it writes.
+    sides: Vec<usize>,
+    homes: Vec<Option<usize>>,
+    has_contest: bool,
+}
+
+impl Scene {
+    fn draw(&mut self, count: usize) -> usize {
+        self.draws += 1;
+        usize::try_from(identify(&[self.seed, self.draws]) % count as u64).unwrap()
+    }
+
+    fn choose<T: Copy>(&mut self, among: &[T]) -> T {
+        among[self.draw(among.len())]
+    }
+
+    /// Runs the ring under load, which may include the keys of the sides.
+    fn load(&mut self, rounds: u32, writes_sides: bool) {
+        for _ in 0..rounds {
+            for _ in 0..self.choose(&[0, 0, 0, 1, 1, 2, 6]) {
+                let (index, verb) = (self.draw(self.ring.size()), self.choose(&VERBS));
+                let keys = match (self.draw(5), self.homes[index]) {
+                    (0, _) if self.has_contest => {
+                        self.ring.write(index, Verb::Add, &[CONTESTED]);
+                        continue;
+                    }
+                    (1 | 2, Some(side)) if writes_sides => keys_of_side(side),
+                    _ => keys_of_replica(index),
+                };
+                let keys = self.choose(&[&keys[..1], &keys[..1], &keys[1..], &keys]);
+                self.ring.write(index, verb, keys);
+            }
+            self.ring.run(1);
+        }
+    }
+
+    /// Some replicas get no more entries, or no more requests, shortly before the others.
+    fn cut(&mut self, writes_sides: bool) {
+        for _ in 0..self.draw(4) {
+            let (from, to) = (self.draw(self.ring.size()), self.draw(self.ring.size()));
+            self.ring.stall(from, to);
+            self.load(2, writes_sides);
+        }
+        let across = self.choose(&[Link::Stalled, Link::Broken]);
+        self.ring.split(&self.sides, across);
+    }
+
+    /// While a replica changes its side, a write in flight would make a true conflict of a side's key.
+    fn finish_writes_of_sides(&mut self) {
+        let writes = |ring: &Ring| ring.writes().iter().all(|it| it.answer.is_some());
+        self.ring.run_until(writes);
+        self.load(6, false);
+    }
+
+    fn play(ring: Ring, seed: u64) -> Result<(), String> {
+        let size = ring.size();
+        let mut scene = Self {
+            ring,
+            seed,
+            draws: 0,
+            sides: Vec::new(),
+            homes: Vec::new(),
+            has_contest: seed.is_multiple_of(3),
+        };
+        let count = scene.choose(&[2, 2, 3]);
+        scene.sides = (0..size).map(|_| scene.draw(count)).collect();
+        scene.homes = scene.sides.iter().copied().map(Some).collect();
+        scene.load(6, true);
+        scene.cut(true);
+        scene.load(FAILOVER, true);
+        let mut heals = 1 + scene.draw(size + 1);
+        for _ in 1..heals {
+            scene.finish_writes_of_sides();
+            scene.move_replica();
+        }
+        scene.finish_writes_of_sides();
+        if scene.draw(2) == 0 {
+            // The leaders execute requests from before the split.
+            scene.ring.split(&scene.sides, Link::Slow);
+            scene.load(4, false);
+        }
+        scene.ring.split(&vec![0; size], Link::Open);
+        if scene.draw(2) == 0 {
+            // The network splits again in the middle of the merges.
+            heals += 1;
+            let rounds = scene.choose(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 12]);
+            scene.load(rounds, false);
+            scene.sides = (0..size).map(|_| scene.draw(2)).collect();
+            scene.cut(false);
+            let rounds = scene.choose(&[10, 30, 45, FAILOVER]);
+            scene.load(rounds, false);
+            scene.ring.split(&vec![0; size], Link::Open);
+        }
+        scene.load(20, false);
+        judge(scene.ring, heals)
+    }
+
+    /// One replica goes over to another side. The last replica of a side brings that side's keys along.
+    fn move_replica(&mut self) {
+        let size = self.ring.size();
+        let (index, other) = (self.draw(size), self.draw(size));
+        let (from, to) = (self.sides[index], self.sides[other]);
+        if from == to {
+            return;
+        }
+        self.sides[index] = to;
+        if self.sides.contains(&from) {
+            self.homes[index] = None;
+        }
+        let across = self.choose(&[Link::Stalled, Link::Broken]);
+        self.ring.split(&self.sides, across);
+        self.load(FAILOVER, false);
+        if self.homes[index].is_some() {
+            self.homes[other] = self.homes[index];
+        }
+        self.load(10, true);
+    }
+}
+
+#[test]
+fn a_healed_split_loses_only_true_conflicts() {
+    for (size, count) in [(2, 30), (3, 80), (4, 50), (5, 80)] {
+        let ring = Ring::new(size, None);
+        for seed in seeds(0..count) {
+            let verdict = Scene::play(ring.clone(), seed);
+            assert_eq!(verdict, Ok(()), "{size} replicas, seed {seed}");
+        }
+    }
+}
+
+/// The follower executes its request alone, and 20 more. Only then does that request reach the leader.
+fn request_in_flight(verb: Verb, without: Option<Protection>) -> Ring {
+    let mut ring = Ring::new(3, without);
+    for _ in 0..7 {
+        ring.ask(0, Verb::Push, &[1]);
+    }
+    ring.run(4);
+    ring.stall(2, 0);
+    ring.stall(0, 2);
+    ring.write(2, verb, &[1]);
+    ring.run(2);
+    ring.split(&[0, 0, 1], Link::Stalled);
+    for _ in 0..20 {
+        ring.ask(2, Verb::Add, &[1]);
+    }
+    let before = ring.streams(0).clone();
+    ring.split(&[0, 0, 1], Link::Slow);
+    ring.run_until(|it| *it.streams(0) != before);
+    ring
+}
+
+#[test]
+fn a_request_that_the_leader_executes_late_keeps_the_result_that_its_client_was_told() {
+    for (verb, count) in [(Verb::Add, 28), (Verb::Push, 28), (Verb::Take, 26)] {
+        let mut ring = request_in_flight(verb, None);
+        ring.heal();
+        assert_eq!(ring.streams(0)[&1].len(), count, "{verb:?}");
+        assert_eq!(judge(ring, 1), Ok(()), "{verb:?}");
+    }
+    let unprotected = request_in_flight(Verb::Add, Some(Protection::SharedRequests));
+    assert!(judge(unprotected, 1).is_err());
+}
+
+#[test]
+fn the_writes_of_a_leader_and_its_follower_stay_in_order_whichever_returns_first() {
+    for returned in [[0, 0, 0, 0, 0], [0, 1, 0, 0, 0], [1, 0, 0, 0, 0]] {
+        let mut ring = Ring::new(5, None);
+        ring.split(&[1, 1, 0, 0, 0], Link::Broken);
+        for turn in 0..20 {
+            ring.ask(turn % 2, Verb::Push, &[1]);
+        }
+        ring.run(FAILOVER);
+        ring.split(&returned, Link::Broken);
+        ring.run(FAILOVER);
+        // Either replica passes all writes on, so the other one may stop.
+        assert!(ring.streams(2)[&1].values().copied().eq(0..20));
+        assert_eq!(judge(ring, 1), Ok(()));
+    }
+}
+
+#[test]
+fn the_writes_in_a_deposed_leaders_elected_entries_are_awaited() {
+    let mut ring = Ring::new(3, None);
+    ring.split(&[1, 0, 0], Link::Broken);
+    ring.ask(0, Verb::Push, &[1]);
+    ring.run(FAILOVER);
+    ring.split(&[0; 3], Link::Open);
+    while !ring.streams(1).contains_key(&1) {
+        assert!(ring.facts(1).awaits_writes);
+        ring.run(1);
+    }
+    ring.heal();
+    ring.run(4);
+    assert!((0..3).all(|it| !ring.facts(it).awaits_writes));
+}
