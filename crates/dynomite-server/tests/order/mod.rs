@@ -25,6 +25,7 @@ mod rack_reads;
 mod receipts;
 mod rejections;
 mod rescale;
+mod splits;
 mod store_faults;
 mod store_upgrade;
 mod switchover;
