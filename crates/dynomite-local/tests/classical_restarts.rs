@@ -133,7 +133,14 @@ fn a_node_that_keeps_its_files_knows_the_writes_of_its_absence() {
     trial.write(0, "third");
     trial.ring.switch(&[WHOLE], true);
     trial.ring.wait_until_all_serve();
-    assert_eq!(trial.keys(), [40; 3], "each key has its majority");
+    for prefix in ["first", "second", "third"] {
+        let count = |node| {
+            let pattern = format!("{prefix}-*");
+            trial.ring.store(node).ask(&["KEYS", &pattern]).list().len()
+        };
+        let copies: usize = trial.ring.nodes().map(count).sum();
+        assert_eq!(copies, 40, "two racks have each of the {prefix} keys");
+    }
     let report = trial.report(WHOLE);
     assert_eq!(missed(report), KEYS_PER_CUT);
     assert!(!report.proof.is_approximate);

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Account, CutPoint, Donor, NodePhase, Received, WarmUpStage};
+use dynomite_api::contract::{Account, CutPoint, Donor, NodePhase, WarmUpStage};
 use jiff::Timestamp;
 
 use super::Outcome;
 use super::copy::follow_on;
 use super::cut::ask_peers_later;
 use super::fill::{FillStep, fills_by_key, missed_writes};
-use super::rejoin::advance_rejoin;
+use super::rejoin::{RenewalOrder, advance_rejoin};
 use super::resumption::resuming_why;
 use crate::context::Context;
 use crate::effect::{Command, Why};
@@ -61,8 +61,8 @@ pub(crate) struct WarmUp {
     pub(super) is_ahead: bool,
     /// The writes of the node's data in a classical ring.
     pub(super) own_account: Option<Box<Account>>,
-    /// The writes that the operator has given up, in case this donor lacks them.
-    pub(super) weighed: Option<Box<Received>>,
+    /// The order of a renewal, if it names this donor.
+    pub(super) order: Option<Box<RenewalOrder>>,
     pub(super) step: Step,
 }
 

@@ -90,7 +90,7 @@ pub(crate) struct WarmUps {
     awaits_election_since: Option<Timestamp>,
     last: Option<Remedy>,
     /// The operator's order to give up the last proof.
-    order: Option<RenewalOrder>,
+    order: Option<Box<RenewalOrder>>,
 }
 
 impl WarmUps {
@@ -121,7 +121,7 @@ impl WarmUps {
         cx.inform(reason, message);
         Some(WarmUp {
             own_account: account_to_protect(cx, prover).map(Box::new),
-            weighed: self.order.as_ref().and_then(|it| it.weighed_for(&donor)),
+            order: self.order.clone().filter(|it| it.names(&donor)),
             donor,
             attempt: self.failed.saturating_add(1),
             began: cx.now,
@@ -279,10 +279,10 @@ impl WarmUps {
 
     /// Notes the node's writes when a `Distrust` of its proof arrives.
     pub(crate) fn track_order(&mut self, cx: &Context, proof: &ProofRecord) {
-        if cx.desired.distrust(proof).is_none() {
-            self.order = None;
-        } else if self.order.is_none() {
-            self.order = RenewalOrder::new(cx);
+        match cx.desired.distrust(proof) {
+            None => self.order = None,
+            Some(_) if self.order.is_some() => {}
+            Some(distrust) => self.order = RenewalOrder::new(cx, &distrust).map(Box::new),
         }
     }
 

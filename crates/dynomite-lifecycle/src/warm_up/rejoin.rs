@@ -13,13 +13,13 @@
 //! B is then like a replica after a partition. The operator compares the keys, in which every quorum
 //! write has its majority, and renews one node at a time. Until it does, no data is overwritten.
 //!
-//! Such a renewal may give writes up, but not those that reach the node after the order. The donor may
-//! be cut off while the node is leaving.
+//! Such a renewal may give writes up, but no more than the operator has counted, and none that reach the
+//! node after the order. The donor may be cut off while the order is on its way, or the node is leaving.
 
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    Account, Donor, EngineState, NodeReport, ProofKind, Received, Source, StoreRole,
+    Account, Distrust, Donor, EngineState, NodeReport, ProofKind, Received, Source, StoreRole,
 };
 use jiff::Timestamp;
 
@@ -40,21 +40,24 @@ const IN_FLIGHT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct RenewalOrder {
     donors: Vec<String>,
+    /// The node's writes when the order arrived.
     received: Received,
+    /// [`Distrust::drops`]. The operator's reports are older than its order.
+    drops: Option<u64>,
 }
 
 impl RenewalOrder {
-    pub(super) fn new(cx: &Context) -> Option<Self> {
+    pub(super) fn new(cx: &Context, distrust: &Distrust) -> Option<Self> {
         let donors = cx.desired.donors().iter();
         Some(Self {
             donors: donors.map(|it| it.name.clone()).collect(),
             received: cx.engine.last()?.facts.received.clone()?,
+            drops: distrust.drops,
         })
     }
 
-    pub(super) fn weighed_for(&self, donor: &Donor) -> Option<Box<Received>> {
-        let is_named = self.donors.contains(&donor.name);
-        is_named.then(|| Box::new(self.received.clone()))
+    pub(super) fn names(&self, donor: &Donor) -> bool {
+        self.donors.contains(&donor.name)
     }
 }
 
@@ -76,13 +79,15 @@ impl WarmUp {
             let has_more = |it: &Received| theirs.lacks(it) > 0 && it.lacks(theirs) == 0;
             return self.skip_donor(cx, donor, has_more);
         };
-        let later = self.weighed.as_ref().map(|it| writes_after(&own.has, it));
+        let order = self.order.as_deref();
+        let later = order.map(|it| writes_after(&own.has, &it.received));
         let (has, can_have) = later
             .as_ref()
             .map_or((&own.has, &own.can_have), |it| (it, it));
         let has_all = |it: &Received| it.lacks(can_have) == 0;
         if has_all(theirs) && (later.is_some() || !report.proof.is_approximate) {
-            if theirs.awaits(has) == 0 {
+            let drops = order.and_then(|it| it.drops);
+            if theirs.awaits(has) == 0 && drops.is_none_or(|it| theirs.awaits(&own.has) <= it) {
                 return None;
             }
             // An engine notices only after seconds that a coordinator is cut off from it.

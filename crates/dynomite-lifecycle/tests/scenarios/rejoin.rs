@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use dynomite_api::contract::{
-    EngineFacts, EngineState, NodeDesired, NodeReport, Persistence, ProofKind, REASON_RESUMED,
-    Received, Source, StoreRole,
+    Distrust, EngineFacts, EngineState, NodeDesired, NodeReport, Persistence, ProofKind,
+    REASON_RESUMED, Received, Source, StoreRole,
 };
 use dynomite_lifecycle::{EngineObservation, ProcessName};
 
-use crate::world::{COORDINATOR, World, desired};
+use crate::world::{COORDINATOR, POD, World, desired};
 use crate::{copies, distrust, ordered};
 
 const WHOLE: &[(u64, u64)] = &[];
@@ -294,6 +294,27 @@ fn a_renewal_gives_up_no_write_that_came_after_its_order() {
 }
 
 #[test]
+fn a_renewal_gives_up_no_more_writes_than_the_operator_has_counted() {
+    for (drops, is_copied) in [(1, false), (2, true)] {
+        let mut world = serving();
+        donors_lack(&mut world, [EARLY, EARLY]);
+        let distrust = Distrust {
+            pod_uid: POD.to_owned(),
+            proof_since: world.outline().proof.since.expect("it is proven"),
+            drops: Some(drops),
+            why: "it is behind".to_owned(),
+        };
+        world.desire(|it| it.distrust = Some(distrust));
+        world.until("it leaves", |it| !it.life.is_ready());
+        if is_copied {
+            expect_copy_of(&mut world, "b");
+        } else {
+            expect_rejoin(&mut world);
+        }
+    }
+}
+
+#[test]
 fn data_that_the_ring_has_left_behind_is_replaced() {
     let changes: [fn(&mut World); 4] = [
         |world| world.ring.accepted = Some(world.now()),
@@ -314,7 +335,7 @@ fn data_that_the_ring_has_left_behind_is_replaced() {
                 .engine
                 .as_mut()
                 .expect("it runs")
-                .received = None
+                .received = None;
         },
     ];
     for change in changes {
