@@ -92,6 +92,10 @@ pub(crate) struct FakeCluster {
 
 /// The state of a sidecar.
 #[derive(Clone, Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts of a report"
+)]
 pub(crate) struct Life {
     pub(crate) desired: Option<NodeDesired>,
     pub(crate) proof: Option<ProofKind>,

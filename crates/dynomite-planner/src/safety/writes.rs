@@ -116,6 +116,26 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
     names.filter_map(of_node).collect()
 }
 
+/// The writes at `DC_ONE` that end with a terminating pod of a classical ring without persistence. A drain or a
+/// person does not ask the gate, and no report shows these writes afterwards.
+pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<GivenUp> {
+    let is_classical = ring.holders(node.token).all(|it| it.order().is_none());
+    let ends =
+        node.terminating() && !cluster.persistent() && writes_at_one(cluster) && is_classical;
+    let own = node.engine().filter(|_| ends)?.received.as_ref()?;
+    let peers = ring.peers_of(node).filter(|it| it.has_proof());
+    let lacking = peers.filter_map(|it| Some(it.engine()?.received.as_ref()?.lacks(own)));
+    let (name, writes) = (&node.name, lacking.min().filter(|it| *it > 0)?);
+    Some(GivenUp {
+        node: name.clone(),
+        reason: LossReason::WritesPossiblyLost,
+        writes,
+        message: format!(
+            "up to {writes} writes at DC_ONE may be lost, because node {name} ends without files before its replicas have them"
+        ),
+    })
+}
+
 fn writes_at_one(cluster: &Cluster) -> bool {
     cluster.consistency.write == ConsistencyLevel::DcOne
 }

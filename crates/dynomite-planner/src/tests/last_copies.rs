@@ -2,11 +2,12 @@
 
 use dynomite_api::contract::{
     CompareReport, CompareTally, ConsistencyLevel, NodeReport, OrderFacts, OrderPosition,
-    OrderRole, Source,
+    OrderRole, Persistence, Source,
 };
 use dynomite_api::crd::LossReason::{WritesDropped, WritesPossiblyLost};
 use dynomite_api::crd::{Afterwards, ConsistencySpec};
 use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
@@ -354,6 +355,22 @@ fn a_comparison_that_outvotes_writes_at_dc_one_leaves_a_record() {
         (0..20).for_each(|_| drop(world.pass()));
         assert_eq!(gaps(&world, A), gaps(&world, B));
         assert_eq!(gaps(&world, A), gaps(&world, C));
+        assert_eq!(world.losses(), losses);
+    }
+}
+
+#[test]
+fn a_pod_without_files_that_a_person_deletes_leaves_a_record_of_the_writes_that_only_it_has() {
+    for (persistence, own_gap, losses) in [
+        (Persistence::None, (9, 9), vec![(WritesPossiblyLost, 4)]),
+        (Persistence::None, (4, 7), vec![]),
+        (Persistence::Aof, (9, 9), vec![]),
+    ] {
+        let mut world = with_gaps(&[own_gap, (4, 7)]);
+        world.edit(|spec| spec.store.persistence = Some(persistence));
+        let pod = world.observed.pods.get_mut(A).expect("a pod");
+        pod.metadata.deletion_timestamp = Some(Time(world.now));
+        world.publish(&world.plan());
         assert_eq!(world.losses(), losses);
     }
 }

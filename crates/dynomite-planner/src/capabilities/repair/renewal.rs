@@ -18,7 +18,7 @@ use crate::ring::missed_writes::Behind;
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
-/// Waits for nodes that are behind or cut off.
+/// Waits for nodes that are behind or cut off, and records the writes that are lost before any renewal.
 pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
@@ -31,6 +31,9 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
             step.wait(wait_for_contact(pass, node, other));
         }
     }
+    let nodes = pass.ring.all();
+    let ending = nodes.filter_map(|it| safety::ending(pass.cluster, pass.ring, it));
+    step.give_up(pass, ending.collect());
     if let Some(round) = pass.compared.round.as_ref().filter(|it| it.is_of_gaps) {
         step.give_up(pass, safety::outvoted(pass.cluster, pass.ring, round.token));
     }
