@@ -6,6 +6,7 @@ use dynomite_planner::{Cluster, KubernetesNode, Seen, VolumeFacts};
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateRunning, ContainerStatus, Pod, PodCondition, PodStatus,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::api_server::Server;
 use crate::mutation::Without;
@@ -117,6 +118,9 @@ impl World {
     /// Somebody deletes a pod, gracefully.
     pub(crate) fn begin_deletion(&mut self, name: &str) {
         self.call_kubernetes(|it| it.delete_pod(name));
+        // No classical node passes its writes on, and the operator was not asked.
+        let is_loss = self.config.classical && !self.config.persistent;
+        self.node_mut(name).ends_as_failure = is_loss && self.node(name).is_some();
     }
 
     /// Scheduler and kubelet for one pod.
@@ -249,7 +253,7 @@ impl World {
     }
 
     /// Writes a pod's conditions, and which containers run, if they differ.
-    fn write_conditions(&mut self, name: &str, conditions: Vec<PodCondition>) {
+    fn write_conditions(&mut self, name: &str, mut conditions: Vec<PodCondition>) {
         let containers = self.node(name).map(|node| {
             let both = ["store", "dynomite"].iter().zip(node.containers());
             both.map(|(name, runs)| container(name, runs)).collect()
@@ -258,6 +262,12 @@ impl World {
         let Some(status) = seen.and_then(|pod| pod.status.as_ref()) else {
             return;
         };
+        for new in &mut conditions {
+            let mut earlier = status.conditions.iter().flatten();
+            let same = earlier.find(|it| (&it.type_, &it.status) == (&new.type_, &new.status));
+            let since = same.and_then(|it| it.last_transition_time.clone());
+            new.last_transition_time = since.or(Some(Time(moment(self.now))));
+        }
         if status.conditions.as_ref() == Some(&conditions)
             && status.container_statuses == containers
         {
