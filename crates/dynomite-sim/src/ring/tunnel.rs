@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use dynomite_api::contract::{CutPoint, NodeReport, Persistence};
 use dynomite_engine::{Cut, CutId, CutRefused};
-use dynomite_lifecycle::{CommandId, CutObservation, DonorObservation, Event, ReplicaLink};
+use dynomite_lifecycle::{
+    CommandId, CutObservation, DonorObservation, Event, Lifecycle, ReplicaLink,
+};
 
 use super::Ring;
 use super::network::Part;
@@ -102,11 +104,16 @@ impl Ring {
 
     /// The reports of the donors that a node of a classical ring reaches.
     fn donor_reports(&self, node: usize) -> Vec<NodeReport> {
-        let desired = self.nodes[node].life().and_then(|it| it.desired());
+        let life = self.nodes[node].life();
+        let desired = life.and_then(Lifecycle::desired);
         let asks = self.without != Without::DonorWrites;
         let desired = desired.filter(|it| asks && it.order.is_classical());
+        // The chosen donor may have left the document since the attempt began.
+        let chosen = life.and_then(Lifecycle::donor);
+        let unlisted = desired.and_then(|it| chosen.filter(|own| !it.donors.contains(own)));
         let donors = desired.into_iter().flat_map(|it| &it.donors);
         donors
+            .chain(unlisted)
             .filter_map(|donor| self.find_donor(node, donor))
             .filter(|donor| self.are_connected(node, *donor))
             .filter_map(|donor| self.current_report(donor))
