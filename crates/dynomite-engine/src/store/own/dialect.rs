@@ -26,9 +26,11 @@ impl Dialect for Resp {
     }
 
     fn visit_keys(payload: &Bytes, mut visit: impl FnMut(&[u8])) {
-        match plain_key_in(payload) {
-            Some(key) => visit(key),
-            None => Self::keys(payload).iter().for_each(|it| visit(it)),
+        if let Some(key) = plain_key_in(payload) {
+            return visit(key);
+        }
+        for key in Self::keys(payload) {
+            visit(&key);
         }
     }
 
