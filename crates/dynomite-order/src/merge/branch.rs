@@ -129,6 +129,15 @@ pub(super) enum Cause {
     Unclear(Rc<Candidates>),
 }
 
+impl Cause {
+    pub(super) fn request(&self) -> Option<RequestId> {
+        match self {
+            Self::Shared(request) => Some(*request),
+            Self::Own | Self::Unclear(_) => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Candidates {
     pub shared: BTreeSet<RequestId>,

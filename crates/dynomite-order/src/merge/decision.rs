@@ -332,6 +332,15 @@ impl Decider<'_> {
                 overruled.push(keys);
             }
         }
+        // Their effect of a request may be unclear. It is repeated if our execution has had none.
+        let causes = self.both.ours.effects.iter().map(|it| &it.cause);
+        let with_effects: BTreeSet<_> = causes.filter_map(Cause::request).collect();
+        let told_there = self.both.shared.iter().filter(|it| it.1.is_told_there);
+        adopted.extend(
+            told_there
+                .map(|it| *it.0)
+                .filter(|it| !with_effects.contains(it)),
+        );
         (adopted, overruled)
     }
 }

@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::{EntryId, LogIndex, Term};
 
-use self::branch::{Batch, Cause, Effect, Execution};
+use self::branch::{Batch, Effect, Execution};
 use self::comparison::Comparison;
 pub(crate) use self::comparison::Hints;
 use self::decision::{Decision, Fate};
@@ -238,10 +238,8 @@ fn carry_out(
             restored.entry(group.batch).or_default().extend(group.keys);
         }
     }
-    let is_undone = |it: &&Effect| match it.cause {
-        Cause::Shared(request) => !it.has_twin() && decision.adopted.contains(&request),
-        Cause::Own | Cause::Unclear(_) => false,
-    };
+    let is_adopted = |it: RequestId| decision.adopted.contains(&it);
+    let is_undone = |it: &&Effect| !it.has_twin() && it.cause.request().is_some_and(is_adopted);
     let undone = both.ours.effects.iter().rev().filter(is_undone);
     let mut undoing: Vec<_> = undone.filter_map(|it| format.undoing(&it.unit)).collect();
     let mut has_effects = BTreeSet::new();

@@ -372,3 +372,12 @@ fn a_result_that_has_reached_both_sides_by_earlier_merges_is_no_loss() {
     let merged = merge_into(&COMMANDS, &mut ours, offer_of(theirs, true), true);
     assert_eq!(merged, ("VALUE a".to_owned(), 0));
 }
+
+#[test]
+fn a_retry_finds_the_answer_of_the_execution_that_stays() {
+    let join = offer_of(entries("1': SET a, 2: - a", 0), true);
+    let mut ours = entries("1: - a", 1);
+    assert_eq!(merge_into(&COMMANDS, &mut ours, join, true).0, "SET a");
+    let answer = crate::log::answers_in(&ours[1].answers).next();
+    assert_eq!(answer, Some((1, 1, "SET a".into())));
+}
