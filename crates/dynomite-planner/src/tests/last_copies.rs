@@ -376,6 +376,13 @@ fn a_pod_without_files_that_a_person_deletes_leaves_a_record_of_the_writes_that_
 }
 
 #[test]
+fn the_renewal_of_a_node_that_is_not_ready_yet_leaves_a_record_too() {
+    let mut world = with_gaps(&[(9, 9), (4, 7), (4, 7)]);
+    assert!(disrupts(&mut world, |it| report(it, A).ready = false));
+    assert_eq!(world.losses(), [(WritesDropped, 4)]);
+}
+
+#[test]
 fn a_roll_of_a_node_that_is_behind_records_the_writes_that_only_it_has() {
     let mut world = with_gaps(&[(9, 9), (4, 7), (4, 7)]);
     world.full.push(A.to_owned());

@@ -156,14 +156,14 @@ fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> safety::Verdict {
     safety::may_renew(pass.cluster, pass.ring, node, pass.now)
 }
 
-/// The Event of a renewal. It must follow the document directly, because an Event belongs to the
+/// The record and the Event of a renewal. They must follow the document directly, because an Event belongs to the
 /// previous action.
 pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
+    step.give_up(pass, may_renew(pass, node).unwrap_or_default());
     let behind = pass.ring.sync.behind(&node.name);
     let Some(behind) = behind.filter(|_| node.ready()) else {
         return;
     };
-    step.give_up(pass, may_renew(pass, node).unwrap_or_default());
     if behind.is_routine() {
         let message = behind.describe(&node.name);
         let event = Action::normal(reason::NODE_RENEWED, message);
