@@ -344,7 +344,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.pace.note_handover(self.now.since_start);
         }
         let (peer, overrun) = (&mut self.group[from], status.state.store.overrun);
-        if merging::has_ended_alone(self.now, peer, &status)
+        if merging::has_ended_alone(self.now, self.life.log(), peer, &status)
             && let Some(last) = peer.last_word()
         {
             self.losses.note_end(self.now, last.state.id, peer.rack());

@@ -131,12 +131,20 @@ pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
 }
 
 /// Whether the last run of a peer may have taken writes with it. `status` is the first of its next run.
-pub(crate) fn has_ended_alone(now: Now, peer: &Peer, status: &Status) -> bool {
+pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: &Status) -> bool {
     let silence = now.uptime().since(peer.status_at());
     let had_time = silence >= TICK * ALONE + status.sent_at.since(Uptime(0));
     peer.last_word().is_some_and(|last| {
+        let has_served = last.state.is_active() && (last.state.leads().is_some() || had_time);
         last.state.id != status.state.id
-            && last.state.is_active()
-            && (last.state.leads().is_some() || had_time)
+            && (has_served || log.is_some_and(|it| has_dropped_suffix(it, last)))
     })
+}
+
+/// Whether other entries have committed in place of a peer's last entries. A peer that stops does not join, so no
+/// merge takes their writes.
+fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
+    let shared = shared_with(log, peer, LogIndex::ZERO);
+    let end = peer.position.map(|it| it.last.min(log.committed()));
+    shared.is_some() && shared < end
 }

@@ -80,3 +80,19 @@ fn a_replica_that_is_heard_again_is_awaited_until_its_writes_are_merged() -> Res
     assert!((0..3).all(|it| !world.facts(it).awaits_writes));
     Ok(())
 }
+
+#[test]
+fn a_deposed_leader_that_stops_before_its_merge_leaves_a_record() -> Result<(), Violation> {
+    let mut world = World::new(3, None);
+    world.inject(Fault::Isolate(0));
+    let item = world.submit(0, true, false);
+    world.write(1)?;
+    assert!(has_item(&mut world, 0, item));
+    world.inject(Fault::MendAll);
+    world.inject(Fault::Stop(0));
+    world.run(FAILOVER)?;
+    world.recover()?;
+    assert!(!has_item(&mut world, 1, item));
+    assert_ne!(world.replica(1).losses(), []);
+    Ok(())
+}

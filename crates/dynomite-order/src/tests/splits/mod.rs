@@ -78,7 +78,9 @@ fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
         .difference(&found)
         .filter(|it| it.0 == CONTESTED)
         .count();
-    (least..=heals * (lost + failed))
+    let contested = ring.writes().iter().filter(|it| it.keys == [CONTESTED]);
+    let most = heals * (lost + failed) + (heals - 1) * contested.count();
+    (least..=most)
         .contains(&recorded)
         .then_some(())
         .ok_or_else(unrecorded)
