@@ -118,9 +118,7 @@ impl World {
     /// Somebody deletes a pod, gracefully.
     pub(crate) fn begin_deletion(&mut self, name: &str) {
         self.call_kubernetes(|it| it.delete_pod(name));
-        // No classical node passes its writes on, and the operator was not asked.
-        let is_loss = self.config.classical && !self.config.persistent;
-        self.node_mut(name).ends_as_failure = is_loss && self.node(name).is_some();
+        self.node_mut(name).is_deleted_by_person = self.node(name).is_some();
     }
 
     /// Scheduler and kubelet for one pod.

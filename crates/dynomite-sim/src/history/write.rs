@@ -108,7 +108,7 @@ impl Write {
     /// The failures of replicas that had the write.
     pub(crate) fn failures<'r>(&self, ring: &'r Ring) -> impl Iterator<Item = &'r NodeFailure> {
         let failures = ring.evidence.failures().iter();
-        failures.filter(|it| self.is_in(&it.keys))
+        failures.filter(|it| it.explains_since <= self.sent && self.is_in(&it.keys))
     }
 
     /// When the last replica that had the write has failed: "One node, volume or zone fails" in

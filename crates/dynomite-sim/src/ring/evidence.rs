@@ -3,12 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dynomite_api::contract::Persistence;
+
 use super::{Node, Ring};
 use crate::store::{Keys, Value};
+use crate::time::ms;
 
-/// A node has ended against its will.
+/// The operator learns of a partition within this time.
+const NOTICED: Duration = ms(5000);
+
+/// A node has ended against its will, or has lost its data.
 pub(crate) struct NodeFailure {
     pub(crate) at: Duration,
+    /// It explains no write that was sent before this time.
+    pub(crate) explains_since: Duration,
     pub(crate) keys: Keys,
     /// The keys of each replica that goes on.
     pub(crate) survivors: Vec<Keys>,
@@ -45,8 +53,28 @@ impl Ring {
         others.filter(move |it| it.token() == self.nodes[node].token() && it.holds_data())
     }
 
+    /// A classical node without a volume passes nothing on when it leaves. The operator must not roll that node
+    /// while it has the last copy of a write, as far as the operator can know.
+    pub(super) fn note_orderly_end(&mut self, node: usize) {
+        let pod = &self.nodes[node];
+        let is_loss =
+            pod.disk.desired.as_ref().is_some_and(|it| {
+                it.store.persistence == Persistence::None && it.order.is_classical()
+            });
+        match pod.terminating.filter(|_| is_loss) {
+            Some(_) if pod.is_deleted_by_person => self.note_failure(node),
+            Some(since) => self.note_loss_since(node, since.saturating_sub(NOTICED)),
+            None => {}
+        }
+    }
+
     pub(super) fn note_failure(&mut self, node: usize) {
+        self.note_loss_since(node, Duration::ZERO);
+    }
+
+    fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
         let failure = NodeFailure {
+            explains_since,
             at: self.now,
             keys: self.keys(node).clone(),
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),

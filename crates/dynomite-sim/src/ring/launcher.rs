@@ -165,9 +165,7 @@ impl Ring {
     /// The store gets `SIGTERM`, and writes its files before it ends.
     pub(super) fn stop_store(&mut self, node: usize) -> Option<Event> {
         self.nodes[node].durable_at = self.now;
-        if self.nodes[node].ends_as_failure {
-            self.note_crash(node, ProcessName::Store);
-        }
+        self.note_orderly_end(node);
         self.exit(node, ProcessName::Store, "exit status 0")
     }
 

@@ -45,8 +45,8 @@ pub struct Node {
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has ended after the other containers.
     pub exited: bool,
-    /// Whether even the orderly end of its store counts as a failure.
-    pub(crate) ends_as_failure: bool,
+    /// Whether the pod leaves without the operator's consent.
+    pub(crate) is_deleted_by_person: bool,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
