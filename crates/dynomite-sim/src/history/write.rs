@@ -1,5 +1,6 @@
 //! An acknowledged write, and the events by which the manual allows its loss at `DC_ONE`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ring::{NodeFailure, Operation, Ring};
@@ -84,16 +85,35 @@ impl Write {
     /// Why a ring with leaders may end with these keys, which lack the write.
     pub(crate) fn excuses(&self, ring: &Ring, keys: &Keys) -> Vec<Excuse> {
         let (since, is_conflict) = (self.sent, true);
-        let conflict = self.has_conflict(ring).then(|| {
-            if self.has_effect_in(keys) {
-                // Both sides have executed the request, so only its result is another one.
-                Excuse::Silent
-            } else {
-                Excuse::Recorded { since, is_conflict }
-            }
-        });
+        let (has_effect, has_conflict) = (self.has_effect_in(keys), self.has_conflict(ring));
+        // Both sides have executed the request, so only its result is another one.
+        if has_effect && (has_conflict || self.is_displaced(ring, keys)) {
+            return vec![Excuse::Silent];
+        }
+        let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
         let failure = self.orphaned_at(ring).map(Excuse::recorded);
         conflict.into_iter().chain(failure).collect()
+    }
+
+    /// Whether the other side has told its client of a write that both sides have executed, with a result that
+    /// excludes this write's result and has stayed.
+    fn is_displaced(&self, ring: &Ring, keys: &Keys) -> bool {
+        let own_side = self.own_side(ring);
+        let is_rival = |it: &&Operation| it.word(1) == self.key && it.is_acknowledged();
+        let rivals = ring.operations.iter().filter(is_rival);
+        rivals.map(|it| Self::of(ring, it)).any(|rival| {
+            let is_shared = |it: &String| own_side.contains(content(it));
+            rival.told.last().is_some_and(is_shared)
+                && rival.is_in(keys)
+                && !self.told.starts_with(&rival.told)
+        })
+    }
+
+    /// The appends that a store has executed together with this write and its result.
+    fn own_side<'r>(&self, ring: &'r Ring) -> BTreeSet<&'r str> {
+        let results = ring.evidence.appends(&self.key).iter().map(|it| &it.result);
+        let results = results.filter(|it| self.is_kept_by(it));
+        results.flat_map(Value::elements).map(content).collect()
     }
 
     pub(crate) fn describe_loss(&self, excuses: &[Excuse], keys: &Keys) -> String {
@@ -122,9 +142,8 @@ impl Write {
     /// never executed: "With a leader" in `docs/reference/recovery.md`.
     fn has_conflict(&self, ring: &Ring) -> bool {
         let appends = ring.evidence.appends(&self.key);
-        let of_own_side = appends.iter().filter(|it| self.is_kept_by(&it.result));
-        let own_side: Vec<_> = of_own_side.flat_map(|it| it.result.elements()).collect();
-        let is_foreign = |other: &&str| own_side.iter().all(|it| content(it) != content(other));
+        let own_side = self.own_side(ring);
+        let is_foreign = |other: &&str| !own_side.contains(content(other));
         let conflicts =
             |own, other: &Value| self.is_kept_by(own) && other.elements().iter().any(is_foreign);
         appends.iter().any(|append| {
