@@ -400,7 +400,8 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
 fn random_faults_keep_equal_keys_of_several_databases_apart() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
-    for seed in seeds(0..16) {
+    // With the last seed, a coordinator gets the late answer of a replica that it has turned away from.
+    for seed in seeds(0..16).chain([1867]) {
         let is_quorum = seed % 4 != 3;
         let level = if is_quorum {
             Consistency::DcQuorum

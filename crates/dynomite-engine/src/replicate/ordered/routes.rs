@@ -239,7 +239,9 @@ impl Routes {
                     if answer == Reply::NOT_EXECUTED {
                         route.take_back(id, from, now);
                         self.is_due = true;
-                    } else if let Some(request) = route.remove(id) {
+                    } else if !route.is_superseded(id, from)
+                        && let Some(request) = route.remove(id)
+                    {
                         note_answered(cx, request.part, &request.operation);
                         cx.finish_part(request.part, answer);
                     }
@@ -349,6 +351,19 @@ impl Route {
             self.bytes -= request.operation.payload.len();
             Some(request)
         })
+    }
+
+    /// Whether a write at `DC_ONE` has since gone to another replica. The two may be on different sides of a
+    /// partition, and their merge keeps the result of the later execution. So only that result may reach the client.
+    fn is_superseded(&self, id: u64, from: LinkId) -> bool {
+        let may_differ = |it: &Operation| it.write && !it.quorum && !it.local;
+        let find = || {
+            self.requests
+                .binary_search_by_key(&id, |it| it.operation.id)
+        };
+        self.target.is_some_and(|it| it != from)
+            && id <= self.sent
+            && find().is_ok_and(|at| may_differ(&self.requests[at].operation))
     }
 
     fn note_refusal(&mut self, from: LinkId, now: Duration) {
