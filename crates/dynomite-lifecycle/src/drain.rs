@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{Account, ConsistencyLevel, EngineState, OrderFacts, Persistence};
-use dynomite_protocol::order::LoneWrites;
+use dynomite_protocol::order::{LoneWrites, Loss};
 use jiff::Timestamp;
 
 use crate::context::Context;
@@ -29,6 +29,8 @@ const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 const MERGE_LIMIT: Duration = Duration::from_secs(30);
 /// After this long, a leader on standby has handed over, and has heard which entries its successor has.
 const HANDOVER: Duration = Duration::from_secs(2);
+/// The operator reads the report of a pod that leaves within this time.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// The engine's time to exit. It has nothing to save.
 pub(crate) const ENGINE_GRACE: Duration = Duration::from_secs(3);
 /// The store's time to save its data. Its launcher shortens it to the rest of the pod's grace
@@ -159,6 +161,9 @@ impl Drain {
                     cx.command_standby();
                     return None;
                 }
+                if may_merge && has_fresh_loss(cx) {
+                    return None;
+                }
                 cx.outbox.abandon();
                 self.account = self.proven_since.and_then(|since| last_account(cx, since));
                 DrainStep::Engine
@@ -246,4 +251,12 @@ impl ClientDrain {
         };
         matches!(self.still, Some((_, at)) if elapsed(cx.now, at) >= QUIET)
     }
+}
+
+/// The record of a loss lives only in the engines, and all of them may be stopping, as for a hibernation.
+fn has_fresh_loss(cx: &Context) -> bool {
+    let losses = cx.order_facts().and_then(|it| it.losses.as_ref());
+    let age = |loss: &Loss| cx.now.as_millisecond().abs_diff(loss.at.cast_signed());
+    let mut ages = losses.into_iter().flatten().map(age);
+    writes_at_one(cx) && ages.any(|it| Duration::from_millis(it) < REPORT_DELAY)
 }

@@ -1,7 +1,8 @@
 //! The orderly shutdown of a node.
 
-use dynomite_api::contract::NodePhase;
+use dynomite_api::contract::{ConsistencyLevel, NodePhase, OrderFacts};
 use dynomite_lifecycle::{Event, ProcessEvent, ProcessName};
+use dynomite_protocol::order::{Loss, LossCause};
 
 use crate::world::{World, desired};
 
@@ -63,6 +64,33 @@ fn it_does_not_wait_for_clients_for_ever() {
     world.until("it ends", |world| world.exited);
     let took = i64::try_from(world.step - began).expect("short") * crate::world::STEP_MS;
     assert!(took < 3_000, "{took} ms after the last request");
+}
+
+#[test]
+fn the_engine_outlasts_a_new_record_of_lost_writes_until_the_operator_can_have_read_it() {
+    for (age_ms, is_fresh) in [(0, true), (60_000, false)] {
+        let mut document = desired();
+        document.consistency.write = ConsistencyLevel::DcOne;
+        let mut world = World::new(document);
+        world.until_ready();
+        world.ring.writes = false;
+        let began = world.now().as_millisecond();
+        let loss = Loss {
+            id: 1,
+            cause: LossCause::Conflict,
+            rack: "a".to_owned(),
+            writes: 7,
+            at: (began - age_ms).cast_unsigned(),
+        };
+        world.order_facts = Some(OrderFacts {
+            losses: Some(vec![loss]),
+            ..OrderFacts::default()
+        });
+        world.send(Event::Terminate);
+        world.until("the engine ends", |world| world.engine.is_none());
+        let took = world.now().as_millisecond() - began;
+        assert_eq!(took >= 3000, is_fresh, "{took} ms");
+    }
 }
 
 #[test]
