@@ -37,10 +37,14 @@ pub(super) fn content(element: &str) -> &str {
     element.rsplit('=').next().unwrap_or(element)
 }
 
+fn last_word(operation: &Operation) -> &str {
+    operation.request.rsplit(' ').next().unwrap_or_default()
+}
+
 impl Write {
     /// The request must be an append, or the only write of its key.
     pub(crate) fn of(ring: &Ring, operation: &Operation) -> Self {
-        let (key, own) = (operation.word(1), operation.request.rsplit(' ').next());
+        let (key, own) = (operation.word(1), last_word(operation));
         let appends = ring.evidence.appends(key).iter();
         let told = appends.map(|it| it.result.elements()).find(|elements| {
             let last = elements.last().copied().unwrap_or_default();
@@ -48,7 +52,7 @@ impl Write {
                 Some((id, _)) => id.to_owned(),
                 None => elements.len().to_string(),
             };
-            Some(content(last)) == own && operation.text() == Some(&reply)
+            content(last) == own && operation.text() == Some(&reply)
         });
         Self {
             key: key.to_owned(),
@@ -91,21 +95,36 @@ impl Write {
             return vec![Excuse::Silent];
         }
         let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
-        let failure = self.orphaned_at(ring).map(Excuse::recorded);
+        let failure = self.last_failure(ring).map(|it| {
+            // See "Risk" in `docs/runbooks/lost-writes.md`.
+            if it.was_heard {
+                Excuse::recorded(it.at)
+            } else {
+                Excuse::Silent
+            }
+        });
         conflict.into_iter().chain(failure).collect()
     }
 
-    /// Whether the other side has told its client of a write that both sides have executed, with a result that
-    /// excludes this write's result and has stayed.
+    /// Whether another append has cost this write its place. Either an earlier append is lost, which needs a cause of
+    /// its own. Or both sides have executed both appends in different orders, and each side may have told a client.
     fn is_displaced(&self, ring: &Ring, keys: &Keys) -> bool {
+        let found = keys.get(&self.key).map(|it| it.value.elements());
+        let found: Vec<_> = found.into_iter().flatten().map(content).collect();
+        let told: Vec<_> = self.told.iter().map(|it| content(it)).collect();
         let own_side = self.own_side(ring);
-        let is_rival = |it: &&Operation| it.word(1) == self.key && it.is_acknowledged();
-        let rivals = ring.operations.iter().filter(is_rival);
-        rivals.map(|it| Self::of(ring, it)).any(|rival| {
-            let is_shared = |it: &String| own_side.contains(content(it));
-            rival.told.last().is_some_and(is_shared)
-                && rival.is_in(keys)
-                && !self.told.starts_with(&rival.told)
+        let mut others = ring.operations.iter().filter(|it| it.word(1) == self.key);
+        others.any(|other| {
+            let element = last_word(other);
+            let place = |all: &[&str]| all.iter().position(|it| *it == element);
+            let may_be_told = || !other.is_acknowledged() || Self::of(ring, other).is_in(keys);
+            match (place(&told), place(&found)) {
+                (Some(_), None) => true,
+                (here, Some(there)) if there < told.len() && here != Some(there) => {
+                    own_side.contains(element) && may_be_told()
+                }
+                _ => false,
+            }
         })
     }
 
@@ -131,11 +150,11 @@ impl Write {
         failures.filter(|it| it.explains_since <= self.sent && self.is_in(&it.keys))
     }
 
-    /// When the last replica that had the write has failed: "One node, volume or zone fails" in
+    /// The failure of the last replica that had the write: "One node, volume or zone fails" in
     /// `docs/reference/consistency.md`.
-    pub(crate) fn orphaned_at(&self, ring: &Ring) -> Option<Duration> {
+    pub(crate) fn last_failure<'r>(&self, ring: &'r Ring) -> Option<&'r NodeFailure> {
         let is_last = |failure: &&NodeFailure| !failure.survivors.iter().any(|it| self.is_in(it));
-        self.failures(ring).find(is_last).map(|it| it.at)
+        self.failures(ring).find(is_last)
     }
 
     /// Whether another store has changed the key at the same time, by a request that the side of this write has

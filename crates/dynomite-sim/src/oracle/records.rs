@@ -27,10 +27,11 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) fn note(&mut self, loss: &LossStatus, token: Option<Token>, now: Duration) {
+    /// Returns whether the record is news.
+    pub(super) fn note(&mut self, loss: &LossStatus, token: Option<Token>, now: Duration) -> bool {
         let counted = self.counted.get(&loss.id).copied();
         if counted >= Some(loss.writes) {
-            return;
+            return false;
         }
         self.counted.insert(loss.id.clone(), loss.writes);
         let is_unknown = loss.reason == LossReason::WritesPossiblyLost && loss.writes == 0;
@@ -40,6 +41,7 @@ impl Records {
             is_conflict: loss.reason == LossReason::WritesConflicted,
             writes: (!is_unknown).then(|| loss.writes - counted.unwrap_or(0)),
         });
+        true
     }
 
     /// Counts one write against the oldest record that fits, so that younger records remain for younger writes.

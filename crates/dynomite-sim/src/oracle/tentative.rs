@@ -2,7 +2,6 @@
 //!
 //! Each lost write needs a cause of its own that the manual names, and the record that the manual promises for it.
 
-use dynomite_api::Token;
 use dynomite_api::crd::LossStatus;
 
 use crate::history::{Excuse, Write, check};
@@ -67,7 +66,9 @@ impl World {
             let token = self.oracle.tokens.get(&loss.node).copied();
             let token = token.filter(|_| self.config.grows_to.is_none());
             let records = &mut self.oracle.ledger.records;
-            records.note(loss, token, self.ring.now);
+            if records.note(loss, token, self.ring.now) {
+                self.say(format!("the status records: {}", loss.message));
+            }
         }
     }
 
@@ -83,7 +84,7 @@ impl World {
             Standing::GivenUp => vec![Excuse::recorded(write.sent)],
             // "In a classical ring" in `docs/reference/recovery.md`. By "Risk" in `docs/runbooks/lost-writes.md`,
             // such a ring does not record what a crash costs.
-            _ if write.orphaned_at(ring).is_some() => vec![Excuse::Silent],
+            _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if write.failures(ring).any(ends_majority) => vec![Excuse::Silent],
             Standing::Minority if self.config.misses_writes => vec![Excuse::recorded(write.sent)],
             Standing::Majority | Standing::Minority => Vec::new(),
@@ -93,24 +94,25 @@ impl World {
     /// Call this when the world has settled.
     pub(super) fn check_tentative_writes(&self) -> Result<(), String> {
         let ledger = &self.oracle.ledger;
-        let lacking = |it: &Tentative| -> Option<(Token, &Node)> {
-            let token = self.ring.group_of(&it.write.key)?;
-            let lacks = |node: &&Node| node.token() == Some(token) && !it.write.is_in(node.keys());
-            Some((token, self.nodes().find(lacks)?))
-        };
         let mut lost: Vec<_> = (ledger.tentative.iter())
-            .filter_map(|it| Some((it, lacking(it)?)))
+            .filter_map(|it| {
+                let token = self.ring.group_of(&it.write.key)?;
+                let replicas = self.nodes().filter(|node| node.token() == Some(token));
+                let keys = replicas
+                    .map(Node::keys)
+                    .find(|keys| !it.write.is_in(keys))?;
+                Some((it, token, keys, self.excuses(it, keys)))
+            })
             .collect();
-        lost.sort_by_key(|(it, _)| it.write.sent);
+        // A write with two causes must not use up the only record of another write.
+        lost.sort_by_key(|(it, .., excuses)| (excuses.len(), it.write.sent));
         let mut records = ledger.records.clone();
-        for (it, (token, node)) in &lost {
-            let excuses = self.excuses(it, node.keys());
-            let is_excused = excuses.iter().any(|it| records.redeem(*token, *it));
-            check(is_excused, || {
-                let loss = it.write.describe_loss(&excuses, node.keys());
-                format!("{:?}, one of {}: {loss}", it.standing, lost.len())
-            })?;
-        }
-        Ok(())
+        lost.iter().try_for_each(|(it, token, keys, excuses)| {
+            check(excuses.iter().any(|it| records.redeem(*token, *it)), || {
+                let loss = it.write.describe_loss(excuses, keys);
+                let (standing, count) = (it.standing, lost.len());
+                format!("{standing:?}, one of {count}: {loss}")
+            })
+        })
     }
 }

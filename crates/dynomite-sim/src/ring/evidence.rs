@@ -17,6 +17,8 @@ pub(crate) struct NodeFailure {
     pub(crate) at: Duration,
     /// It explains no write that was sent before this time.
     pub(crate) explains_since: Duration,
+    /// Whether another engine has ever heard its pod.
+    pub(crate) was_heard: bool,
     pub(crate) keys: Keys,
     /// The keys of each replica that goes on.
     pub(crate) survivors: Vec<Keys>,
@@ -75,6 +77,7 @@ impl Ring {
     fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
         let failure = NodeFailure {
             explains_since,
+            was_heard: self.nodes[node].was_heard,
             at: self.now,
             keys: self.keys(node).clone(),
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),
@@ -83,6 +86,13 @@ impl Ring {
     }
 
     pub(super) fn note_append(&mut self, node: usize, key: String, result: Value) {
+        if self.verbosity > 0 {
+            let (name, elements) = (&self.nodes[node].name, result.elements());
+            self.say(format!(
+                "{name} has appended: {key} is {}",
+                elements.join(" ")
+            ));
+        }
         let items = self
             .other_holders(node)
             .filter_map(|it| it.keys().get(&key));

@@ -28,6 +28,7 @@ pub enum Freeze {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Node {
     pub name: String,
     /// The number of its datacenter.
@@ -47,6 +48,8 @@ pub struct Node {
     pub exited: bool,
     /// Whether the pod leaves without the operator's consent.
     pub(crate) is_deleted_by_person: bool,
+    /// Whether another engine has got bytes on a connection that this pod has opened, as its heartbeats need.
+    pub(super) was_heard: bool,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
