@@ -334,10 +334,12 @@ impl View<'_> {
     /// The entries that the store has executed.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         let log = self.life.based_log()?;
-
+        // A former leader still answers reads, but its last writes await their merge until it has joined.
+        let awaits_merge =
+            log.unconfirmed() > 0 && self.role.follower().is_some_and(|it| !it.has_joined());
         Some(OrderPosition {
             unconfirmed: log.unconfirmed(),
-            in_sync: self.is_in_sync(),
+            in_sync: self.is_in_sync() && !awaits_merge,
             ..log.position_at(self.applied)
         })
     }

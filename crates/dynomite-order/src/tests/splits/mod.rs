@@ -292,3 +292,18 @@ fn the_writes_in_a_deposed_leaders_elected_entries_are_awaited() {
     ring.run(4);
     assert!((0..3).all(|it| !ring.facts(it).awaits_writes));
 }
+
+/// A node stops, and the operator lets it, as soon as it is in step.
+#[test]
+fn a_replica_that_has_led_alone_is_in_step_only_after_its_merge() {
+    for alone in 0..3 {
+        let mut ring = Ring::new(3, None);
+        ring.split(&[0, 1, 2].map(|it| usize::from(it == alone)), Link::Broken);
+        ring.ask(alone, Verb::Push, &[1]);
+        ring.run(FAILOVER);
+        ring.split(&[0; 3], Link::Open);
+        ring.run_until(|it| it.facts(alone).is_in_step());
+        assert!(ring.streams((alone + 1) % 3).contains_key(&1), "{alone}");
+        assert_eq!(ring.facts(alone).lone_writes, None);
+    }
+}
