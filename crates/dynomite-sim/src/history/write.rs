@@ -78,7 +78,7 @@ impl Write {
     }
 
     /// Whether a store has the write with any result.
-    fn has_effect_in(&self, keys: &Keys) -> bool {
+    pub(crate) fn has_effect_in(&self, keys: &Keys) -> bool {
         keys.get(&self.key).is_some_and(|item| {
             let elements = item.value.elements();
             let is_there = |own: &String| elements.iter().any(|it| content(it) == content(own));

@@ -28,6 +28,8 @@ pub(crate) const ARRIVES_MS: u64 = 400;
 /// How stale a read may be where it is not linearizable, milliseconds. A follower that lags by a
 /// second hands its reads to another rack.
 const STALE_MS: u64 = 3000;
+/// How long a coordinator waits for a silent replica, milliseconds.
+const TURNS_AWAY_MS: u64 = 500;
 /// How often the stores of serving nodes are searched for the owed writes, milliseconds.
 const SEARCH_MS: u64 = 2000;
 
@@ -149,11 +151,14 @@ impl Ledger {
 impl World {
     pub(crate) fn note_acknowledged(&mut self, token: Token, write: Write, promise: Promise) {
         let ledger = &mut self.oracle.ledger;
+        let is_rerouted =
+            self.ring.network.loss_percent > 0 && self.ring.now >= write.sent + ms(TURNS_AWAY_MS);
         let standing = match (promise.is_quorum, promise.is_classical) {
             _ if self.config.calm || self.config.in_order => None,
             (true, true) if self.config.misses_writes => Some(Standing::Majority),
             (true, _) => None,
             (false, true) => Some(Standing::Minority),
+            (false, false) if is_rerouted => Some(Standing::Rerouted),
             (false, false) => Some(Standing::Ordered),
         };
         match standing {

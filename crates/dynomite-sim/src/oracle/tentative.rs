@@ -16,6 +16,9 @@ const SEARCH_MS: u64 = 500;
 pub(super) enum Standing {
     /// A ring with leaders has acknowledged it at `DC_ONE`.
     Ordered,
+    /// The same, after so long on a network that loses packets that its coordinator may have turned away from a
+    /// replica and back.
+    Rerouted,
     /// Only a minority of a classical ring has had it.
     Minority,
     /// A majority of a classical ring has had it.
@@ -80,7 +83,9 @@ impl World {
             !self.config.persistent && 2 * holders.count() <= failure.survivors.len() + 1
         };
         match it.standing {
-            Standing::Ordered => write.excuses(ring, keys),
+            // "With a leader" in `docs/reference/recovery.md`.
+            Standing::Rerouted if write.has_effect_in(keys) => vec![Excuse::Silent],
+            Standing::Ordered | Standing::Rerouted => write.excuses(ring, keys),
             Standing::GivenUp => vec![Excuse::recorded(write.sent)],
             // "In a classical ring" in `docs/reference/recovery.md`. By "Risk" in `docs/runbooks/lost-writes.md`,
             // such a ring does not record what a crash costs.

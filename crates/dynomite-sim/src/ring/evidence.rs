@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dynomite_api::Token;
 use dynomite_api::contract::Persistence;
 
 use super::{Node, Ring};
@@ -11,9 +12,12 @@ use crate::time::ms;
 
 /// The operator learns of a partition within this time.
 const NOTICED: Duration = ms(5000);
+/// The operator lets one side copy within this time.
+const APART: Duration = ms(90_000);
 
 /// A node has ended against its will, or has lost its data.
 pub(crate) struct NodeFailure {
+    token: Option<Token>,
     pub(crate) at: Duration,
     /// It explains no write that was sent before this time.
     pub(crate) explains_since: Duration,
@@ -70,12 +74,24 @@ impl Ring {
         }
     }
 
+    /// A node is about to copy. After a failure in a partition, the logs of the two sides may have no entry in
+    /// common: see "With a leader" in `docs/reference/recovery.md`.
+    pub(super) fn note_end_of_proof(&mut self, node: usize) {
+        let token = self.nodes[node].token();
+        let mut failures = self.evidence.failures.iter();
+        let has_cause = failures.any(|it| it.token == token && self.now < it.at + APART);
+        if has_cause && self.nodes[node].facts().apart {
+            self.note_failure(node);
+        }
+    }
+
     pub(super) fn note_failure(&mut self, node: usize) {
         self.note_loss_since(node, Duration::ZERO);
     }
 
     fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
         let failure = NodeFailure {
+            token: self.nodes[node].token(),
             explains_since,
             was_heard: self.nodes[node].was_heard,
             at: self.now,

@@ -152,6 +152,7 @@ impl Ring {
             } => return self.stop_store(node),
             NodeEffect::Stop { grace, .. } => self.stop_server(node, grace),
             NodeEffect::Withdraw if self.without != Without::Proof => {
+                self.note_end_of_proof(node);
                 self.nodes[node].socket = None;
             }
             NodeEffect::Withdraw => {}
