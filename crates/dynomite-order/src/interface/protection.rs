@@ -19,6 +19,8 @@ pub enum Protection {
     MergingLeader,
     /// A request that both sides of a partition have executed is no conflict.
     SharedRequests,
+    /// A replica passes on all entries of its suffix, and not only the effects that it has acknowledged itself.
+    WholeSuffix,
     /// A log that begins after the last commit gets the entries before it.
     EarlierEntries,
     /// An entry names the keys of its requests, because an effect may have lost its key.

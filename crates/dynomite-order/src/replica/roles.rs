@@ -186,7 +186,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let Some(common) = status.and_then(|status| following::common_entry(&view, status)) else {
             return;
         };
-        let takes_entries = status.is_some_and(|it| it.merges_entries);
+        let takes_entries = status.is_some_and(|it| it.merges_entries)
+            && self.protections.has(Protection::WholeSuffix);
         let attempt = Attempt(self.incarnation.unique());
         // The leader takes a request only from a replica that says it follows.
         self.send_statuses();

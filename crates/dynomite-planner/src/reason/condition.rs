@@ -19,7 +19,7 @@ pub(crate) const INVALID_SPEC: &str = "InvalidSpec";
 pub(crate) const EVERY_TOKEN_SERVED: &str = "EveryTokenServed";
 /// `Available`: a token has fewer serving replicas than its consistency needs.
 pub(crate) const TOO_FEW_REPLICAS: &str = "TooFewReplicas";
-/// `Available`: the engines of a token run, but no leader has a majority.
+/// `Available`: the engines of a token run, but no majority of them works together.
 pub(crate) const NO_MAJORITY: &str = "NoMajority";
 /// `Available`: restarted replicas may not vote while a replica is missing that may have the newest
 /// writes.

@@ -6,6 +6,8 @@ use dynomite_sim::mutation::Without;
 use dynomite_sim::scenario::{Scenario, run, seeds_of_durable_trouble, seeds_of_local_trouble};
 use dynomite_sim::world::{World, WorldConfig};
 
+const NO_CAUSE: &str = "lost without a cause";
+
 /// Some seed fails with one of these complaints.
 #[track_caller]
 fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
@@ -73,9 +75,28 @@ fn a_durable_ring_needs_each_of_its_rules() {
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
     // Only one seed in a dozen needs the planner's rule, and each change of the elections moves those seeds.
     for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
-        let expected = ["lost without a cause"];
-        expect_among(seeds, Scenario::RoughRoll, without, &expected);
+        expect_among(seeds, Scenario::RoughRoll, without, &[NO_CAUSE]);
     }
+}
+
+#[test]
+fn a_restarted_node_that_copies_any_donor() {
+    let quorums = (2..400)
+        .step_by(2)
+        .filter(|it| Scenario::Splits.is_quorum(*it));
+    expect_among(quorums, Scenario::Splits, Without::DonorWrites, &[NO_CAUSE]);
+}
+
+#[test]
+fn a_merge_that_does_not_know_the_requests_of_both_sides() {
+    let without = Without::Engine(Protection::Order(Rule::SharedRequests));
+    expect_among((3..400).step_by(8), Scenario::Splits, without, &[NO_CAUSE]);
+}
+
+#[test]
+fn a_merge_of_only_the_writes_that_each_replica_has_acknowledged() {
+    let without = Without::Engine(Protection::Order(Rule::WholeSuffix));
+    expect_among((3..400).step_by(8), Scenario::Splits, without, &[NO_CAUSE]);
 }
 
 #[test]
