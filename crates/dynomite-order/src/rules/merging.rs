@@ -109,12 +109,15 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     })
 }
 
-/// Whether the store is a copy of writes that their leader took alone. The log lacks those entries, so no other
-/// leader could undo them, or merge what this replica writes on top of them.
+/// Whether the store has uncommitted entries that the log lacks, as after a copy. No leader of another branch could
+/// undo them, or merge what this replica writes on top of them.
 pub(crate) fn is_unmergeable(view: &View) -> bool {
-    view.life
-        .log()
-        .is_some_and(|log| log.committed() < log.first() && !log.term_at(log.first()).is_elected())
+    // Another branch replaces an elected leader's entries only by an election, which needs replicas that serve.
+    let mut statuses = view.group.peers().filter_map(Peer::last_word);
+    let has_rival = statuses.any(|it| !it.state.is_away());
+    view.life.log().is_some_and(|log| {
+        log.committed() < log.first() && (has_rival || !log.term_at(log.first()).is_elected())
+    })
 }
 
 /// What is lost if the log ends now. The writes stay if all replicas stop, because the freshest files then count.
@@ -144,7 +147,10 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
 /// Whether other entries have committed in place of a peer's last entries. A peer that stops does not join, so no
 /// merge takes their writes.
 fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
-    let shared = shared_with(log, peer, LogIndex::ZERO);
     let end = peer.position.map(|it| it.last.min(log.committed()));
-    shared.is_some() && shared < end
+    match shared_with(log, peer, LogIndex::ZERO) {
+        Some(shared) => Some(shared) < end,
+        // The peer may have missed the first election.
+        None => ends_unelected(peer) && end > Some(LogIndex::ZERO),
+    }
 }
