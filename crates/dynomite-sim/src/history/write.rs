@@ -74,7 +74,17 @@ impl Write {
     /// Whether a store has the write with the result that its client was told: at its place, and with its id.
     pub(crate) fn is_in(&self, keys: &Keys) -> bool {
         let item = keys.get(&self.key);
-        item.is_some_and(|it| self.is_kept_by(&it.value))
+        item.is_some_and(|it| self.has_result_in(&it.value.elements()))
+    }
+
+    /// The id of an earlier element is the result of another write, whose client the other side may have told.
+    fn has_result_in(&self, elements: &[&str]) -> bool {
+        let Some((own, earlier)) = self.told.split_last() else {
+            return true;
+        };
+        let mut pairs = earlier.iter().zip(elements);
+        elements.get(earlier.len()) == Some(&own.as_str())
+            && pairs.all(|(told, found)| content(told) == content(found))
     }
 
     /// Whether a store has the write with any result.

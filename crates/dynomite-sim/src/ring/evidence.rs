@@ -85,7 +85,8 @@ impl Ring {
         }
     }
 
-    pub(super) fn note_failure(&mut self, node: usize) {
+    /// A node ends against its will, or must give up its data.
+    pub fn note_failure(&mut self, node: usize) {
         self.note_loss_since(node, Duration::ZERO);
     }
 

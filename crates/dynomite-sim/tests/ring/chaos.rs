@@ -156,6 +156,8 @@ impl Chaos {
                 && world.keeps_data(node)
                 && world.nodes[node].freeze() != Freeze::Pod =>
             {
+                // Its sidecar takes that for a failure of the engine, and replaces the data.
+                world.note_failure(node);
                 world.set_state(node, RunState::Standby);
             }
             10 => self.restart_beside_a_stale_replica(node, other),
@@ -393,7 +395,10 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    expect_none(seeds(0..SEEDS).step_by(8).filter_map(failure).collect());
+    // A copy of a deposed leader's entries is cut off, and a node that has missed the first election stops.
+    let rare = [5560, 4784, 2888];
+    let seeds = seeds(0..SEEDS).step_by(8).chain(rare);
+    expect_none(seeds.filter_map(failure).collect());
 }
 
 #[test]
