@@ -80,7 +80,9 @@ impl Ring {
         let token = self.nodes[node].token();
         let mut failures = self.evidence.failures.iter();
         let has_cause = failures.any(|it| it.token == token && self.now < it.at + APART);
-        if has_cause && self.nodes[node].facts().apart {
+        // The operator acts on an earlier report.
+        let apart_at = self.nodes[node].apart_at;
+        if has_cause && apart_at.is_some_and(|it| self.now < it + NOTICED) {
             self.note_failure(node);
         }
     }

@@ -91,7 +91,12 @@ impl Ring {
             sidecar.checks.role = role;
             self.say(self.nodes[node].describe());
         }
-        let observation = match self.engine_sight(node, ping) {
+        let sight = self.engine_sight(node, ping);
+        let order = sight.as_ref().and_then(|it| it.facts.order.as_ref());
+        if order.is_some_and(|it| it.apart || it.needs_copy) {
+            self.nodes[node].apart_at = Some(self.now);
+        }
+        let observation = match sight {
             Some(sight) => EngineObservation::Facts(Box::new(sight)),
             None => EngineObservation::Unreachable {
                 why: REFUSED.to_owned(),

@@ -50,6 +50,8 @@ pub struct Node {
     pub(crate) is_deleted_by_person: bool,
     /// Whether another engine has got bytes on a connection that this pod has opened, as its heartbeats need.
     pub(super) was_heard: bool,
+    /// When its engine last said that it cannot join the log of another leader.
+    pub(super) apart_at: Option<Duration>,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
