@@ -85,7 +85,7 @@ fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), 
 
 /// At `DC_ONE`, each lost write needs a cause of its own, and a younger record in some engine.
 pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
-    let records = ring.nodes.iter().flat_map(|it| it.facts().losses);
+    let records = ring.nodes.iter().filter_map(|it| it.facts().losses);
     let records: Vec<_> = records.flatten().collect();
     let is_judged = |it: &&Operation| {
         it.request.starts_with("SET u") || it.word(1).starts_with(SEQUENCE_PREFIX)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::check;
 use super::write::content;
-use crate::ring::Ring;
+use crate::ring::{Node, Ring};
 use crate::store::SEQUENCE_PREFIX;
 
 const LONGEST: usize = 24;
@@ -56,7 +56,7 @@ impl Sequences {
 
 /// No append is executed twice.
 pub(crate) fn judge(ring: &Ring) -> Result<(), String> {
-    let items = ring.nodes.iter().flat_map(|node| node.keys());
+    let items = ring.nodes.iter().flat_map(Node::keys);
     let mut sequences = items.filter(|(key, _)| key.starts_with(SEQUENCE_PREFIX));
     sequences.try_for_each(|(key, item)| {
         let elements = item.value.elements();

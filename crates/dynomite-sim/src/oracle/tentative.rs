@@ -114,9 +114,9 @@ impl World {
         let mut records = ledger.records.clone();
         lost.iter().try_for_each(|(it, token, keys, excuses)| {
             check(excuses.iter().any(|it| records.redeem(*token, *it)), || {
-                let loss = it.write.describe_loss(excuses, keys);
+                let words = it.write.describe_loss(excuses, keys);
                 let (standing, count) = (it.standing, lost.len());
-                format!("{standing:?}, one of {count}: {loss}")
+                format!("{standing:?}, one of {count}: {words}")
             })
         })
     }

@@ -500,7 +500,7 @@ impl World {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
         self.operator.mute.clear();
-        self.until("settled", SETTLES_MS, |world| world.has_settled())?;
+        self.until("settled", SETTLES_MS, Self::has_settled)?;
         self.resume_races();
         Ok(())
     }

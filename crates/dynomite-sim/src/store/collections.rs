@@ -119,7 +119,7 @@ impl Execution<'_> {
         }
         let id = format!("{time}-{sequence}");
         self.change(key, Value::Stream, |it| {
-            it.push_back(format!("{id}={value}"))
+            it.push_back(format!("{id}={value}"));
         })?;
         self.effect(&["XADD", key, &id, field, value]);
         Ok(bulk(Some(&id)))
