@@ -57,6 +57,9 @@ pub struct Record {
     /// Present if the last proof came from the node's own data, in a classical ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejoined: Option<Rejoined>,
+    /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial). An earlier release drops this field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     /// Whether only engines that keep the store's position have changed its data. An earlier release drops
     /// this field, as it must.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

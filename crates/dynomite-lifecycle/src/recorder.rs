@@ -86,6 +86,10 @@ impl Recorder {
         }
     }
 
+    pub(crate) fn set_partial(&mut self, is_partial: bool) {
+        self.record.is_partial = is_partial;
+    }
+
     pub(crate) fn end_proof(&mut self, outbox: &mut Outbox) {
         self.before_grant = None;
         if self.record.proof.take().is_some() {

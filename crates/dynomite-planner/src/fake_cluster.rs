@@ -140,6 +140,7 @@ pub(crate) struct Life {
     pub(crate) received: Option<Received>,
     /// Whether those numbers are approximate, until its next copy.
     pub(crate) is_approximate: bool,
+    pub(crate) is_partial: bool,
     /// The racks that its engine counts while it has not taken those of the document.
     pub(crate) counts: Option<Vec<String>>,
     /// The settings that its engine has started with.

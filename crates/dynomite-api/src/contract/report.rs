@@ -177,6 +177,7 @@ impl NodeReport {
                 served_until: None,
                 accepted: None,
                 is_approximate: false,
+                is_partial: false,
             },
             unproven: None,
             awaiting: None,
@@ -378,9 +379,13 @@ pub struct Proof {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Timestamp>,
     /// Whether the node serves the files that it had at a crash. Its store may then have writes that
-    /// [`EngineFacts::received`] lacks, and may lack writes that it names.
+    /// [`EngineFacts::received`] lacks, and may lack writes that it names. Also set with `is_partial`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_approximate: bool,
+    /// Whether the node has lost its data, and its copy may lack writes that it had acknowledged. Its
+    /// lack of a key is then no vote in a comparison.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
 }
 
 /// The facts about a node's data while it is unproven.

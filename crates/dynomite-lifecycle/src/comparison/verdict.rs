@@ -19,9 +19,9 @@ pub enum Verdict {
     },
 }
 
-/// The vote of a replica that lacks the key. A store that `evicts` may have evicted the key.
-pub fn vote_without_key(evicts: bool) -> KeyVote {
-    if evicts {
+/// The vote of a replica that lacks the key. A store that evicts, or a partial copy, `may_have_lost` it.
+pub fn vote_without_key(may_have_lost: bool) -> KeyVote {
+    if may_have_lost {
         KeyVote::Abstains
     } else {
         KeyVote::Absent
@@ -32,7 +32,7 @@ pub fn vote_without_key(evicts: bool) -> KeyVote {
 ///
 /// The vote of more than half of the replicas wins, even if it says that the key is absent. Without
 /// a majority, the first value wins. Two replicas cannot tell whether a write or a deletion came
-/// last, and a kept value can be deleted again. A replica that may have evicted the key has no vote
+/// last, and a kept value can be deleted again. A replica that may have lost the key has no vote
 /// and is not changed.
 pub fn verdict(votes: &[KeyVote]) -> Verdict {
     if votes.contains(&KeyVote::Unknown) || votes.contains(&KeyVote::Changing) {

@@ -56,14 +56,17 @@ impl Desired {
 
     /// Whether another node has the same token, in this datacenter or in the home that it follows.
     pub(crate) fn has_replicas(&self) -> bool {
-        self.has_remote_donors()
-            || self.get().is_none_or(|desired| {
-                let own = &desired.node;
-                desired
-                    .peers
-                    .iter()
-                    .any(|peer| peer.token == own.token && peer.datacenter == own.datacenter)
-            })
+        self.has_remote_donors() || self.get().is_none() || self.replicas() > 0
+    }
+
+    /// The number of the other nodes with the same token in this datacenter.
+    pub(crate) fn replicas(&self) -> usize {
+        self.get().map_or(0, |desired| {
+            let (own, peers) = (&desired.node, desired.peers.iter());
+            peers
+                .filter(|peer| peer.token == own.token && peer.datacenter == own.datacenter)
+                .count()
+        })
     }
 
     /// The donors in the desired document, the best first.

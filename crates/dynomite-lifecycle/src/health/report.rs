@@ -271,6 +271,7 @@ impl View<'_> {
     fn proof_facts(&self) -> Proof {
         let cx = self.cx;
         let proof = self.state.proof();
+        let is_partial = cx.record.is_partial && proof.is_some() && cx.desired.is_classical();
         Proof {
             kind: proof.map_or(ProofKind::Unproven, |proof| proof.kind),
             since: proof.map(|proof| proof.since),
@@ -279,7 +280,8 @@ impl View<'_> {
             remembered: self.state.remembered_since(cx),
             served_until: cx.record.served_until.filter(|_| proof.is_none()),
             accepted: cx.record.accepted.filter(|_| proof.is_some()),
-            is_approximate: cx.record.rejoined.is_some_and(|it| it.is_approximate),
+            is_approximate: is_partial || cx.record.rejoined.is_some_and(|it| it.is_approximate),
+            is_partial,
         }
     }
 }

@@ -85,6 +85,9 @@ impl Prover {
             (_, ProofKind::WarmUp) => cx.record.before,
             _ => true,
         };
+        if !matches!(cause, OpeningCause::Copy { .. } | OpeningCause::Rejoin(_)) {
+            cx.record.set_partial(false);
+        }
         let has_resumed = cause == OpeningCause::Resumption;
         cx.record
             .begin_proof(proof.clone(), is_in_files, has_resumed);

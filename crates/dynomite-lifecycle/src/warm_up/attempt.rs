@@ -59,6 +59,8 @@ pub(crate) struct WarmUp {
     pub(super) plain: bool,
     /// Whether the own files may have acknowledged writes that the donor lacks.
     pub(super) is_ahead: bool,
+    /// Whether the copy may lack writes that the node had before it lost its data.
+    pub(super) is_partial: bool,
     /// The writes of the node's data in a classical ring.
     pub(super) own_account: Option<Box<Account>>,
     /// The order of a renewal, if it names this donor.

@@ -59,6 +59,7 @@ impl WarmUp {
             {
                 return outcome;
             }
+            self.is_partial = self.may_miss_lost_writes(cx, donor);
             cx.record.inherit_acceptance(donor);
         }
         if !donor.primary {

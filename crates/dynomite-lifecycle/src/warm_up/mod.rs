@@ -144,6 +144,7 @@ impl WarmUps {
             introduced: false,
             plain: false,
             is_ahead: false,
+            is_partial: false,
             step,
         })
     }
@@ -200,6 +201,7 @@ impl WarmUps {
             }
             Outcome::Copied(cause, is_exact) => {
                 let proof = new_proof(cx, ProofKind::WarmUp, Some(is_exact))?;
+                cx.record.set_partial(attempt.is_partial);
                 let next = prover.prove(cx, proof, cause)?;
                 if let Some(why) = cx.record.why_copy(&cx.desired) {
                     let message = format!("has copied {}, because {why}", attempt.donor.name);

@@ -13,13 +13,17 @@
 //! B is then like a replica after a partition. The operator compares the keys, in which every quorum
 //! write has its majority, and renews one node at a time. Until it does, no data is overwritten.
 //!
-//! Such a renewal may give writes up, but no more than the operator has counted, and none that reach the
+//! If B has lost its data, it must copy A all the same. That copy is partial: the operator assumes that B
+//! had every write, and B does not vote against a key that it lacks. A renewal ends that state.
+//!
+//! A renewal may give writes up, but no more than the operator has counted, and none that reach the
 //! node after the order. The donor may be cut off while the order is on its way, or the node is leaving.
 
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    Account, Distrust, Donor, EngineState, NodeReport, ProofKind, Received, Source, StoreRole,
+    Account, Distrust, Donor, EngineState, NodeDesired, NodeReport, ProofKind, Received, Source,
+    StoreRole,
 };
 use jiff::Timestamp;
 
@@ -101,6 +105,27 @@ impl WarmUp {
         })
     }
 
+    /// Whether the node has lost its data, and the donor may lack writes that the node had acknowledged.
+    /// Those writes are at another replica, so every replica must show that it has no more than the donor.
+    pub(super) fn may_miss_lost_writes(&self, cx: &Context, donor: &DonorObservation) -> bool {
+        let report = donor.reports.iter().find(|it| it.node == self.donor.name);
+        let desired = cx.desired.get().filter(|it| serves_classically(it));
+        let (Some(desired), Some(theirs)) = (desired, report.and_then(numbers_of)) else {
+            return false;
+        };
+        let account = self.own_account.as_deref();
+        let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
+        let (node, voters) = (&desired.node, &desired.quorum_racks);
+        let votes = voters.is_empty() || voters.contains(&node.rack);
+        if !votes || self.order.is_some() || own.is_some() && !cx.record.is_partial {
+            return false;
+        }
+        let may_have_more = |it: &NodeReport| {
+            it.proof.is_approximate || numbers_of(it).is_some_and(|it| theirs.lacks(it) > 0)
+        };
+        donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more)
+    }
+
     /// Gives the donor up for a better replica. That replica may refuse for ever, so it gets one round.
     fn skip_donor(
         &self,
@@ -130,11 +155,14 @@ impl WarmUp {
 
 /// The account of the data that a copy would replace, in a classical ring that serves.
 pub(super) fn account_to_protect(cx: &Context, prover: &Prover) -> Option<Account> {
-    let desired = cx.desired.get()?;
-    let applies = desired.order.is_classical() && desired.serve && desired.hold.is_none();
+    let applies = serves_classically(cx.desired.get()?);
     let account = prover.account_of_store(cx).filter(|_| applies)?;
     let is_numbered = account.received.as_ref()?.position.is_none();
     is_numbered.then(|| account.clone())
+}
+
+fn serves_classically(desired: &NodeDesired) -> bool {
+    desired.order.is_classical() && desired.serve && desired.hold.is_none()
 }
 
 /// Waits until store and engine can open with the node's own data.

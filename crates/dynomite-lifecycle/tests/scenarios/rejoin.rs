@@ -192,7 +192,36 @@ fn a_store_without_files_keeps_its_memory_only_when_it_outlives_its_engine() {
     kill_engine(&mut world);
     expect_rejoin(&mut world);
     kill_store(&mut world);
-    expect_copy_of(&mut world, "b");
+    world.until_ready();
+    assert_eq!(copies(&world), 1);
+}
+
+#[test]
+fn a_copy_after_a_loss_of_data_is_partial_unless_every_replica_shows_that_the_donor_is_whole() {
+    let doubts: [fn(&mut World); 3] = [
+        |world| donors_lack(world, [EARLY, LATER]),
+        |world| world.ring.reports.truncate(1),
+        |world| world.ring.reports[1].proof.is_approximate = true,
+    ];
+    for doubt in doubts {
+        let mut desired = desired();
+        desired.store.persistence = Persistence::None;
+        let mut world = serving_with(desired);
+        donors_lack(&mut world, [WHOLE, WHOLE]);
+        restart_in_order(&mut world);
+        expect_copy_of(&mut world, "b");
+        doubt(&mut world);
+        for restart in [restart_in_order, World::sidecar_restarts, kill_engine] {
+            restart(&mut world);
+            world.until_ready();
+            let proof = world.outline().proof;
+            assert!(proof.is_partial && proof.is_approximate);
+            world.steps(40);
+        }
+        distrust(&mut world);
+        world.until("it leaves", |it| !it.life.is_ready());
+        expect_copy_of(&mut world, "b");
+    }
 }
 
 #[test]

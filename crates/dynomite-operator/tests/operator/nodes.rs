@@ -152,6 +152,7 @@ fn report() -> NodeReport {
             served_until: None,
             accepted: None,
             is_approximate: false,
+            is_partial: false,
         },
         ..NodeReport::new("ring-a-0", "pod-1", "1", Timestamp::UNIX_EPOCH)
     }

@@ -125,7 +125,7 @@ impl FakeCluster {
             _ if life.warming && donor.is_some() => {
                 life.warming = false;
                 life.proof = Some(ProofKind::WarmUp);
-                (life.before, life.is_approximate) = (false, false);
+                (life.before, life.is_approximate, life.is_partial) = (false, false, false);
                 life.files.get_or_insert(life.keys);
                 let of = donor.and_then(|donor| before.get(&donor.name));
                 life.received = of.and_then(|donor| donor.received.clone());
@@ -272,6 +272,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
             "since": life.proof.map(|_| life.since),
             "before": life.before,
             "isApproximate": life.is_approximate,
+            "isPartial": life.is_partial,
             "servedUntil": life.served_until.filter(|_| life.proof.is_none()),
         },
         "unproven": unproven,

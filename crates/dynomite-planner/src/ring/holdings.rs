@@ -143,6 +143,10 @@ impl Holdings {
             .map(|(holds, count)| Writes { count, holds })
             .collect();
         let mut candidates: Vec<usize> = (0..all.len()).filter(|x| all[*x].is_some()).collect();
+        // A comparison adds no key to a partial copy.
+        if candidates.iter().any(|x| !nodes[*x].is_partial()) {
+            candidates.retain(|x| !nodes[*x].is_partial());
+        }
         candidates.sort_by_key(|x| &nodes[*x].rack.name);
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());
         if let Some((x, reference)) = self.reference.and_then(|x| Some((x, all[x]?))) {

@@ -273,6 +273,11 @@ impl<'a> Node<'a> {
         self.has_proof() && self.heard().is_some_and(|it| it.proof.is_approximate)
     }
 
+    /// Whether its copy may lack writes that it had acknowledged before it lost its data.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.heard().is_some_and(|it| it.proof.is_partial)
+    }
+
     /// Whether it reports that the files on its volume hold proven data.
     pub(crate) fn has_proven_files(&self) -> bool {
         self.heard().is_some_and(|it| it.proof.before)

@@ -116,6 +116,21 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
     names.filter_map(of_node).collect()
 }
 
+/// The overwrites and deletions that the comparison of a token may undo, because a voter has lost its data.
+pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
+    let of_node = |node: &Node<'_>| GivenUp {
+        node: node.name.clone(),
+        reason: LossReason::WritesPossiblyLost,
+        writes: 0,
+        message: format!(
+            "node {} has lost its data while its replicas differed: their comparison keeps every key, but may undo overwrites and deletions",
+            node.name
+        ),
+    };
+    let partial = ring.ready_voters(token).filter(|it| it.is_partial());
+    partial.map(of_node).collect()
+}
+
 /// The writes at `DC_ONE` that end with a terminating pod of a classical ring without persistence. A drain or a
 /// person does not ask the gate, and no report shows these writes afterwards.
 pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<GivenUp> {

@@ -322,6 +322,26 @@ fn nodes_with_approximate_numbers_copy_a_replica_and_are_compared_if_they_may_ho
     }
 }
 
+/// A comparison adds no key to such a copy, so it is no reference even among nodes that have crashed.
+#[test]
+fn a_partial_copy_is_compared_with_a_record_and_then_renewed() {
+    for have_others_crashed in [false, true] {
+        let mut world = comparing(with_gaps(&[(1, 1), (1, 1), (2, 2)]));
+        for (name, life) in &mut world.lives {
+            life.is_partial = name == A;
+            life.is_approximate = life.is_partial || have_others_crashed;
+        }
+        world.tick();
+        assert!(!disrupts(&mut world, |_| ()));
+        assert_eq!(compared(&world), [A, B, C]);
+        assert_eq!(world.losses(), [(WritesPossiblyLost, 0)]);
+        world.ends_comparison(A, CompareTally::default(), None);
+        assert!(disrupts(&mut world, |_| ()));
+        let order = world.lives[A].desired.as_ref().expect("a document");
+        assert!(order.distrust.is_some());
+    }
+}
+
 #[test]
 fn a_ring_that_asks_gives_up_no_write_of_a_majority() {
     let mut world = scattered();

@@ -102,6 +102,8 @@ struct Assignment {
     /// restore. No client sees those keys, and their repair would overwrite the first group's keys.
     has_databases: bool,
     proof_since: Option<Timestamp>,
+    /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial).
+    is_partial: bool,
     settle: Duration,
 }
 
@@ -238,6 +240,7 @@ impl Comparer {
         Some(Assignment {
             has_databases: first_group.is_some_and(|it| it.0 == desired.node.token.0),
             proof_since: view.report.proof.since,
+            is_partial: view.report.proof.is_partial,
             is_ordered: has_role && order.merge.is_none(),
             order: order.clone(),
             own: desired.node.name.clone(),
@@ -357,7 +360,8 @@ impl Comparer {
             CompareAsk::Votes { keys, resumes }
                 if keys.len() <= COMPARE_KEYS_MAX && !keys.is_empty() =>
             {
-                json(&self.own_votes(&keys, question.in_pieces, resumes).await?)
+                let votes = self.own_votes(&keys, question.in_pieces, resumes).await?;
+                json(&cast(votes, work.is_partial))
             }
             CompareAsk::Leadership { key } => json(&self.leadership(&key).await?),
             CompareAsk::Value { key, is } => {
@@ -389,6 +393,14 @@ impl BorrowedStore<'_> {
         }
         answer
     }
+}
+
+/// The store's votes as the node casts them. A partial copy does not vote against a key that it lacks.
+fn cast(mut votes: Vec<KeyVote>, is_partial: bool) -> Vec<KeyVote> {
+    for vote in votes.iter_mut().filter(|it| **it == KeyVote::Absent) {
+        *vote = dynomite_lifecycle::vote_without_key(is_partial);
+    }
+    votes
 }
 
 /// Repairs and merges dump a key and write it again, as a move between tokens does.

@@ -37,6 +37,7 @@ pub(super) struct Replicas<'a> {
     comparer: &'a Comparer,
     round: u64,
     in_pieces: bool,
+    is_partial: bool,
     /// Whether databases 1 to 15 are compared too.
     pub(super) all_databases: bool,
     /// In the order of the replicas; `None` for this node.
@@ -66,6 +67,7 @@ impl<'a> Replicas<'a> {
             comparer,
             round: work.order.round,
             in_pieces,
+            is_partial: work.is_partial,
             all_databases: false,
             links: links.collect(),
             own: replicas.iter().position(|r| r.name == work.own),
@@ -132,9 +134,8 @@ impl<'a> Replicas<'a> {
         while votes.len() < keys.len() {
             let (rest, began) = (&keys[votes.len()..], Instant::now());
             let more: Vec<KeyVote> = if self.own == Some(at) {
-                self.comparer
-                    .own_votes(rest, self.in_pieces, resumes)
-                    .await?
+                let votes = self.comparer.own_votes(rest, self.in_pieces, resumes);
+                super::cast(votes.await?, self.is_partial)
             } else {
                 let keys = rest.to_vec();
                 self.hear(at, CompareAsk::Votes { keys, resumes }).await?

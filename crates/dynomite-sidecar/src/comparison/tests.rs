@@ -265,6 +265,28 @@ fn differ(replicas: &TestReplicas, at: usize) {
 const DIFFERENCES: u64 = 15;
 
 #[tokio::test]
+async fn a_partial_copy_does_not_outvote_a_key_that_it_lacks() {
+    let Some(server) = stores::first() else {
+        return;
+    };
+    for (partial, holder, other) in [(0, 1, 2), (1, 2, 0)] {
+        let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
+        let view = &replicas.0[partial].view;
+        view.send_modify(|it| it.report.proof.is_partial = true);
+        replicas.at(holder, &["SET", "once", "acknowledged"]);
+        replicas.at(holder, &["SET", "twice", "old"]);
+        for at in [partial, other] {
+            replicas.at(at, &["SET", "twice", "new"]);
+        }
+        assert_eq!(replicas.compare(1, true).await.left, 0);
+        for at in [holder, other] {
+            assert_eq!(replicas.get(at, "once").as_deref(), Some("acknowledged"));
+            assert_eq!(replicas.get(at, "twice").as_deref(), Some("new"));
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
     for server in stores::each() {
         let replicas = TestReplicas::filled(&server, 3);

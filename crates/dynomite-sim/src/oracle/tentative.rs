@@ -2,10 +2,12 @@
 //!
 //! Each lost write needs a cause of its own that the manual names, and the record that the manual promises for it.
 
+use std::collections::BTreeSet;
+
 use dynomite_api::crd::LossStatus;
 
 use crate::history::{Excuse, Write, check};
-use crate::ring::{Node, NodeFailure};
+use crate::ring::Node;
 use crate::store::Keys;
 use crate::world::World;
 
@@ -78,9 +80,12 @@ impl World {
     /// The sentences of the manual that allow the loss of this write.
     fn excuses(&self, it: &Tentative, keys: &Keys) -> Vec<Excuse> {
         let (ring, write) = (&self.ring, &it.write);
-        let ends_majority = |failure: &NodeFailure| {
-            let holders = failure.survivors.iter().filter(|keys| write.is_in(keys));
-            !self.config.persistent && 2 * holders.count() <= failure.survivors.len() + 1
+        // The replicas that have lost their data since the write are so many that the others are no majority.
+        let ends_majority = || {
+            let failed: BTreeSet<_> = write.failures(ring).map(|it| &it.node).collect();
+            let token = ring.group_of(&write.key);
+            let replicas = self.nodes().filter(|it| it.token() == token).count();
+            !self.config.persistent && 2 * failed.len() >= replicas
         };
         match it.standing {
             // "With a leader" in `docs/reference/recovery.md`.
@@ -90,7 +95,7 @@ impl World {
             // "In a classical ring" in `docs/reference/recovery.md`. By "Risk" in `docs/runbooks/lost-writes.md`,
             // such a ring does not record what a crash costs.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
-            Standing::Majority if write.failures(ring).any(ends_majority) => vec![Excuse::Silent],
+            Standing::Majority if ends_majority() => vec![Excuse::Silent],
             Standing::Minority if self.config.misses_writes => vec![Excuse::recorded(write.sent)],
             Standing::Majority | Standing::Minority => Vec::new(),
         }

@@ -12,6 +12,7 @@ use dynomite_api::contract::{
 };
 use dynomite_lifecycle::{
     Comparison, SETTLE, Verdict, merge_source, repairable, same, settle_time, verdict,
+    vote_without_key,
 };
 
 use super::network::Part;
@@ -88,7 +89,8 @@ impl Node {
 
     fn vote(&self, key: &str) -> KeyVote {
         let item = self.keys().get(key);
-        item.map_or(KeyVote::Absent, |item| KeyVote::Value {
+        let is_partial = self.proof().is_some_and(|it| it.is_partial);
+        item.map_or(vote_without_key(is_partial), |item| KeyVote::Value {
             digest: item.value.dump(),
             expires_at: item.expires,
             detail: ValueDetail::default(),

@@ -18,6 +18,7 @@ const APART: Duration = ms(90_000);
 /// A node has ended against its will, or has lost its data.
 pub(crate) struct NodeFailure {
     token: Option<Token>,
+    pub(crate) node: String,
     pub(crate) at: Duration,
     /// It explains no write that was sent before this time.
     pub(crate) explains_since: Duration,
@@ -95,6 +96,7 @@ impl Ring {
     fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
         let failure = NodeFailure {
             token: self.nodes[node].token(),
+            node: self.nodes[node].name.clone(),
             explains_since,
             was_heard: self.nodes[node].was_heard,
             at: self.now,

@@ -86,6 +86,11 @@ fn seeds_that_found_faults() {
         (Scenario::TwoLeaders, 1_799_073_608),
         // The heir copies the sealed home, and would lead without its request ids.
         (Scenario::Databases, 1_799_073_675),
+        // A classical node has lost its data, and its copy outvoted the other replica with a quorum's write.
+        (Scenario::Splits, 2038),
+        (Scenario::Splits, 102_014),
+        // The second order to renew a node left no record.
+        (Scenario::LossyLinks, 2188),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");

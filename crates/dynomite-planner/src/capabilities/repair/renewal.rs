@@ -36,6 +36,7 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     step.give_up(pass, ending.collect());
     if let Some(round) = pass.compared.round.as_ref().filter(|it| it.is_of_gaps) {
         step.give_up(pass, safety::outvoted(pass.cluster, pass.ring, round.token));
+        step.give_up(pass, safety::undecided(pass.ring, round.token));
     }
     step
 }
