@@ -114,6 +114,25 @@ impl Step {
         }
     }
 
+    /// As [`Self::give_up`], for an order that may be withdrawn. The node then takes more writes, and no number
+    /// would show that the next order loses more. So each order has its own record of an unknown number.
+    pub(crate) fn give_up_by_order(
+        &mut self,
+        pass: &Pass<'_>,
+        node: &Node<'_>,
+        given_up: Vec<GivenUp>,
+    ) {
+        let earlier = self.losses.len();
+        self.give_up(pass, given_up);
+        let generation = node.document().map(|it| it.generation);
+        for loss in self.losses[earlier..]
+            .iter_mut()
+            .filter(|it| it.writes == 0)
+        {
+            loss.id = digest(&(&loss.id, generation));
+        }
+    }
+
     /// Takes a person's annotation off the cluster, and answers it by an Event.
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();

@@ -160,7 +160,7 @@ fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> safety::Verdict {
 /// The record and the Event of a renewal. They must follow the document directly, because an Event belongs to the
 /// previous action.
 pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    step.give_up(pass, may_renew(pass, node).unwrap_or_default());
+    step.give_up_by_order(pass, node, may_renew(pass, node).unwrap_or_default());
     let behind = pass.ring.sync.behind(&node.name);
     let Some(behind) = behind.filter(|_| node.ready()) else {
         return;
