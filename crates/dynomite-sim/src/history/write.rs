@@ -107,10 +107,10 @@ impl Write {
         let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
         let failure = self.last_failure(ring).map(|it| {
             // See "Risk" in `docs/runbooks/lost-writes.md`.
-            if it.was_heard {
-                Excuse::recorded(it.at)
-            } else {
+            if it.was_always_alone {
                 Excuse::Silent
+            } else {
+                Excuse::recorded(it.at)
             }
         });
         conflict.into_iter().chain(failure).collect()

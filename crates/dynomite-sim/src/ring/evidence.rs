@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynomite_api::Token;
-use dynomite_api::contract::Persistence;
+use dynomite_api::contract::{Persistence, ProofKind};
 
 use super::{Node, Ring};
 use crate::store::{Keys, Value};
@@ -22,8 +22,8 @@ pub(crate) struct NodeFailure {
     pub(crate) at: Duration,
     /// It explains no write that was sent before this time.
     pub(crate) explains_since: Duration,
-    /// Whether another engine has ever heard its pod.
-    pub(crate) was_heard: bool,
+    /// Whether it has been without a majority ever since its ring was created.
+    pub(crate) was_always_alone: bool,
     pub(crate) keys: Keys,
     /// The keys of each replica that goes on.
     pub(crate) survivors: Vec<Keys>,
@@ -94,11 +94,17 @@ impl Ring {
     }
 
     fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
+        let (proof, facts) = (
+            self.nodes[node].disk.record.proof.as_ref(),
+            self.nodes[node].facts(),
+        );
+        let is_first_run = proof.is_some_and(|it| it.kind == ProofKind::Bootstrap);
+        let has_committed = facts.position.is_none_or(|it| it.committed.0 > 0);
         let failure = NodeFailure {
             token: self.nodes[node].token(),
             node: self.nodes[node].name.clone(),
             explains_since,
-            was_heard: self.nodes[node].was_heard,
+            was_always_alone: is_first_run && !has_committed,
             at: self.now,
             keys: self.keys(node).clone(),
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),

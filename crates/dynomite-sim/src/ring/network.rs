@@ -390,7 +390,6 @@ impl Ring {
             (Part::Nobody, _) => {}
             (Part::Store, _) => self.with_store(*node, |store| store.receive(wire, &bytes)),
             (Part::Engine, conn) => {
-                self.nodes[from.node].was_heard |= from.part == Part::Engine && to == 1;
                 self.with_engine(*node, |engine, now| match conn {
                     Some(Conn::Session(id)) => engine.handle_session_bytes(now, id, bytes),
                     Some(Conn::Link(id, attempt)) => {

@@ -48,8 +48,6 @@ pub struct Node {
     pub exited: bool,
     /// Whether the pod leaves without the operator's consent.
     pub(crate) is_deleted_by_person: bool,
-    /// Whether another engine has got bytes on a connection that this pod has opened, as its heartbeats need.
-    pub(super) was_heard: bool,
     /// When its engine last said that it cannot join the log of another leader.
     pub(super) apart_at: Option<Duration>,
     pub(super) freeze: Freeze,
