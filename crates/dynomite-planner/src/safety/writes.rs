@@ -338,7 +338,9 @@ impl Question<'_, '_> {
             .nodes
             .iter()
             .filter_map(|it| it.order()?.unheard_seconds);
-        let may_merge = at_one && may_take_writes(node) && self.may_wait_after(unheard.min());
+        // A person who has a silent node replaced does not expect it back.
+        let may_return = self.change != Change::Replacement(&node.name) && may_take_writes(node);
+        let may_merge = at_one && may_return && self.may_wait_after(unheard.min());
         if self.runs_in_leaving_rack(node) || (of_quorum || may_merge) && self.is_awaited(node) {
             return Err(refusal::node_unknown(node));
         }
@@ -407,7 +409,15 @@ impl Question<'_, '_> {
 
     /// Whether a merge may still save the lone writes of a node.
     fn awaits_merge(&self, node: &Node<'_>) -> bool {
-        let Some(facts) = facts(node).filter(|_| stranded_writes(node).is_some()) else {
+        // A removed node gets no merge later, so the writes that it takes until its pod ends count too.
+        let takes_more = matches!(self.change, Change::Removal(_))
+            && self.takes(node)
+            && writes_at_one(self.cluster)
+            && node.ready()
+            && !node.follows_home()
+            && node.order().is_some_and(|it| !it.is_in_step());
+        let Some(facts) = facts(node).filter(|_| takes_more || stranded_writes(node).is_some())
+        else {
             return false;
         };
         // The engine may not have heard yet that a replica serves again.

@@ -1,5 +1,6 @@
 //! Whole passes in which a renewal, a roll or a removal could end the last copy of a write.
 
+use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::{
     CompareReport, CompareTally, ConsistencyLevel, NodeReport, OrderFacts, OrderPosition,
     OrderRole, Persistence, Source,
@@ -205,6 +206,18 @@ fn the_wait_for_a_silent_node_ends_with_a_record_unless_a_person_decides() {
         assert_eq!(disrupts(&mut world, |_| ()), !losses.is_empty());
         assert_eq!(world.losses(), losses);
     }
+}
+
+#[test]
+fn a_person_replaces_a_silent_node_at_once_and_with_a_record() {
+    let mut world = beside_a_silent_leader(|_| ());
+    let name = world.mute[0].clone();
+    let pod = world.observed.pods.get_mut(&name).expect("a pod");
+    let uid = pod.metadata.uid.clone().unwrap_or_default();
+    let annotations = pod.metadata.annotations.get_or_insert_default();
+    annotations.insert(ANNOTATION_REPLACE.to_owned(), uid);
+    assert!(disrupts(&mut world, |_| ()));
+    assert_eq!(world.losses(), [(WritesPossiblyLost, 0)]);
 }
 
 #[test]

@@ -89,6 +89,8 @@ fn seeds_that_found_faults() {
         // A classical node has lost its data, and its copy outvoted the other replica with a quorum's write.
         (Scenario::Splits, 2038),
         (Scenario::Splits, 102_014),
+        // A rack that is cut off takes a write at DC_ONE just before it is removed.
+        (Scenario::RacksChange, 89),
         // The second order to renew a node left no record.
         (Scenario::LossyLinks, 2188),
     ] {
