@@ -7,9 +7,8 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{ConsistencyLevel, OrderRole};
+use dynomite_api::contract::ConsistencyLevel;
 use dynomite_api::crd::WriteOrder;
-use dynomite_engine::Engine;
 use dynomite_protocol::consistency::Consistency;
 
 use crate::history::regions::{Origin, Regions};
@@ -182,11 +181,11 @@ impl World {
     }
 
     fn send_to(&mut self, node: usize, request: &str) {
-        let report = self.ring.nodes[node].engine().map(Engine::report);
+        let pod = &self.ring.nodes[node];
+        let level = pod.engine().map(|it| it.report().write_consistency);
         let promise = Promise {
-            is_quorum: (report.as_ref())
-                .is_some_and(|it| it.write_consistency != Consistency::DcOne),
-            is_classical: report.is_some_and(|it| it.order.role == OrderRole::Classical),
+            is_quorum: level.is_some_and(|it| it != Consistency::DcOne),
+            is_classical: (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical()),
         };
         let client = self.idle_client(node);
         let operation = self.call(client, request);

@@ -49,7 +49,10 @@ impl World {
                 it.write.is_in(node.keys())
             });
             let mut serving = pods.clone().filter(|node| node.holds_data());
+            // With leaders, a replica that resumes from its files may win an election without the write.
+            let is_ordered = matches!(it.standing, Standing::Ordered | Standing::Rerouted);
             let has_spread = !is_split
+                && (!is_ordered || pods.clone().all(|node| has_it(&node)))
                 && it.standing != Standing::GivenUp
                 && serving.clone().any(|node| node.terminating.is_none())
                 && serving.clone().all(|node| has_it(&node));
