@@ -60,14 +60,14 @@ impl Ring {
         others.filter(move |it| it.token() == self.nodes[node].token() && it.holds_data())
     }
 
-    /// A classical node without a volume passes nothing on when it leaves. The operator must not roll that node
-    /// while it has the last copy of a write, as far as the operator can know.
+    /// A classical node without a volume passes nothing on when it leaves, and neither can the only replica. The
+    /// operator must not roll such a node while it has the last copy of a write, as far as the operator can know.
     pub(super) fn note_orderly_end(&mut self, node: usize) {
         let pod = &self.nodes[node];
-        let is_loss =
-            pod.disk.desired.as_ref().is_some_and(|it| {
-                it.store.persistence == Persistence::None && it.order.is_classical()
-            });
+        let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
+            let is_alone = it.peers.iter().all(|peer| peer.token != it.node.token);
+            it.store.persistence == Persistence::None && (it.order.is_classical() || is_alone)
+        });
         match pod.terminating.filter(|_| is_loss) {
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
             Some(since) => self.note_loss_since(node, since.saturating_sub(NOTICED)),
