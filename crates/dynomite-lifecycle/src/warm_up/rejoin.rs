@@ -116,8 +116,8 @@ impl WarmUp {
         let account = self.own_account.as_deref();
         let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
         let (node, voters) = (&desired.node, &desired.quorum_racks);
-        let votes = voters.is_empty() || voters.contains(&node.rack);
-        if !votes || self.order.is_some() || own.is_some() && !cx.record.is_partial {
+        let counts = voters.is_empty() || voters.contains(&node.rack);
+        if !counts || self.order.is_some() || own.is_some() && !cx.record.is_partial {
             return false;
         }
         let may_have_more = |it: &NodeReport| {
