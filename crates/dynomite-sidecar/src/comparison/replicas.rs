@@ -33,6 +33,7 @@ fn work_of(ask: &CompareAsk) -> Duration {
     Duration::from_secs(weights.fold(0, u64::saturating_add) / WEIGHT_PER_SECOND)
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Replicas<'a> {
     comparer: &'a Comparer,
     round: u64,
