@@ -82,6 +82,12 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
             say(&format!("{}: {text}", node.name()));
         }
     }
+    let risks = nodes
+        .iter()
+        .flat_map(|(node, _)| Replicas::of(node).writes_in_trouble(node));
+    for text in risks.collect::<BTreeSet<_>>() {
+        say(&text);
+    }
     let unready = nodes
         .iter()
         .filter(|(_, it)| it.as_ref().is_none_or(|it| !it.ready));

@@ -9,6 +9,7 @@
 //! - `node`: the running processes of a node, each under a `launcher`
 //! - `supervisor`: keeps nodes running, and stops them
 //! - `report`: what a node says about itself; `recovery`: which replica serves after all were down
+//! - `risks`: why a node must not stop, and which writes are missing or lost
 //! - `program`, `foreground`, `control`: the command line
 
 mod control;
@@ -21,6 +22,7 @@ pub mod program;
 mod programs;
 pub mod recovery;
 pub mod report;
+mod risks;
 mod site;
 mod supervisor;
 

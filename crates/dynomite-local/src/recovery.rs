@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 
 use anyhow::Result;
 use dynomite_api::contract::{
-    DesiredWriteOrder, Grant, NodePhase, NodeReport, OrderFacts, OrderRole, Permission,
-    Persistence, StoredPosition,
+    DesiredWriteOrder, Grant, NodePhase, NodeReport, OrderRole, Permission, Persistence,
+    StoredPosition,
 };
 use dynomite_api::freshness::{Volume, freshest, was_emptied};
 use jiff::{SignedDuration, Timestamp};
@@ -69,23 +69,6 @@ impl Replicas {
         Self(others.chain([own]).collect())
     }
 
-    /// Why the replica of this name must not stop now, if it must not.
-    pub fn obstacle_to_stop(&self, own: &str) -> Option<String> {
-        self.0.iter().find_map(|(name, report)| {
-            let order = report.as_ref().and_then(report::order);
-            let is_in_step = order.is_none_or(OrderFacts::is_in_step);
-            if order.is_some_and(|it| it.lone_writes.is_some_and(|it| it.count > 0)) && !is_in_step
-            {
-                return Some(format!(
-                    "{name} has writes that no other replica has: repair its network"
-                ));
-            }
-            let counts = is_in_step && report.as_ref().is_some_and(report::serves);
-            (name != own && !counts)
-                .then(|| format!("{name} does not serve with a majority: bring it back first"))
-        })
-    }
-
     /// Decides for the token of `node`. A person who `accepts_loss` waits for no replica.
     pub fn verdict(&self, node: &NodeDir, accepts_loss: bool) -> Verdict {
         let is_persistent = node.desired().store.persistence != Persistence::None;
@@ -115,7 +98,11 @@ impl Replicas {
         orders.any(|it| it.role == OrderRole::Leader)
     }
 
-    fn reports(&self) -> impl Iterator<Item = &NodeReport> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, Option<&NodeReport>)> {
+        (self.0.iter()).map(|(name, report)| (name.as_str(), report.as_ref()))
+    }
+
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &NodeReport> {
         self.0.iter().filter_map(|(_, report)| report.as_ref())
     }
 

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use dynomite_api::contract::{DesiredWriteOrder, NodeReport, Received};
+use dynomite_local::recovery::Replicas;
 use dynomite_rig::{NodeProcess, Relay, SidecarRing, stores};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dynomite-local");
@@ -112,6 +113,19 @@ fn all_quorum_writes_stay_when_the_only_whole_replica_restarts() {
     let Some(mut trial) = Trial::after_two_cuts() else {
         return;
     };
+    let advice = |node: usize| {
+        let node = trial.ring.node(node);
+        let replicas = Replicas::of(node);
+        let obstacle = replicas.obstacle_to_stop(node.name());
+        (obstacle, replicas.writes_in_trouble(node))
+    };
+    let (obstacle, troubles) = advice(WHOLE);
+    assert!(obstacle.is_some_and(|it| it.contains("no other replica has all of its writes")));
+    assert_eq!(troubles, [""; 0]);
+    let (obstacle, troubles) = advice(2);
+    assert_eq!(obstacle, None);
+    assert!(troubles[0].contains("lacks 20 writes") && troubles[0].contains("Restart it"));
+
     trial.restart(WHOLE);
     assert_eq!(trial.keys(), [20, 40, 20]);
 

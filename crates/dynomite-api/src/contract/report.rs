@@ -154,6 +154,12 @@ impl NodeReport {
         self.features.iter().any(|known| known == feature)
     }
 
+    /// Whether a restart may find files that lack writes or do not load, or a volume that takes no vote.
+    pub fn has_unreliable_files(&self) -> bool {
+        let mut reasons = self.findings.iter().map(|it| it.reason.as_str());
+        reasons.any(|it| [FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS].contains(&it))
+    }
+
     /// The report of a node that is starting and has no data.
     pub fn new(node: &str, pod_uid: &str, version: &str, at: Timestamp) -> Self {
         Self {
@@ -379,7 +385,7 @@ pub struct Proof {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Timestamp>,
     /// Whether the node serves the files that it had at a crash. Its store may then have writes that
-    /// [`EngineFacts::received`] lacks, and may lack writes that it names. Also set with `is_partial`.
+    /// [`EngineFacts::received`] lacks, and may lack writes that it names.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_approximate: bool,
     /// Whether the node has lost its data, and its copy may lack writes that it had acknowledged. Its

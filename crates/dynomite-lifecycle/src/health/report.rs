@@ -280,7 +280,7 @@ impl View<'_> {
             remembered: self.state.remembered_since(cx),
             served_until: cx.record.served_until.filter(|_| proof.is_none()),
             accepted: cx.record.accepted.filter(|_| proof.is_some()),
-            is_approximate: is_partial || cx.record.rejoined.is_some_and(|it| it.is_approximate),
+            is_approximate: cx.record.rejoined.is_some_and(|it| it.is_approximate),
             is_partial,
         }
     }

@@ -215,7 +215,7 @@ fn a_copy_after_a_loss_of_data_is_partial_unless_every_replica_shows_that_the_do
             restart(&mut world);
             world.until_ready();
             let proof = world.outline().proof;
-            assert!(proof.is_partial && proof.is_approximate);
+            assert!(proof.is_partial);
             world.steps(40);
         }
         distrust(&mut world);

@@ -346,7 +346,7 @@ impl<S: Store> Driver<S> {
             tracing::warn!(
                 keys = merge.lost_keys,
                 writes = merge.lost_writes,
-                "both sides of a partition wrote these keys: the leader's values stay"
+                "WritesConflicted: both sides of a partition wrote these keys: the leader's values stay"
             );
         }
         self.conflicts += merge.lost_keys;

@@ -177,6 +177,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Records the writes that end with the log, or with the process.
     fn give_up_lone_writes(&mut self) {
         if let Some((cause, writes)) = merging::loss(&self.view()) {
+            tracing::warn!(
+                writes,
+                "WritesPossiblyLost: no other replica is known to have these writes at DC_ONE"
+            );
             self.note_loss(cause, writes);
         }
     }

@@ -41,10 +41,10 @@ use dynomite_api::Token;
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{
     CompareReport, DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
-    FINDING_FILES_NOT_WHOLE, FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED,
-    FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS,
-    FINDING_VOLUME_FAILS, FINDING_VOLUME_FULL, FINDING_WRITES_MISSED, NodePhase, NodeReport,
-    PORT_PEER, PORT_SECURE, Peer, ProofKind, REASON_COPY_NOT_TAKEN, StoreFacts, WarmUpProgress,
+    FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
+    FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_VOLUME_FULL,
+    FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_PEER, PORT_SECURE, Peer, ProofKind,
+    REASON_COPY_NOT_TAKEN, StoreFacts, WarmUpProgress,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -268,9 +268,10 @@ impl<'a> Node<'a> {
             .is_some_and(|it| it.proof.kind != ProofKind::Unproven)
     }
 
-    /// Whether it serves the files of a crash, whose writes its numbers do not name exactly.
+    /// Whether its numbers do not name exactly the writes that it has acknowledged: after a crash, or a loss of data.
     pub(crate) fn is_approximate(&self) -> bool {
-        self.has_proof() && self.heard().is_some_and(|it| it.proof.is_approximate)
+        let is_after_crash = self.heard().is_some_and(|it| it.proof.is_approximate);
+        self.has_proof() && (is_after_crash || self.is_partial())
     }
 
     /// Whether its copy may lack writes that it had acknowledged before it lost its data.
@@ -505,9 +506,8 @@ impl<'a> Node<'a> {
         self.finds(&[FINDING_VOLUME_FULL])
     }
 
-    /// Whether a restart may find files that lack writes or do not load, or a volume that takes no vote.
     pub(crate) fn has_unreliable_files(&self) -> bool {
-        self.finds(&[FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS])
+        self.report.iter().any(|it| it.has_unreliable_files())
     }
 
     /// Whether the node has begun to replace its data by a copy, and cannot take that copy.

@@ -342,7 +342,7 @@ fn a_partial_copy_is_compared_with_a_record_and_then_renewed() {
         let mut world = comparing(with_gaps(&[(1, 1), (1, 1), (2, 2)]));
         for (name, life) in &mut world.lives {
             life.is_partial = name == A;
-            life.is_approximate = life.is_partial || have_others_crashed;
+            life.is_approximate = !life.is_partial && have_others_crashed;
         }
         world.tick();
         assert!(!disrupts(&mut world, |_| ()));

@@ -287,7 +287,8 @@ impl World {
     fn check_reader(&mut self, index: usize) {
         let (node, ledger) = (&self.ring.nodes[index], &mut self.oracle.ledger);
         // A node that was cut off lacks writes until it is renewed; see `check_in_sync`.
-        if !node.reads() || self.config.misses_writes {
+        // So does a node that has kept its own data: "In a classical ring" in `docs/reference/restarts.md`.
+        if !node.reads() || self.config.misses_writes || node.disk.record.rejoined.is_some() {
             ledger.readers.remove(&index);
             return;
         }

@@ -1,0 +1,94 @@
+//! What a person must know of a token's writes, since no operator watches them: why a node must not stop, and
+//! which writes are missing or lost.
+
+use dynomite_api::contract::{NodeReport, OrderFacts, Received};
+use dynomite_api::crd::LossStatus;
+
+use crate::recovery::Replicas;
+use crate::{NodeDir, report};
+
+/// The numbered writes of a node that serves in a classical ring.
+fn classical_writes(report: &NodeReport) -> Option<&Received> {
+    let received = report.engine.as_ref()?.received.as_ref();
+    received.filter(|it| report.ready && it.position.is_none())
+}
+
+impl Replicas {
+    /// Why the replica of this name must not stop now, if it must not.
+    pub fn obstacle_to_stop(&self, own: &str) -> Option<String> {
+        let of_replica = |(name, report): (&str, Option<&NodeReport>)| {
+            let order = report.and_then(report::order);
+            let is_in_step = order.is_none_or(OrderFacts::is_in_step);
+            let what = if !is_in_step
+                && order.is_some_and(|it| it.lone_writes.is_some_and(|it| it.count > 0))
+            {
+                "has writes that no other replica has: repair its network"
+            } else if name == own {
+                return None;
+            } else if !is_in_step || !report.is_some_and(report::serves) {
+                "does not serve with a majority: bring it back first"
+            } else if report.is_some_and(NodeReport::has_unreliable_files) {
+                "cannot rely on its volume: repair that first, as `dynomite-local status` says there"
+            } else {
+                return None;
+            };
+            Some(format!("{name} {what}"))
+        };
+        self.all().find_map(of_replica).or_else(|| {
+            let has_others = self.all().count() > 1;
+            let is_last = self.writes_of(own).is_some() && self.covering(own).next().is_none();
+            let why = "no other replica has all of its writes: run `dynomite-local status` for \
+                       the replicas, and restart first those that lack writes";
+            (has_others && is_last).then(|| why.to_owned())
+        })
+    }
+
+    /// The writes that this node lacks, and the losses that its engine has recorded, in sentences.
+    pub fn writes_in_trouble(&self, node: &NodeDir) -> Vec<String> {
+        let own = self.reports().find(|it| it.node == node.name());
+        let losses = own.and_then(|it| report::order(it)?.losses.as_ref());
+        let ordinal = node.name().rsplit('-').next().unwrap_or_default();
+        let losses = losses.into_iter().flatten().filter_map(|loss| {
+            let name = format!("{}-{ordinal}", loss.rack);
+            let loss = LossStatus::of(loss, name, node.desired().consistency.write)?;
+            Some(format!(
+                "{:.0} {:?}: {}",
+                loss.at.0, loss.reason, loss.message
+            ))
+        });
+        self.missed_by(node.name())
+            .into_iter()
+            .chain(losses)
+            .collect()
+    }
+
+    fn missed_by(&self, name: &str) -> Option<String> {
+        let own = self.writes_of(name)?;
+        let lacks = |it: &NodeReport| classical_writes(it).map_or(0, |it| own.lacks(it));
+        let fullest = self.reports().max_by_key(|it| lacks(it));
+        let fullest = fullest.filter(|it| lacks(it) > 0)?;
+        let remedy = if self.covering(name).any(|it| lacks(it) > 0) {
+            "Restart it, so that it copies a replica"
+        } else {
+            "No replica has all of its own writes, so a restart does not help: see \"Repair a \
+             classical ring\" in the manual"
+        };
+        let (count, other) = (lacks(fullest), &fullest.node);
+        Some(format!(
+            "{name}: it lacks {count} writes that {other} has. {remedy}"
+        ))
+    }
+
+    fn writes_of(&self, name: &str) -> Option<&Received> {
+        classical_writes(self.reports().find(|it| it.node == name)?)
+    }
+
+    /// The other replicas that have all writes of this one.
+    fn covering(&self, name: &str) -> impl Iterator<Item = &NodeReport> {
+        let own = self.writes_of(name);
+        self.reports().filter(move |it| {
+            let both = classical_writes(it).zip(own);
+            it.node != name && both.is_some_and(|(theirs, own)| theirs.lacks(own) == 0)
+        })
+    }
+}
