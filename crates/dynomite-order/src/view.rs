@@ -288,6 +288,15 @@ impl View<'_> {
         self.election.ticks_without_majority() >= ALONE + self.patience() && !self.has_quorum()
     }
 
+    /// Whether the requests of the ring's usual levels fail here, or are about to. A coordinator then turns to a
+    /// replica that serves, if it reaches one.
+    pub(crate) fn fails_requests(&self) -> bool {
+        let needs_majority = self.config.reads_at_leader || self.config.writes_at_quorum;
+        let lacks_majority = self.election.ticks_without_majority() >= ALONE && !self.has_quorum();
+        let lacks_leader = self.role.is_waiting() && self.election.ticks_leaderless() >= 2 * ALONE;
+        self.role.reader().is_none() && (needs_majority && lacks_majority || lacks_leader)
+    }
+
     /// Ticks of silence after which another replica is not heard any more.
     pub(crate) fn patience(&self) -> u32 {
         if self.workload.needs_patience(self.now) {

@@ -198,10 +198,14 @@ pub struct OrderFacts {
     /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests. A classical
     /// engine of release 0.5 or earlier never says so.
     pub refuses_quorum: bool,
+    /// Whether the node reaches no replica of some token, so that it fails that token's requests at every level. Also
+    /// reported while the order is off.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub misses_token: bool,
     /// The racks of the replicas that vote for a leader now, its own rack included. Only a leader
     /// reports them, and earlier engines do not.
     pub voters: Option<Vec<String>>,
-    /// For how many seconds all unheard voters have been silent; absent if every voter is heard.
+    /// For how many seconds all missing voters have been unheard, or unable to save a vote; absent if none is missing.
     /// The wait for admission ends when this time reaches [`DesiredOrder::wait`].
     pub unheard_seconds: Option<u64>,
     /// Whether most other replicas serve and answer this node, but send it nothing: they do not

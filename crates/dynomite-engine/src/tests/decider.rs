@@ -68,7 +68,9 @@ fn a_transaction_refuses_a_command_that_another_engine_does_not_take() {
     let seeds: Vec<_> = ring(3, 1).nodes.into_iter().map(|node| node.seed).collect();
     let mut world = World::with_seeds(&seeds, |settings| settings.allow_flush = true);
     let links = world.nodes[0].engine.links_mut();
-    links.pretend_order_state(LinkId(1), Some(OrderState::Serving));
+    for peer in [1, 2] {
+        links.pretend_order_state(LinkId(peer), Some(OrderState::Serving));
+    }
     links.forget_abilities();
     let client = world.connect(0);
     for request in ["FLUSHALL", "FUNCTION FLUSH"] {

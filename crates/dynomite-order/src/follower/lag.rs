@@ -22,7 +22,7 @@ pub(crate) enum Gap {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
-    /// For how many ticks it has had a gap since it was last in sync.
+    /// For how many ticks it has had a gap since it was last in sync with an elected leader.
     gap_ticks: u32,
     /// The term of a leader for which the uncommitted suffix is too large.
     unrepairable: Option<Term>,
@@ -69,7 +69,12 @@ impl Lag {
     }
 
     pub(crate) fn note_in_sync(&mut self, at: Duration) {
-        (self.in_sync_at, self.gap_ticks) = (Some(at), 0);
+        self.in_sync_at = Some(at);
+    }
+
+    /// An unelected leader merges nothing for good, so only an elected leader ends the count.
+    pub(crate) fn note_elected_leader(&mut self) {
+        self.gap_ticks = 0;
     }
 
     pub(crate) fn was_ever_in_sync(&self) -> bool {

@@ -181,6 +181,9 @@ impl Follower {
             && let Some((_, at)) = self.goal.take_if(|(number, _)| applied >= *number)
         {
             lag.note_in_sync(at);
+            if self.term.is_elected() {
+                lag.note_elected_leader();
+            }
         }
     }
 

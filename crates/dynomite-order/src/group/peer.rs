@@ -8,9 +8,9 @@ use super::clock::Skew;
 use super::round_trips::RoundTrips;
 use super::starts::Starts;
 use crate::interface::{
-    CallerId, Config, Member, NodeId, Now, PeerId, Uptime, WallTime, identify_bytes,
+    CallerId, Config, Member, NodeId, Now, PeerId, Uptime, WallTime, identify_bytes, streak,
 };
-use crate::limits::{RECENTLY_HEARD, SILENT, TICK};
+use crate::limits::{RECENTLY_HEARD, SILENT, SLOW_VOTE, TICK};
 use crate::log::Log;
 use crate::message::{PeerState, Status};
 use crate::volume::PeerSerial;
@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     /// Ticks since its last bytes, and after how many it is not heard any more.
     silent: u32,
     patience: u32,
+    /// Ticks for which it has not been heard, or has been saving one hard state.
+    missing: u32,
     skew: Option<Skew>,
     round_trips: RoundTrips,
     starts: Starts,
@@ -149,12 +151,14 @@ impl Peer {
             self.patience = patience;
         }
         self.silent = self.silent.saturating_add(1);
+        let is_missing = self.heard().is_none_or(|it| it.state.volume.saving);
+        self.missing = streak(self.missing, is_missing);
     }
 
     /// Its status, if messages go both ways.
     pub(crate) fn heard(&self) -> Option<&Status> {
         let is_heard = self.connected && self.caller.is_some() && self.silent < self.patience;
-        self.status.as_ref().filter(|_| is_heard)
+        (self.status.as_ref()).filter(|it| is_heard && !it.misses_recipient)
     }
 
     pub(crate) fn with_log(&self) -> Option<(&PeerState, &OrderPosition)> {
@@ -169,10 +173,17 @@ impl Peer {
         is_gone || self.heard().is_some_and(|status| status.state.is_away())
     }
 
-    /// Whether it has been silent for `DesiredOrder::wait`. Without that setting, no replica is ever given up.
+    /// Present while it cannot vote: it is not heard, or its volume has not saved a hard state for a long time.
+    pub(crate) fn missing_ticks(&self) -> Option<u32> {
+        let is_missing = self.heard().is_none() || self.missing >= SLOW_VOTE;
+        is_missing.then_some(self.missing.max(self.silent))
+    }
+
+    /// Whether it has been missing for `DesiredOrder::wait`. Without that setting, no replica is ever given up.
     pub(crate) fn is_given_up(&self, config: &Config) -> bool {
         let wait = config.desired.and_then(|desired| desired.wait);
-        self.heard().is_none() && wait.is_some_and(|wait| TICK * self.silent >= wait)
+        let both = self.missing_ticks().zip(wait);
+        both.is_some_and(|(ticks, wait)| TICK * ticks >= wait)
     }
 
     /// Whether it counts for the majority of this history.
@@ -233,6 +244,10 @@ impl Peer {
             self.round_trips.note(status.round_trip(now));
             self.skew = Some(Skew::measure(self.skew, now, &status));
         }
+        // A durable replica saves one hard state after the other.
+        if self.status().map(|it| it.state.volume.serial) != Some(status.state.volume.serial) {
+            self.missing = 0;
+        }
         self.starts.note(status.state);
         self.status = Some(status);
         is_new
@@ -263,6 +278,7 @@ impl Peer {
             repairs_rejections: true,
             knows_receipts: true,
             merges_entries: true,
+            misses_recipient: self.status.is_some() && self.silent >= self.patience,
             ..Status::default()
         })
     }

@@ -23,6 +23,8 @@ pub struct Config {
     pub leaves: bool,
     /// Whether reads usually go to the leader. Only then may a follower get entries a moment later.
     pub reads_at_leader: bool,
+    /// Whether writes usually need a majority.
+    pub writes_at_quorum: bool,
 }
 
 impl Config {

@@ -116,7 +116,7 @@ impl Field for Status {
             .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
             .field(&(state.wanted_leader, self.gives_read_index))
-            .field(&self.merges_entries);
+            .field(&(self.merges_entries, self.misses_recipient));
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -161,7 +161,7 @@ impl Field for Status {
         layout.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
         (state.wanted_leader, status.gives_read_index) = (later(from), later(from));
-        status.merges_entries = later(from);
+        (status.merges_entries, status.misses_recipient) = (later(from), later(from));
         Some(status)
     }
 }

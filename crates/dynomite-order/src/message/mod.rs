@@ -84,6 +84,8 @@ pub(crate) struct Status {
     pub gives_read_index: bool,
     /// False for engines that ignore [`Join::entries`].
     pub merges_entries: bool,
+    /// The recipient has fallen silent at the sender, so its messages are lost on their way.
+    pub misses_recipient: bool,
 }
 
 /// What a heartbeat carries for the [host](crate::layout). The operators of linked rings learn from it when to

@@ -125,6 +125,7 @@ impl Reader {
             && let Some((_, at)) = own.goal.take_if(|(number, _)| applied >= *number)
         {
             lag.note_in_sync(at);
+            lag.note_elected_leader();
         }
     }
 

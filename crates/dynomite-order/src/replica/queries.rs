@@ -79,6 +79,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             _ if self.role.reader().is_some() && self.lags() && !self.view().has_quorum() => {
                 OrderState::Unavailable
             }
+            _ if self.view().fails_requests() => OrderState::Unavailable,
             _ if self.is_available() && !self.store().health().is_stuck => OrderState::Serving,
             _ => OrderState::Unavailable,
         }
@@ -227,7 +228,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             || view.health.is_stuck
     }
 
-    /// The report of this replica, which is in `rack`. The host fills in `obstacle` and `dropped`.
+    /// The report of this replica, which is in `rack`. The host fills in `obstacle`, `dropped` and `misses_token`.
     pub fn facts(&self, rack: &str) -> OrderFacts {
         let mut facts = report::facts(
             &self.view(),

@@ -70,6 +70,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         self.election.count_term();
         if let Some(term) = election::candidacy(&self.view()) {
+            tracing::info!(term = term.election(), "this replica asks for votes");
             self.election.campaign(term);
             // A single replica wins at once. It must not resign again before it may campaign again.
             self.election.count_term();
@@ -119,6 +120,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             founders.extend(self.group.states().map(|state| state.id));
         }
         self.election.end_candidacy();
+        self.lag.note_elected_leader();
         // The voters have passed the same test as the replicas that admit a follower.
         self.note_admission();
         self.lead(term, founders);

@@ -43,6 +43,7 @@ pub(crate) fn facts(
         majority: view.has_quorum(),
         admitted: view.admission.is_granted() && !view.is_held_by_volume(),
         refuses_quorum: is_ordered && view.is_available() && view.refuses_quorum(),
+        misses_token: false,
         voters: voting_racks(view, rack),
         unheard_seconds: unheard_seconds(view.group).filter(|_| is_ordered),
         dropped: false,
@@ -99,10 +100,8 @@ fn volume_failure(view: &View) -> Option<String> {
 }
 
 fn unheard_seconds(group: &Group) -> Option<u64> {
-    let unheard = group.voters().filter(|peer| peer.heard().is_none());
-    unheard
-        .map(|peer| u64::from(peer.silent_ticks() / SECOND))
-        .min()
+    let missing = group.voters().filter_map(Peer::missing_ticks);
+    missing.map(|ticks| u64::from(ticks / SECOND)).min()
 }
 
 /// A replica that answers this node also hears it. So two replicas never blame each other, and the

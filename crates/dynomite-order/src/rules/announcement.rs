@@ -27,7 +27,7 @@ pub(crate) fn own_state(view: &View) -> PeerState {
         promised: told_promise(view),
         voting: Voting::of(view.election.is_candidate(), view.election.has_shut_down()),
         majority: Majority::of(
-            !view.knows_majority(),
+            welcomes_election(view),
             view.is_followed_by_majority(),
             view.role.leader().is_some_and(Leader::is_just_elected),
         ),
@@ -50,6 +50,15 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             is_nearly_full: view.is_nearly_full(),
         },
     }
+}
+
+/// An unelected leader that hears the winner of its own vote cannot join that winner, and would not help the next
+/// either. Otherwise two candidates that do not hear each other would win its vote in turn, for ever.
+fn welcomes_election(view: &View) -> bool {
+    let is_apart = view.role.leader().is_some_and(|it| !it.term().is_elected())
+        && view.election.promised().is_elected()
+        && view.hears_leader();
+    !view.knows_majority() && !is_apart
 }
 
 /// A vote is told only once it is saved. A candidate may ask at once, because its own vote takes effect

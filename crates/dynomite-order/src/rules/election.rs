@@ -194,8 +194,8 @@ fn could_win(view: &View) -> bool {
     let Some(own) = view.life.log().map(Log::position) else {
         return false;
     };
-    // A win would admit it.
-    if durability::awaits_files(view) {
+    // A win would admit it. And a candidate that cannot save its own vote would only keep the others from winning.
+    if durability::awaits_files(view) || view.volume.is_some_and(|it| it.saving_ticks() >= ALONE) {
         return false;
     }
     let is_elected = view.role.elected_leader().is_some();

@@ -11,7 +11,7 @@
 use dynomite_protocol::home::{DatacenterId, Epoch};
 use dynomite_protocol::order::{EntryId, Term};
 
-use super::{admission, reading};
+use super::{admission, merging, reading};
 use crate::group::Peer;
 use crate::interface::Protection;
 use crate::log::Log;
@@ -95,11 +95,12 @@ fn sealed_for(view: &View, epoch: Epoch) -> Option<DatacenterId> {
         .filter(|_| last.epoch() == epoch && view.protections.has(Protection::Heir))
 }
 
-/// The datacenter that asks for a handover.
+/// The datacenter that asks for a handover. Nothing is merged after a seal, so it waits for writes at `DC_ONE`.
 fn applicant(view: &View) -> Option<DatacenterId> {
     let known = in_force(view);
     let asked = view.remotes.channels().filter_map(Channel::asked_epoch);
-    Some(asked.filter(|it| it.number > known.number).max()?.home)
+    let heir = asked.filter(|it| it.number > known.number).max()?.home;
+    (view.config.writes_at_quorum || !merging::awaits_writes(view)).then_some(heir)
 }
 
 /// The counter for a candidacy above the `highest` promise; `None` if this replica may not campaign.

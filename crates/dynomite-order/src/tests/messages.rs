@@ -13,7 +13,7 @@ const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitt
     echo_age:8 takes_direct_answers:1 works:1 saves:1 has_backlog:1 shutdown:1 serial:8 \
     earlier_serial:8 files_of:1 ready_to_inherit:1 level:1 unapplied:8 repairs_rejections:1 \
     delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1 \
-    is_nearly_full:1 wanted_leader:8 gives_read_index:1 merges_entries:1";
+    is_nearly_full:1 wanted_leader:8 gives_read_index:1 merges_entries:1 misses_recipient:1";
 
 /// A status in which the named fields are 1, and all others 0.
 fn encoded(set: &str) -> Bytes {
@@ -80,6 +80,7 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
     check("wanted_leader", |it| it.state.wanted_leader != NodeId::NONE);
     check("gives_read_index", |it| it.gives_read_index);
     check("merges_entries", |it| it.merges_entries);
+    check("misses_recipient", |it| it.misses_recipient);
     check("knows_databases", |it| it.layout.knows_databases);
     check("peers_know_databases", |it| it.layout.peers_know_databases);
 }
@@ -87,7 +88,7 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
 #[test]
 fn a_status_of_an_earlier_release_lacks_only_the_later_fields() {
     let whole = encoded("id active admitted fit leads majority stamp echo_age");
-    for missing in [1, 2, 10, 11, 12, 15, 16, 17, 25, 27, 28, 47, 48, 49] {
+    for missing in [1, 2, 3, 11, 12, 13, 16, 17, 18, 26, 28, 29, 48, 49, 50] {
         assert_eq!(
             decoded(&whole.slice(..whole.len() - missing)),
             decoded(&whole)

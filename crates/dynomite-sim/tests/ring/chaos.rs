@@ -279,7 +279,8 @@ impl Chaos {
                 && world.state(node) == Some(RunState::Normal)
                 && world.nodes[node].is_primary()
         };
-        let is_done = world.reaches(ms(10_000), |world| match world.plan.desired {
+        // After missed writes, the engines wait 30 s for an operator, which this ring lacks.
+        let is_done = world.reaches(ms(40_000), |world| match world.plan.desired {
             Some(_) => world.is_in_sync(),
             None => world.all().all(|node| is_classical(world, node)),
         });

@@ -470,10 +470,16 @@ impl Ordered {
 
     /// Whether a token's writes go through its leader.
     pub(super) fn covers(&self, ring: &Ring, links: &Links, token: Token) -> bool {
-        self.is_agreed()
-            || self.routes.has_requests(token)
-            || replicas_of(ring, links, &self.replica, token)
-                .any(|(_, state)| state != OrderState::Off)
+        if self.is_agreed() || self.routes.has_requests(token) {
+            return true;
+        }
+        let states = || replicas_of(ring, links, &self.replica, token).map(|(_, state)| state);
+        // A leader that returns after the order has ended cannot commit anything, so nobody waits for it.
+        let has_ended = || {
+            let classical = states().filter(|it| *it == OrderState::Off).count();
+            !self.switch.is_wanted() && classical > ring.topology().racks().len() / 2
+        };
+        states().any(|it| it != OrderState::Off) && !has_ended()
     }
 
     /// The replica that has this coordinator's requests for a token.

@@ -196,7 +196,14 @@ impl Routes {
             }
             let Some(target) = best else {
                 while let Some(request) = route.pop_if(|_| true) {
-                    cx.fail_part(request.part, no_replica);
+                    let Operation { id, repeatable, .. } = request.operation;
+                    let is_doubtful = id <= route.in_doubt && !repeatable;
+                    let error = if is_doubtful {
+                        error_text::UNKNOWN_OUTCOME
+                    } else {
+                        no_replica
+                    };
+                    cx.fail_part(request.part, error);
                 }
                 continue;
             };

@@ -22,12 +22,17 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
-use crate::link::{Hello, Link, MapStatus, OrderMessage};
+use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
+use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
-use crate::session::{PeerSpeaks, Sessions};
+use crate::session::{Peer, PeerSpeaks, Sessions};
 
 /// How long an engine that has agreed waits for one that still distributes.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+/// How long newly missed writes keep the order from beginning. The operator sees them in that time, and puts the order
+/// off until it has repaired them. Older gaps are those that all replicas have.
+const REPAIR_TIME: Duration = Duration::from_secs(30);
 
 /// How the classical way uses the store. The order must know that before it takes the store over.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +50,9 @@ pub(super) struct Switch {
     desired: Option<DesiredOrder>,
     /// This engine distributes no writes.
     agreed: bool,
+    /// How many writes the store has missed, and when that number last grew.
+    missed: (u64, Duration),
+    awaits_repair: bool,
     /// The store was copied from a classical node while the order was wanted. The node may have been
     /// in that order before, and have forgotten it.
     is_late_copy: bool,
@@ -150,9 +158,20 @@ impl Switch {
             timeout: cx.timeout,
             serves,
             reads_at_leader: cx.settings.read_consistency != Consistency::DcOne,
+            writes_at_quorum: cx.settings.write_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
+        let now = cx.now.since_start;
+        if store.missing_writes > std::mem::replace(&mut self.missed.0, store.missing_writes) {
+            self.missed.1 = now;
+        }
+        // The first leader's values win. If every replica has missed writes, those of a quorum would be lost.
+        self.awaits_repair = store.missing_writes > 0
+            && now < self.missed.1 + REPAIR_TIME
+            && !replica.holds_store()
+            && !has_begun_elsewhere(cx.links);
         self.agreed = desired.is_some()
+            && !self.awaits_repair
             && (self.agreed
                 || self
                     .peer_obstacle(cx.view(), store.has_distributed)
@@ -164,6 +183,9 @@ impl Switch {
         if !serves || replica.holds_store() {
             return false;
         }
+        if desired.is_some() {
+            Self::drop_silent_peers(cx);
+        }
         let is_idle = |link: &Link| link.is_up() && !link.in_flight().iter().any(|it| it.write);
         let begins = self.agreed
             && store.held_writes == 0
@@ -172,7 +194,8 @@ impl Switch {
         if begins {
             replica.begin(Beginning {
                 may_differ: store.has_distributed,
-                has_missed_writes: store.missing_writes > 0,
+                // An engine that is cut off may have distributed writes which no gap shows yet.
+                has_missed_writes: store.missing_writes > 0 || self.absent_peer(cx.links).is_some(),
                 is_late_copy: std::mem::take(&mut self.is_late_copy),
             });
         } else if replica.store().is_left_attached() {
@@ -208,14 +231,14 @@ impl Switch {
 
     /// Why the other engines may still distribute writes.
     pub(super) fn peer_obstacle(&self, view: View<'_>, has_distributed: bool) -> Option<String> {
-        let peers = || view.links.local_peers();
-        let name = |link: &Link| {
-            let seed = link.peer();
-            seed.map_or_else(String::new, |it| {
-                format!("the engine at {} in rack {}", it.host, it.rack)
-            })
-        };
-        if let Some(link) = peers().find(|link| link.is_earlier_engine()) {
+        if self.awaits_repair {
+            return Some("it has missed writes, which a copy must repair first".to_owned());
+        }
+        if let Some(link) = view
+            .links
+            .local_peers()
+            .find(|link| link.is_earlier_engine())
+        {
             return Some(format!("{} knows no order", name(link)));
         }
         if !self.have_all_said(view.sessions, |hello| hello.wants) {
@@ -225,16 +248,45 @@ impl Switch {
             );
         }
         // Without the hello of every engine, a ring that distributes could be split into two kinds.
+        let needs_all = has_distributed && !has_begun_elsewhere(view.links);
+        let missing = self.absent_peer(view.links).filter(|_| needs_all);
+        missing.map(|name| format!("{name} is not connected"))
+    }
+
+    /// Names an engine of the datacenter that has no connection to this one.
+    pub(super) fn absent_peer(&self, links: &Links) -> Option<String> {
         let has_spoken = |link: &&Link| {
             link.peer()
                 .is_some_and(|seed| self.session_of(&seed.rack, seed.token).is_some())
         };
-        let has_begun =
-            peers().any(|link| link.order_state().is_some_and(|it| it != OrderState::Off));
-        let needs_all = has_distributed && !has_begun;
-        let missing = peers().find(|link| needs_all && !has_spoken(link));
-        missing.map(|link| format!("{} is not connected", name(link)))
+        links.local_peers().find(|it| !has_spoken(it)).map(name)
     }
+
+    /// An engine that has connected and then fallen silent would keep the order from beginning, or let it begin
+    /// with an outdated hello. Without its connection, none of its writes can arrive late, and it counts as any other
+    /// engine that is away.
+    fn drop_silent_peers(cx: &mut Context<'_>) {
+        let is_silent = |(id, peer): &(SessionId, &Peer)| {
+            matches!(peer.speaks(), PeerSpeaks::Numbers | PeerSpeaks::Source(_))
+                && cx.sessions.takes_input(*id)
+                && peer.silence(cx.now) >= PROBE_INTERVAL + SILENCE_MIN
+        };
+        let silent: Vec<_> = (cx.sessions.peers().filter(is_silent).map(|it| it.0)).collect();
+        for id in silent {
+            cx.sessions.abort(id);
+        }
+    }
+}
+
+fn has_begun_elsewhere(links: &Links) -> bool {
+    let mut states = links.local_peers().filter_map(Link::order_state);
+    states.any(|it| it != OrderState::Off)
+}
+
+fn name(link: &Link) -> String {
+    link.peer().map_or_else(String::new, |it| {
+        format!("the engine at {} in rack {}", it.host, it.rack)
+    })
 }
 
 /// Why this engine stays classical although the ring asks for one order.

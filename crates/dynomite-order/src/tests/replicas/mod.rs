@@ -104,7 +104,10 @@ fn each_protection_of_the_replica_is_needed() {
         let harms = |schedule: &Schedule| {
             play(world.clone(), schedule).is_err_and(|it| it != Violation::NoRecovery)
         };
-        let found = (0..5000).map(|seed| seeded(&world, seed)).find(harms);
+        // Without a frozen store, a retry hardly ever reaches a leader that has the request.
+        let mut faults = world.faults();
+        faults.extend((0..3).map(Fault::FreezeStore));
+        let found = (0..5000).map(|seed| chosen(&faults, seed)).find(harms);
         let schedule = found.unwrap_or_else(|| panic!("no seed fails without {protection:?}"));
         assert_eq!(play(World::new(3, None), &schedule), Ok(()));
     }

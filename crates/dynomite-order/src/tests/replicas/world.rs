@@ -40,6 +40,7 @@ const CONFIG: Config = Config {
     serves: true,
     leaves: false,
     reads_at_leader: true,
+    writes_at_quorum: true,
 };
 const STANDBY: Config = Config {
     serves: false,
