@@ -164,6 +164,16 @@ impl Engine {
         self.replication.take_out(protection);
     }
 
+    /// See [`Replica::limit_log`](dynomite_order::Replica::limit_log).
+    pub fn limit_log(&mut self, bytes: u64) {
+        self.replication.replica_mut().limit_log(bytes);
+    }
+
+    /// See [`Replica::check_invariants`](dynomite_order::Replica::check_invariants).
+    pub fn check_invariants(&mut self) -> Result<(), &'static str> {
+        self.replication.replica_mut().check_invariants()
+    }
+
     /// Makes a link seem full, or empty again, without the memory that this takes.
     pub fn set_congested(&mut self, link: crate::interface::LinkId, congested: bool) {
         let bytes = usize::from(congested) * crate::limits::MAX_LINK_UNSENT_BYTES;

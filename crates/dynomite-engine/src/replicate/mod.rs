@@ -520,6 +520,11 @@ impl Replication {
         self.classical.take_out(protection);
         self.ordered.take_out(protection);
     }
+
+    #[cfg(any(test, feature = "mutations"))]
+    pub(crate) fn replica_mut(&mut self) -> &mut ordered::Replica {
+        self.ordered.replica_mut()
+    }
 }
 
 /// Whether enough replicas of the own token answer for a classical quorum.

@@ -397,6 +397,8 @@ impl Log {
     }
 
     pub(crate) fn append(&mut self, now: Duration, entry: Entry) {
+        // Entries are found by their place, so stores would get other entries than their positions name.
+        assert_eq!(entry.id.number, self.last() + 1, "the log must have no gap");
         match self.terms.last_mut() {
             Some(run) if run.term == entry.id.term => *run = entry.id,
             _ => self.terms.push(entry.id),

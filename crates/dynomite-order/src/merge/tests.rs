@@ -111,7 +111,8 @@ fn entries(text: &str, counter: u64) -> Vec<Entry> {
 
 fn offer_of(theirs: Vec<Entry>, takes_entries: bool) -> Join {
     let mut log = Log::default();
-    for entry in theirs {
+    for mut entry in theirs {
+        entry.id.number = log.last() + 1;
         // Only a replica of release 0.5 has to know that it has answered.
         let is_told = !takes_entries;
         log.append(std::time::Duration::ZERO, entry);

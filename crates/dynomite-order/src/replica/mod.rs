@@ -2,6 +2,8 @@
 
 mod channels;
 mod idleness;
+#[cfg(any(test, feature = "mutations"))]
+mod invariants;
 mod life;
 mod pace;
 mod queries;
@@ -26,7 +28,7 @@ use crate::interface::{
 };
 use crate::layout::{self, Layout};
 use crate::leader::{Application, Progress};
-use crate::limits::SECOND;
+use crate::limits::{LOG_BYTES, SECOND};
 use crate::log::Log;
 use crate::losses::Losses;
 use crate::message::{Body, Message, Status};
@@ -128,6 +130,10 @@ pub struct Replica<S, E> {
     announced: Announced,
     out: Outbox,
     protections: Protections,
+    /// [`LOG_BYTES`], unless a test has lowered it.
+    log_bytes: u64,
+    #[cfg(any(test, feature = "mutations"))]
+    checked_promise: Term,
 }
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
@@ -171,6 +177,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             announced: Announced::default(),
             out: Outbox::default(),
             protections: Protections::default(),
+            log_bytes: LOG_BYTES,
+            #[cfg(any(test, feature = "mutations"))]
+            checked_promise: Term::default(),
         }
     }
 
@@ -593,6 +602,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     #[cfg(any(test, feature = "mutations"))]
     pub fn take_out(&mut self, protection: crate::interface::Protection) {
         self.protections = Protections::without(protection);
+    }
+
+    /// Keeps fewer entries for a replica that is away, so that a short test fills the log.
+    #[cfg(any(test, feature = "mutations"))]
+    pub fn limit_log(&mut self, bytes: u64) {
+        self.log_bytes = bytes;
     }
 
     pub(crate) fn view(&self) -> View<'_> {

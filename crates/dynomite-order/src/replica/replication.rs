@@ -11,7 +11,6 @@ use crate::follower::Follower;
 use crate::group::Peer;
 use crate::interface::{Operation, Waiter};
 use crate::leader::{Application, Leader};
-use crate::limits::LOG_BYTES;
 use crate::log::Entry;
 use crate::merge::Repetition;
 use crate::remote::Channel;
@@ -453,8 +452,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let at_peers = self.group.answered().min(self.needed_by_readers());
         let spread = at_peers.min(archived.unwrap_or(LogIndex::MAX));
         let capacity = match self.config.desired.map(|it| it.backlog) {
-            Some(BacklogSize::InMemory(bytes)) => bytes.max(LOG_BYTES),
-            _ => LOG_BYTES,
+            Some(BacklogSize::InMemory(bytes)) => bytes.max(self.log_bytes),
+            _ => self.log_bytes,
         };
         if let Some(log) = self.life.log_mut() {
             self.ancestry.learn_from(log);

@@ -429,6 +429,11 @@ impl Ordered {
         }
     }
 
+    #[cfg(any(test, feature = "mutations"))]
+    pub(super) fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
     pub(super) fn replica(&self) -> &Replica {
         &self.replica
     }

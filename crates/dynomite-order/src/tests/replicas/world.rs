@@ -565,6 +565,7 @@ impl World {
         while replica.is_due() {
             replica.advance();
         }
+        assert_eq!(replica.check_invariants(), Ok(()));
     }
 
     /// The part of sidecar and operator. A replica without usable data copies any replica that it reaches, however

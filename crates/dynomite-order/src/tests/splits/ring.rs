@@ -261,6 +261,7 @@ impl Ring {
         while replica.is_due() {
             replica.advance();
         }
+        assert_eq!(replica.check_invariants(), Ok(()));
         let mut sent = Vec::new();
         while let Some(output) = replica.poll_output() {
             match output {
