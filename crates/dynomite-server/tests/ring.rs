@@ -253,7 +253,7 @@ fn a_newcomer_takes_over_at_the_cut_of_its_donor() {
     let unknown = r#"{"nobody": {"last": 3}}"#;
     let (status, words) = newcomer.post("/capture/commit", unknown);
     assert!(
-        status == 409 && words.contains("coordinator nobody"),
+        status == 409 && words.contains("still on their way"),
         "{words}"
     );
     assert_eq!(newcomer.post("/capture/commit", "x").0, 400);

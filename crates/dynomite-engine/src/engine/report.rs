@@ -134,8 +134,8 @@ impl Engine {
     }
 
     /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
-    pub fn check_capture(&self, donor: &Received) -> Result<(), NotCaptured> {
-        self.replication.check_capture(self.view(), donor)
+    pub fn check_capture(&self, now: Now, donor: &Received) -> Result<(), NotCaptured> {
+        self.replication.check_capture(now, self.view(), donor)
     }
 
     /// Whether the store and every peer of the datacenter have answered or have failed once. Until

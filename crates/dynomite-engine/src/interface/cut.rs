@@ -58,11 +58,8 @@ pub enum NotCaptured {
         "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
     )]
     NoFeed,
-    /// Some writes of this coordinator are neither in the copy nor held.
-    #[error(
-        "writes of coordinator {0} from before the cut are still on their way, and the cut is tried \
-         again; if this lasts, that coordinator has no connection to this node"
-    )]
+    /// Some writes are neither in the copy nor held. It names a node that has no connection to this node.
+    #[error("writes of {0} from before the cut are still on their way, and the cut is tried again")]
     NotCovered(String),
     #[error("{0}")]
     NotCounted(NotCounted),

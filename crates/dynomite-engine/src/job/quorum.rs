@@ -172,7 +172,15 @@ fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
         }
     }
     if good.len() + open < needed {
-        return Verdict::Done(first_bad(votes).unwrap_or_else(|| gone(question, votes)));
+        let error = first_bad(votes).unwrap_or_else(|| gone(question, votes));
+        // This error says that the request was not executed.
+        let is_wrong =
+            error == error_text::STATE && question.access == Access::Write && good.len() + open > 0;
+        return Verdict::Done(if is_wrong {
+            error_text::reply(error_text::NO_QUORUM)
+        } else {
+            error
+        });
     }
     if open > 0 {
         return Verdict::Wait;

@@ -49,6 +49,7 @@ impl Replication {
     /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
     pub(crate) fn check_capture(
         &self,
+        now: Now,
         view: View<'_>,
         donor: &Received,
     ) -> Result<(), NotCaptured> {
@@ -64,7 +65,13 @@ impl Replication {
             Capture::Void => Err(NotCaptured::Void),
             Capture::On => {
                 check_counted(view).map_err(NotCaptured::NotCounted)?;
-                self.classical.check_coverage(donor)
+                if self.classical.covers(now.since_start, donor) {
+                    return Ok(());
+                }
+                let absent = self.order().absent_peer(view.links);
+                Err(NotCaptured::NotCovered(
+                    absent.unwrap_or_else(|| "another node".to_owned()),
+                ))
             }
         }
     }
@@ -75,7 +82,7 @@ impl Replication {
         cx: &mut Context<'_>,
         donor: &Received,
     ) -> Result<Committed, NotCaptured> {
-        self.check_capture(cx.view(), donor)?;
+        self.check_capture(cx.now, cx.view(), donor)?;
         let committed = self.classical.adopt(cx, self.ordered.replica(), donor);
         self.ordered.adopt(cx.now, donor.position.as_ref());
         tracing::info!(?committed, "warm-up copy committed");

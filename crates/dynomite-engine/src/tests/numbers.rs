@@ -599,20 +599,26 @@ fn a_capture_is_void_when_a_held_write_was_refused() {
     world.set_state(0, WritesOnly);
     world.once(1, "SET k v");
     let donor = received(&world, 1);
-    assert_eq!(world.nodes[0].engine.check_capture(&donor), Ok(()));
+    assert_eq!(
+        world.nodes[0].engine.check_capture(world.now(), &donor),
+        Ok(())
+    );
     world.pass(TIMEOUT + Duration::from_millis(200));
     assert_eq!(
-        world.nodes[0].engine.check_capture(&donor),
+        world.nodes[0].engine.check_capture(world.now(), &donor),
         Err(NotCaptured::Void)
     );
     world.set_state(0, WritesOnly);
     assert_eq!(
-        world.nodes[0].engine.check_capture(&donor),
+        world.nodes[0].engine.check_capture(world.now(), &donor),
         Err(NotCaptured::Void)
     );
     world.set_state(0, Standby);
     world.set_state(0, WritesOnly);
-    assert_eq!(world.nodes[0].engine.check_capture(&donor), Ok(()));
+    assert_eq!(
+        world.nodes[0].engine.check_capture(world.now(), &donor),
+        Ok(())
+    );
 }
 
 #[test]
@@ -644,11 +650,15 @@ fn a_coordinator_that_reaches_only_the_donor_is_named() {
     world.cut = vec![(0, 2)];
     world.pass(Duration::from_secs(5));
     let donor = received(&world, 1);
-    let why = world.nodes[0].engine.check_capture(&donor);
-    assert_eq!(why, Err(NotCaptured::NotCovered("dc1-r2-0".to_owned())));
+    let why = world.nodes[0].engine.check_capture(world.now(), &donor);
+    let absent = "the engine at dc1-r2-0 in rack r2".to_owned();
+    assert_eq!(why, Err(NotCaptured::NotCovered(absent)));
     world.cut.clear();
     world.pass(Duration::from_secs(5));
-    assert_eq!(world.nodes[0].engine.check_capture(&donor), Ok(()));
+    assert_eq!(
+        world.nodes[0].engine.check_capture(world.now(), &donor),
+        Ok(())
+    );
 }
 
 #[test]

@@ -276,7 +276,7 @@ fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) -> AdminAns
             .map(|done| json!({"applied": done.applied, "dropped": done.dropped}))
     } else {
         engine
-            .check_capture(&received)
+            .check_capture(now, &received)
             .map(|()| json!({"covered": true}))
     };
     outcome.map_or_else(

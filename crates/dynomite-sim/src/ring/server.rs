@@ -292,7 +292,9 @@ impl Ring {
                     .then_some(())
                     .ok_or("it cannot resume now")?,
                 Command::CheckCapture(donor) => {
-                    engine.check_capture(donor).map_err(|why| why.to_string())?;
+                    engine
+                        .check_capture(now, donor)
+                        .map_err(|why| why.to_string())?;
                 }
                 Command::CommitCapture(donor) => {
                     let held = engine

@@ -88,7 +88,9 @@ impl Classical {
         }
         let sent = cx.links.send(cx.now, LinkId::STORE, question, cx.counters);
         sent.map_err(|_| CutRefused::Store)?;
-        self.cuts.pending.push((id, self.received(cx.now)));
+        let mut received = self.received(cx.now);
+        self.mark_silent_sources(cx.now, cx.sessions, &mut received);
+        self.cuts.pending.push((id, received));
         Ok(())
     }
 

@@ -8,10 +8,10 @@ use dynomite_protocol::received::Received;
 
 use super::Classical;
 use super::held_writes::HeldWrite;
-use super::numbers::Capture;
+use super::numbers::{Capture, RECONNECTS};
 use crate::command::Access;
 use crate::error_text;
-use crate::interface::{Committed, LinkId, NotCaptured, Protection, RunState};
+use crate::interface::{Committed, LinkId, Protection, RunState};
 use crate::job::Vote;
 use crate::link::{Message, WriteNumber};
 use crate::replicate::context::Context;
@@ -174,14 +174,16 @@ impl Classical {
         self.numbers.capture()
     }
 
-    /// Fails if some write is neither in the donor's copy nor held.
-    pub(crate) fn check_coverage(&self, donor: &Received) -> Result<(), NotCaptured> {
-        if !self.protections.has(Protection::Coverage) {
-            return Ok(());
+    /// Whether every write is in the donor's copy, or held. A coordinator that has long had no connection to this
+    /// node does not count: the node misses its writes after any cut, and its numbers show that.
+    pub(crate) fn covers(&self, now: Duration, donor: &Received) -> bool {
+        let mut first = self.numbers.captured_from();
+        for name in donor.sources().keys() {
+            if self.numbers.absence(now, name) >= RECONNECTS {
+                first.insert(name.clone(), 0);
+            }
         }
-        donor
-            .is_followed_by(&self.numbers.captured_from())
-            .map_err(NotCaptured::NotCovered)
+        donor.is_followed_by(&first).is_ok() || !self.protections.has(Protection::Coverage)
     }
 
     /// The store is now a copy that has exactly the writes of `donor`. Drops those among the held writes.

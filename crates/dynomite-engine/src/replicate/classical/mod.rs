@@ -353,7 +353,7 @@ impl Classical {
     }
 
     /// Reports a silent coordinator as disconnected. A partition that drops packets closes no connection
-    /// for minutes, and until then the operator would take the missing writes for writes in flight.
+    /// for minutes, and until then the operator and a copying node would take the missing writes for writes in flight.
     pub(super) fn mark_silent_sources(
         &self,
         now: Now,

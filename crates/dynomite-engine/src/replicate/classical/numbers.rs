@@ -20,6 +20,9 @@ use slotmap::SlotMap;
 use crate::interface::SessionId;
 use crate::link::{SourceId, WriteNumber};
 
+/// Every coordinator that runs and can reach this node has connected within this time.
+pub(super) const RECONNECTS: Duration = Duration::from_secs(10);
+
 /// Since when a coordinator has had no connection to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Closed {
@@ -213,6 +216,12 @@ impl Numbers {
         sources.collect()
     }
 
+    /// For how long a coordinator has had no connection to this node.
+    pub(super) fn absence(&self, now: Duration, name: &str) -> Duration {
+        let known = self.by_name.get(name).and_then(|it| self.sources.get(*it));
+        known.map_or(now, |it| it.closed.map_or(Duration::ZERO, |it| it.age(now)))
+    }
+
     /// Numbers given by others that did not arrive.
     pub(crate) fn missing(&self) -> u64 {
         let sources = self.sources.values();
@@ -251,6 +260,13 @@ impl Numbers {
     /// The store is now a copy with exactly the writes of `donor`. Returns the last number seen of
     /// each coordinator: writes beyond the copy are missing unless they are held.
     pub(crate) fn adopt(&mut self, now: Duration, donor: &Received) -> Vec<WriteNumber> {
+        // No further copy of this donor could fill a gap in the numbers of a coordinator that it does not know.
+        let is_kept = |it: &Coordinator| {
+            it.closed.is_none_or(|it| it.age(now) < RECONNECTS)
+                || donor.sources().contains_key(&*it.name)
+        };
+        self.sources.retain(|_, it| is_kept(it));
+        self.by_name.retain(|_, id| self.sources.contains_key(*id));
         let last = |(source, known): (SourceId, &Coordinator)| WriteNumber {
             source,
             number: known.source.last,
@@ -276,9 +292,9 @@ impl Numbers {
         seen
     }
 
-    /// Distributed writes begin again after an order. Its entries count as one ended coordinator.
+    /// Distributed writes begin again after an order. Its entries count as one ended coordinator. Earlier gaps stay,
+    /// because only a copy fills them, and the order may have been too short for that.
     pub(super) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
-        self.trust();
         let id = self.source_named(name);
         if let Some(known) = self.sources.get_mut(id) {
             known.source = source;
@@ -378,6 +394,17 @@ mod tests {
         assert_eq!(received.sources()["connected"], source(5, None));
         assert_eq!(received.sources()["gone"], source(7, Some(110)));
         assert_eq!(received.sources()["own"], source(9, None));
+    }
+
+    #[test]
+    fn a_copy_forgets_the_ended_coordinators_that_its_donor_does_not_know() {
+        let mut numbers = Numbers::new("own");
+        for (name, ended) in [("gone", SECOND), ("just gone", RECONNECTS)] {
+            let (source, _) = numbers.introduced(name, SessionId::default(), 3);
+            numbers.session_ended(ended, source, SessionId::default());
+        }
+        numbers.adopt(RECONNECTS + SECOND, &Received::default());
+        assert_eq!(names(&numbers), ["just gone", "own"]);
     }
 
     #[test]

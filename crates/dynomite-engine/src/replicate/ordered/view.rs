@@ -8,6 +8,7 @@ use dynomite_protocol::order::{LogIndex, Term};
 use super::Ordered;
 use crate::command::Access;
 use crate::interface::{Now, SessionId};
+use crate::link::Links;
 use crate::ring::Ring;
 use crate::store::OwnStore;
 
@@ -17,6 +18,11 @@ pub(crate) struct OrderView<'a>(pub(super) &'a Ordered);
 impl<'a> OrderView<'a> {
     pub(crate) fn store(self) -> &'a OwnStore {
         self.0.replica.store()
+    }
+
+    /// Names an engine of the datacenter that has no connection to this one.
+    pub(crate) fn absent_peer(self, links: &Links) -> Option<String> {
+        self.0.switch.absent_peer(links)
     }
 
     /// Whether the store belongs to the order, so that distributed writes must not reach it.
