@@ -71,8 +71,8 @@ pub struct NodeDesired {
     pub compare: Option<super::CompareOrder>,
     /// Whether the node may get client traffic once its data is proven.
     pub serve: bool,
-    /// Whether the other replicas have a majority without this node. A node that is cut off cannot
-    /// know that. Set only after the node has reported `refusesQuorum`, which older sidecars never do.
+    /// Whether other nodes serve the requests that this node fails. A node that is cut off cannot know that. Set
+    /// only after the node has reported `refusesQuorum` or `missesToken`, which older sidecars never do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub majority_elsewhere: bool,
     /// How many replicas must agree.

@@ -433,6 +433,8 @@ impl Replication {
         if facts.role == OrderRole::Classical {
             facts.refuses_quorum = !reaches_quorum(view);
         }
+        let is_own_serving = self.ordered.replica().state() != OrderState::Unavailable;
+        facts.misses_token = misses_token(view, is_own_serving);
         facts
     }
 
@@ -525,6 +527,17 @@ impl Replication {
     pub(crate) fn replica_mut(&mut self) -> &mut ordered::Replica {
         self.ordered.replica_mut()
     }
+}
+
+/// Whether no replica of some token answers this node.
+fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> bool {
+    let answers = |id: &LinkId| match *id {
+        LinkId::STORE => is_own_serving,
+        _ => (links.get(*id)).is_some_and(|it| it.takes_requests() && !it.is_suspect()),
+    };
+    let topology = ring.topology();
+    let mut segments = (0..topology.segments()).map(|it| topology.segment(it));
+    segments.any(|it| !it.local.iter().any(answers))
 }
 
 /// Whether enough replicas of the own token answer for a classical quorum.

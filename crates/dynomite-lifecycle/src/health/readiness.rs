@@ -21,7 +21,7 @@
 //! 8. The record on disk marks this pod's bootstrap grant as used, even if the pod never got one.
 //!    Otherwise a late grant could let it serve a store that has lost its data.
 //! 9. It has not been *left out* for [`LEFT_OUT_LIMIT`]. That is when the other replicas send it
-//!    nothing, or when it fails its clients' quorum requests while those replicas have a majority.
+//!    nothing, or when it fails its clients' requests for lack of a majority or of a token, while other nodes serve them.
 //! 10. If the node was ready before, a probe has seen it not ready since, or [`UNSEEN_LIMIT`] has
 //!     passed. For example, a store restarts and warms up between two probes. Within that limit,
 //!     the node still fails the second probe.
@@ -190,6 +190,10 @@ fn why_left_out(cx: &Context) -> Option<&'static str> {
     } else if fails_clients && desired.majority_elsewhere {
         Some(
             "the other replicas have a majority that this node does not reach: check the network between their peer ports",
+        )
+    } else if facts.misses_token && desired.majority_elsewhere {
+        Some(
+            "this node reaches no replica of some token, and other nodes do: check the network between their peer ports",
         )
     } else {
         None

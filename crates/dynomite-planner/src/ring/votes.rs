@@ -40,18 +40,31 @@ impl Ring<'_> {
         self.counted.in_use.is_empty() || self.counted.counts(&node.rack.name)
     }
 
-    /// Whether a node fails quorum requests while a ready replica leads a majority, or reaches the home.
-    pub(crate) fn has_majority_without(&self, node: &Node<'_>) -> bool {
+    /// Whether other nodes serve the requests that this node fails.
+    pub(crate) fn is_served_elsewhere(&self, cluster: &Cluster, node: &Node<'_>) -> bool {
+        let misses_token = |it: &Node<'_>| facts(it).is_some_and(|it| it.misses_token);
+        let reaches_all = |it: &Node<'_>| it.ready() && !misses_token(it);
+        misses_token(node) && self.all().any(reaches_all)
+            || cluster.needs_majority() && self.has_majority_without(node)
+    }
+
+    /// Whether a node fails quorum requests while a ready replica leads a majority, reaches the home, or reaches a
+    /// classical quorum.
+    fn has_majority_without(&self, node: &Node<'_>) -> bool {
         let leads_majority = |other: &Node<'_>| {
             other.ready() && leads(other) && facts(other).is_some_and(|it| it.majority)
         };
         // A replica that is not ready would block the copies of the others.
         let awaits_copy = facts(node).is_some_and(|it| it.needs_copy);
         let reaches_home = |other: &Node<'_>| !awaits_copy && other.ready() && other.reaches_home();
+        let reaches_quorum = |other: &Node<'_>| {
+            let is_classical = node.order().is_none() && other.order().is_none();
+            is_classical && other.ready() && !other.refuses_quorum()
+        };
         node.refuses_quorum()
             && self
                 .holders(node.token)
-                .any(|it| leads_majority(it) || reaches_home(it))
+                .any(|it| leads_majority(it) || reaches_home(it) || reaches_quorum(it))
     }
 }
 

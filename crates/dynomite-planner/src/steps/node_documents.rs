@@ -255,7 +255,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         hold: terms.hold,
         // Opened for all at once, and only once it stands in the token record.
         serve: warm_up::gate_is_open(pass),
-        majority_elsewhere: pass.ring.has_majority_without(node),
+        majority_elsewhere: pass.ring.is_served_elsewhere(cluster, node),
         consistency: cluster.consistency,
         quorum_racks: safety::quorum_racks(pass.cluster, pass.ring, pass.now),
         order: write_order::desired(cluster, pass.ring),
