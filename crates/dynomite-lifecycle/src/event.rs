@@ -155,6 +155,8 @@ pub struct StoreInfo {
     pub append_file: Option<AppendFile>,
     /// How many writes it has refused for lack of memory since its start.
     pub refused_writes: u64,
+    /// How many commands of its primaries it has rejected since its start.
+    pub rejected_effects: u64,
     pub replication_id: String,
     /// The link to its donor, while it is a replica.
     pub link: Option<ReplicaLink>,

@@ -38,7 +38,7 @@ pub const COPY_OUTRUN: &str = "CopyOutrun";
 pub const COPY_EMPTY: &str = "CopyEmpty";
 /// A cache had no room for most of its donor's items. A person checks its memory and settings.
 pub const COPY_EVICTED: &str = "CopyEvicted";
-/// The copy differs from its donor at the same offset.
+/// The copy differs from its donor at the same offset, or the store has rejected one of its writes.
 pub const COPY_DIFFERS: &str = "CopyDiffers";
 /// The donor did not name the point at which the copy takes over.
 pub const CUT_REFUSED: &str = "CutRefused";

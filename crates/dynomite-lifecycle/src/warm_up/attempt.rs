@@ -61,6 +61,8 @@ pub(crate) struct WarmUp {
     pub(super) is_ahead: bool,
     /// Whether the copy may lack writes that the node had before it lost its data.
     pub(super) is_partial: bool,
+    /// The store's count of rejected effects when the copy began.
+    pub(super) rejected_effects: u64,
     /// The writes of the node's data in a classical ring.
     pub(super) own_account: Option<Box<Account>>,
     /// The order of a renewal, if it names this donor.
@@ -114,6 +116,7 @@ impl WarmUp {
             (Step::Resume { .. }, Command::Resume) => Step::Resume { is_asked: true },
             (Step::Attach, Command::CopyDonor) => {
                 self.begin_transfer(cx.now);
+                self.rejected_effects = cx.store.last().map_or(0, |it| it.rejected_effects);
                 Step::Copy
             }
             (Step::Pause { until }, Command::PauseStream) => Step::ReadCut { until },

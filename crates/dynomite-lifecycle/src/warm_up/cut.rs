@@ -77,6 +77,10 @@ const CUT_PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// that it held in a failed cut.
 const DROPPED: Duration = Duration::from_secs(1);
 
+/// So many attempts fail for a rejected effect. Then the copy counts, because clients may send that command all
+/// the time. The comparison after the copy repairs its keys.
+const REJECTED_COPIES: u32 = 3;
+
 /// How long engines without numbered writes get to learn this node's address. Netflix's engines
 /// read their seeds every 30 s.
 const INTRODUCE_LIMIT: Duration = Duration::from_secs(45);
@@ -198,6 +202,10 @@ impl WarmUp {
                 "the copy left its donor at offset {offset} instead of {}",
                 cut.offset
             );
+            return Outcome::Fail(reason::COPY_DIFFERS, why);
+        }
+        if info.rejected_effects > self.rejected_effects && self.attempt <= REJECTED_COPIES {
+            let why = "the store has rejected a write in its donor's stream".to_owned();
             return Outcome::Fail(reason::COPY_DIFFERS, why);
         }
         let (resume_by, commit, is_exact) = match cut {

@@ -145,6 +145,7 @@ impl WarmUps {
             plain: false,
             is_ahead: false,
             is_partial: false,
+            rejected_effects: 0,
             step,
         })
     }

@@ -74,8 +74,11 @@ impl WarmUp {
         donor: &DonorObservation,
     ) -> Option<Outcome> {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name)?;
-        let theirs = numbers_of(report).filter(|_| cx.desired.is_classical())?;
         let account = self.own_account.as_deref();
+        // A ring that asks for leaders stays classical until it has repaired its missed writes.
+        let is_classical =
+            cx.desired.is_classical() || account.is_some() && report.unproven.is_none();
+        let theirs = numbers_of(report).filter(|_| is_classical)?;
         let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
         let Some(own) = own.filter(|it| it.shares_history(theirs) && !it.is_superseded(donor))
         else {
@@ -109,7 +112,10 @@ impl WarmUp {
     /// Those writes are at another replica, so every replica must show that it has no more than the donor.
     pub(super) fn may_miss_lost_writes(&self, cx: &Context, donor: &DonorObservation) -> bool {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name);
-        let desired = cx.desired.get().filter(|it| serves_classically(it));
+        let desired = cx
+            .desired
+            .get()
+            .filter(|it| serves(it) && it.order.is_classical());
         let (Some(desired), Some(theirs)) = (desired, report.and_then(numbers_of)) else {
             return false;
         };
@@ -153,16 +159,16 @@ impl WarmUp {
     }
 }
 
-/// The account of the data that a copy would replace, in a classical ring that serves.
+/// The account of the data that a copy would replace, if that data is classical and the ring serves.
 pub(super) fn account_to_protect(cx: &Context, prover: &Prover) -> Option<Account> {
-    let applies = serves_classically(cx.desired.get()?);
+    let applies = serves(cx.desired.get()?);
     let account = prover.account_of_store(cx).filter(|_| applies)?;
     let is_numbered = account.received.as_ref()?.position.is_none();
     is_numbered.then(|| account.clone())
 }
 
-fn serves_classically(desired: &NodeDesired) -> bool {
-    desired.order.is_classical() && desired.serve && desired.hold.is_none()
+fn serves(desired: &NodeDesired) -> bool {
+    desired.serve && desired.hold.is_none()
 }
 
 /// Waits until store and engine can open with the node's own data.

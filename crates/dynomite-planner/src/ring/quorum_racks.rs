@@ -51,7 +51,7 @@ enum ReportedList<'a> {
 }
 
 impl ReportedList<'_> {
-    fn of<'a>(node: &'a Node<'_>) -> ReportedList<'a> {
+    fn of<'a>(cluster: &Cluster, node: &'a Node<'_>) -> ReportedList<'a> {
         let Ok(report) = &node.report else {
             return match node.pod {
                 Some(pod) if may_run(pod) => ReportedList::Unknown,
@@ -63,11 +63,13 @@ impl ReportedList<'_> {
         };
         let engine = report.engine.as_ref();
         let uses = engine.map(|engine| engine.quorum_racks.as_deref());
-        // The list goes on changing while a rack that does not count is away. So the list on that
-        // rack's volumes may be many steps old, and the other nodes must not return to it.
+        // The list goes on changing while a rack that does not count, or that leaves, is away. So the list on
+        // that rack's volumes may be many steps old, and the other nodes must not return to it.
         let is_outdated = |list: &[String]| {
             let is_from_volume = held.pod_uid != report.pod_uid;
-            is_from_volume && !list.is_empty() && !list.contains(&node.rack.name)
+            let is_awaited =
+                list.contains(&node.rack.name) && cluster.rack_spec(&node.rack.name).is_some();
+            is_from_volume && !list.is_empty() && !is_awaited
         };
         match (held.quorum_racks.as_deref(), uses) {
             (None, _) | (_, Some(None)) => ReportedList::Unaware,
@@ -84,7 +86,7 @@ impl Counted {
     pub(crate) fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
         let (mut held, mut in_use, mut unheard) = (Vec::new(), BTreeSet::new(), false);
         for node in ring.all() {
-            match ReportedList::of(node) {
+            match ReportedList::of(cluster, node) {
                 ReportedList::Nothing => {}
                 ReportedList::Unknown => unheard = true,
                 ReportedList::Unaware => {
@@ -224,10 +226,23 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
     let is_declared = |rack: &String| cluster.rack_spec(rack).is_some();
     let empty = |rack: &&String| is_declared(rack) && has_nothing(ring, rack);
     if let Some(rack) = present.iter().find(empty) {
-        return without(present, rack);
+        return without(present, rack).filter(|_| !awaits_majority(ring, present));
     }
     let gone = |rack: &&String| !is_declared(rack) && !runs(ring, rack);
     without(present, present.iter().find(gone)?)
+}
+
+/// Half of an even list meets every majority of that list, but may lack the writes of an earlier majority. So an odd
+/// list stays until its racks with data are in step, if they are enough for a majority.
+fn awaits_majority(ring: &Ring<'_>, present: &[String]) -> bool {
+    let others = || present.iter().filter(|it| !has_nothing(ring, it));
+    let is_in_step = |node: &Node<'_>| {
+        node.order().is_some_and(|it| it.majority) && !ring.sync.trails(&node.name)
+    };
+    !present.len().is_multiple_of(2)
+        && others().count() > present.len() / 2
+        && ring.all().any(|it| ring.sync.is_ordered(&it.name))
+        && !others().all(|rack| ring.of_rack(rack).all(is_in_step))
 }
 
 /// A durable ring counts a rack for as long as that rack may be the last holder of a write.

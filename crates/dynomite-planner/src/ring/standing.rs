@@ -112,7 +112,8 @@ impl<'n> Member<'n> {
             return None;
         }
         let reference = leader.name.to_owned();
-        if self.facts.needs_copy || self.facts.apart {
+        // A follower is apart from another leader than its own, so a copy of its own leader would change nothing.
+        if self.facts.needs_copy || self.facts.apart && !self.follows(leader) {
             return Some(Behind {
                 reference,
                 lacks: self.position.lags(&leader.position).max(1),

@@ -123,9 +123,10 @@ fn can_spare_for_copy(
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
-    if is_needed_for_majority(cluster, ring, node) {
+    if is_needed_for_majority(ring, node) {
         // That replica copies the leader by itself, and two copies at once would leave the writes on one volume.
-        return match peers().find(|peer| is_restarting(peer, now)) {
+        let is_opening = |peer: &Node<'_>| !peer.ready() && peer.heard().is_some_and(|it| it.ready);
+        return match peers().find(|peer| is_restarting(peer, now) || is_opening(peer)) {
             Some(peer) => Err(refusal::node_down(peer)),
             None => has_room(ring, node),
         };
@@ -161,16 +162,18 @@ fn can_spare_for_copy(
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
 }
 
-/// Whether only a copy to this node gives its token a majority again. In a durable ring, a leader that has crashed
-/// may win with a log that no replica can join, and the third replica may never return.
-fn is_needed_for_majority(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    let has_data = |it: &&Node<'_>| it.has_proof() && it.order().is_some_and(|it| !it.needs_copy);
-    let with_data = || ring.holders(node.token).filter(has_data);
-    cluster.is_durable()
-        && node.order().is_some_and(|it| it.needs_copy)
-        && with_data().count() < cluster.required()
-        && with_data().all(Node::ready)
-        && with_data().any(leads)
+/// Whether a copy to this node gives its token a majority again. For example, a leader is elected with a log that
+/// this node cannot join, and the third replica is cut off for good. That leader has every committed write.
+fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    let position = |it: &Node<'_>| it.order()?.position;
+    let is_ahead = |it: &Node<'_>| {
+        let both = position(it).zip(position(node));
+        both.is_some_and(|(its, own)| its.history == own.history && its.elected > own.elected)
+    };
+    let holders = || ring.holders(node.token);
+    node.order().is_some_and(|it| it.needs_copy || it.apart)
+        && !holders().any(|it| it.order().is_some_and(|it| it.majority))
+        && holders().any(|it| it.ready() && leads(it) && is_ahead(it))
 }
 
 /// Whether a node's pod is being replaced, and can be expected back soon.

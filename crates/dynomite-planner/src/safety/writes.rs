@@ -13,7 +13,7 @@
 //! With `afterwards: Ask` or `durability: Disk`, no wait ends in a loss.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{ConsistencyLevel, OrderFacts};
+use dynomite_api::contract::{ConsistencyLevel, OrderFacts, Received};
 use dynomite_api::crd::LossReason;
 use jiff::{SignedDuration, Timestamp};
 
@@ -139,7 +139,13 @@ pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Opt
         node.terminating() && !cluster.persistent() && writes_at_one(cluster) && is_classical;
     let own = node.engine().filter(|_| ends)?.received.as_ref()?;
     let peers = ring.peers_of(node).filter(|it| it.has_proof());
-    let lacking = peers.filter_map(|it| Some(it.engine()?.received.as_ref()?.lacks(own)));
+    // The node notices a partition before its replicas do, which take its last writes for writes in flight.
+    let count = if node.refuses_quorum() {
+        Received::awaits
+    } else {
+        Received::lacks
+    };
+    let lacking = peers.filter_map(|it| Some(count(it.engine()?.received.as_ref()?, own)));
     let (name, writes) = (&node.name, lacking.min().filter(|it| *it > 0)?);
     Some(GivenUp {
         node: name.clone(),

@@ -120,9 +120,13 @@ impl<'a> StatusInput<'a> {
     }
 
     fn awaits_admission(&self, token: Token) -> bool {
+        // A replica that is cut off still counts as a voter. An election would have ended in this time.
+        let misses_voter =
+            |it: &Node<'_>| it.order().is_some_and(|it| it.unheard_seconds >= Some(3));
         self.unadmitted(token).next().is_some()
             && self.lacks_only_majority(token)
-            && self.voters(token).count() < self.headroom(token).required
+            && (self.voters(token).count() < self.headroom(token).required
+                || self.with_data(token).any(misses_voter))
             && (self.missing(token).next().is_some() || self.silences(token).next().is_some())
     }
 

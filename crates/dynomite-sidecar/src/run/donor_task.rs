@@ -186,9 +186,11 @@ async fn add_writes(
     let (Some(desired), Some(known)) = (desired, sight.reports.first()) else {
         return;
     };
-    let engine = known.engine.as_ref();
-    let is_numbered = engine.is_some_and(|it| it.received.is_some());
-    if !is_numbered || !desired.order.is_classical() || desired.store.kind.is_cache() {
+    let received = known.engine.as_ref().and_then(|it| it.received.as_ref());
+    // A ring that asks for leaders may still be classical.
+    let is_classical =
+        received.is_some_and(|it| desired.order.is_classical() || it.position.is_none());
+    if !is_classical || desired.store.kind.is_cache() {
         return;
     }
     let asked = desired.donors.iter();

@@ -107,9 +107,11 @@ impl Ring {
         let life = self.nodes[node].life();
         let desired = life.and_then(Lifecycle::desired);
         let asks = self.without != Without::DonorWrites;
-        let desired = desired.filter(|it| asks && it.order.is_classical());
         // The chosen donor may have left the document since the attempt began.
         let chosen = life.and_then(Lifecycle::donor);
+        let donor = chosen.and_then(|it| self.find_donor(node, it));
+        let lacks_log = donor.is_some_and(|it| self.nodes[it].facts().position.is_none());
+        let desired = desired.filter(|it| asks && (it.order.is_classical() || lacks_log));
         let unlisted = desired.and_then(|it| chosen.filter(|own| !it.donors.contains(own)));
         let donors = desired.into_iter().flat_map(|it| &it.donors);
         donors

@@ -119,6 +119,7 @@ impl Store {
             all_keys: keys,
             is_fed: !self.is_primary() && !self.follows_tunnel(),
             changes: self.changes,
+            rejected_effects: self.rejected as u64,
             replication_id: self.id.clone(),
             link: self
                 .follows_tunnel()

@@ -203,6 +203,7 @@ order: None,
             log_failed: store.durable_at == Some(u64::MAX),
             append_file: self.append_file,
             refused_writes: 0,
+            rejected_effects: 0,
             replication_id: store.history.clone(),
             link: (store.role == StoreRole::Replica).then(|| ReplicaLink {
                 up,

@@ -61,6 +61,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
         needs_restart: has_stale_error(info),
         applied_position: StoredPosition::Unread,
         changes: info.number("rdb_changes_since_last_save"),
+        rejected_effects: info.number("unexpected_error_replies"),
         saving: info.flag("rdb_bgsave_in_progress"),
         saved_at: info.text("rdb_last_save_time").parse().ok(),
         log_failed: log_failed(info),
