@@ -96,9 +96,12 @@ fn a_store_evicts_no_connection_of_the_engine() {
             }
             let answer = client.ask_text(&format!("MGET{}", " k".repeat(400)));
             assert_eq!(strings(&answer).len(), 400, "{answer:.200}");
-        });
-        eventually("the store evicts no more", || {
-            !evicts || setting(&mut client, "maxmemory-clients") == "0"
+            // Until then, a store would evict the connection that compares it with the others.
+            for mut client in grid.all().filter(|_| evicts).map(|it| grid.client(it)) {
+                eventually("the store evicts no more", || {
+                    setting(&mut client, "maxmemory-clients") == "0"
+                });
+            }
         });
     }
 }
