@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    fn endpoints(&self) -> Vec<usize> {
+    pub(crate) fn endpoints(&self) -> Vec<usize> {
         let listed = |node: &usize| self.in_endpoints(&self.ring.nodes[*node].name);
         self.own().filter(listed).collect()
     }
@@ -206,7 +206,10 @@ impl World {
         let Some(token) = self.ring.group_of(&key) else {
             return;
         };
-        if is_write {
+        // The status does not count on a rack that has left the spec.
+        let is_declared = || self.declared().contains(&self.ring.nodes[call.node].name);
+        if is_write && (self.config.racks == self.server.resource.spec.racks.len() || is_declared())
+        {
             self.oracle
                 .experience
                 .note(token, self.now, operation.is_acknowledged());

@@ -14,7 +14,7 @@ use crate::history::check;
 use crate::oracle::Ledger;
 use crate::random::Random;
 use crate::ring::{Node, Ring};
-use crate::scenario::{SETTLES_MS, Scenario};
+use crate::scenario::SETTLES_MS;
 use crate::time::ms;
 use crate::world::{DATACENTERS, STEP_MS, World, WorldConfig, new_ring};
 
@@ -27,17 +27,20 @@ pub(crate) struct Federation {
     pub(crate) application: Application,
     pub(crate) ledger: Ledger,
     worlds: Vec<World>,
+    lent_to: Option<usize>,
 }
 
 impl Federation {
-    /// Room for three datacenters with the tokens of this configuration.
-    pub(crate) fn new(scenario: Scenario, seed: u64, config: &WorldConfig) -> Self {
-        let mixed = seed ^ ((scenario as u64) << 32);
-        let mut ring = new_ring(mixed, config, DATACENTERS.len());
-        ring.spread_over(DATACENTERS.len());
+    /// Room for so many datacenters with the tokens of this configuration. `salt` varies a seed's choices.
+    pub(crate) fn new(seed: u64, salt: u64, config: &WorldConfig, datacenters: usize) -> Self {
+        let mixed = seed ^ (salt << 32);
+        let mut ring = new_ring(mixed, config, datacenters);
         let mut application = Application::new(config);
-        // These scenarios count writes by their keys.
-        application.sequences = None;
+        if datacenters > 1 {
+            ring.spread_over(datacenters);
+            // Linked rings count writes by their keys.
+            application.sequences = None;
+        }
         Self {
             seed,
             now: 0,
@@ -46,6 +49,7 @@ impl Federation {
             application,
             ledger: Ledger::default(),
             worlds: Vec::new(),
+            lent_to: None,
         }
     }
 
@@ -61,9 +65,17 @@ impl Federation {
 
     pub(crate) fn at<T>(&mut self, datacenter: usize, act: impl FnOnce(&mut World) -> T) -> T {
         self.swap_shared(datacenter);
+        self.lent_to = Some(datacenter);
         let result = act(&mut self.worlds[datacenter]);
-        self.swap_shared(datacenter);
+        self.return_shared();
         result
+    }
+
+    /// Takes the shared parts back, also from a world that has panicked.
+    pub(crate) fn return_shared(&mut self) {
+        if let Some(datacenter) = self.lent_to.take() {
+            self.swap_shared(datacenter);
+        }
     }
 
     fn swap_shared(&mut self, datacenter: usize) {
@@ -162,7 +174,7 @@ impl Federation {
 
     pub(crate) fn step(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
-        self.ring.run(ms(STEP_MS));
+        self.ring.run(ms(self.now).saturating_sub(self.ring.now));
         self.all().try_for_each(|datacenter| {
             self.at(datacenter, World::follow_ring)
                 .map_err(|what| format!("in {}: {what}", DATACENTERS[datacenter]))
@@ -208,7 +220,7 @@ impl Federation {
         Ok(())
     }
 
-    fn describe(&mut self) -> String {
+    pub(crate) fn describe(&mut self) -> String {
         let mut lines = Vec::new();
         for datacenter in self.all() {
             lines.extend(self.nodes(datacenter).map(Node::describe));

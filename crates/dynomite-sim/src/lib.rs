@@ -5,7 +5,8 @@
 //!
 //! - `world`: the configuration, and one step of virtual time
 //! - `federation`: three worlds as datacenters with a home
-//! - `scenario/`: the scenarios, their faults, and how one is run
+//! - `generator/`: draws a ring and a schedule of faults from a seed, runs them, and shrinks failures
+//! - `scenario/`: sequences with expectations of their own, and the faults that the generator uses too
 //! - `oracle/`, `end_state`: the invariants, and the comparison of two runs
 //! - `operator`: the passes of the operator
 //! - `bucket_tasks`: its tasks in the bucket, and the scratch pod
@@ -32,6 +33,7 @@ mod application;
 mod bucket_tasks;
 mod end_state;
 mod federation;
+pub mod generator;
 pub mod history;
 mod key_name;
 mod kubernetes;

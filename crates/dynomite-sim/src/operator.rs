@@ -459,6 +459,10 @@ impl World {
         }
         let changed = self.server.resource.status.as_ref() != Some(&made);
         self.note_losses(made.losses());
+        let waits = plan.waits.iter().map(|it| it.wait.reason());
+        for reason in waits.chain(made.conditions.iter().map(|it| it.reason.as_str())) {
+            self.ring.reach(reason);
+        }
         // An unchanged status is not written.
         if previous != Some(&made) {
             self.server.publish(made);

@@ -306,6 +306,7 @@ impl World {
     pub(crate) fn follow_ring(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
         self.oracle.ledger.follow_map(&self.ring);
+        self.follow_takeovers();
         self.kubernetes();
         self.run_application();
         self.operate();

@@ -104,6 +104,7 @@ impl Write {
         if has_effect && (has_conflict || self.is_displaced(ring, keys)) {
             return vec![Excuse::Silent];
         }
+        let has_conflict = has_conflict || self.has_id_below_replaced(keys);
         let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
         let failure = self.last_failure(ring).map(|it| {
             // See "Risk" in `docs/runbooks/lost-writes.md`.
@@ -114,6 +115,19 @@ impl Write {
             }
         });
         conflict.into_iter().chain(failure).collect()
+    }
+
+    /// Whether both sides have executed an earlier entry of the stream, and the id that stays is above this write's.
+    fn has_id_below_replaced(&self, keys: &Keys) -> bool {
+        let id = |element: &str| {
+            let (time, number) = element.split_once('=')?.0.split_once('-')?;
+            Some((time.parse::<u64>().ok()?, number.parse::<u64>().ok()?))
+        };
+        let own = self.told.last().and_then(|it| id(it));
+        let found = keys.get(&self.key).map(|it| it.value.elements());
+        let is_shared = |it: &&str| self.told.iter().any(|told| content(told) == content(it));
+        let mut shared = found.into_iter().flatten().filter(is_shared);
+        own.is_some() && shared.any(|it| id(it) >= own)
     }
 
     /// Whether another append has cost this write its place. Either an earlier append is lost, which needs a cause of

@@ -18,10 +18,10 @@ use dynomite_lifecycle::ProcessName;
 use super::records::Records;
 use super::tentative::{Standing, Tentative};
 use crate::history::{Checker, Mix, Write, check, judge, sequences};
-use crate::ring::{Node, Operation, Ring};
+use crate::ring::{Node, Operation, Ring, Takeover};
 use crate::store::Value;
 use crate::time::ms;
-use crate::world::World;
+use crate::world::{STEP_MS, World};
 
 /// How long a write may take to all replicas, milliseconds.
 pub(crate) const ARRIVES_MS: u64 = 400;
@@ -139,8 +139,12 @@ impl Ledger {
 
     /// Makes a node's data the token's data, and gives up the writes that it lacks.
     fn give_up(&mut self, token: Token, node: &Node) {
+        self.give_up_where(token, |it| !it.is_in(node.keys()));
+    }
+
+    fn give_up_where(&mut self, token: Token, is_gone: impl Fn(&Write) -> bool) {
         let owed = self.owed.entry(token).or_default();
-        for Owed { write, .. } in owed.extract_if(.., |it| !it.write.is_in(node.keys())) {
+        for Owed { write, .. } in owed.extract_if(.., |it| is_gone(&it.write)) {
             let standing = Standing::GivenUp;
             self.tentative.push(Tentative { write, standing });
             self.given_up += 1;
@@ -192,6 +196,24 @@ impl World {
         }
     }
 
+    /// A ring may go on without writes that only absent or restarted replicas have had: see "Two replicas that fail
+    /// together" in `docs/reference/consistency.md`. Their loss then needs a record.
+    pub(crate) fn follow_takeovers(&mut self) {
+        let mut takeovers = self.ring.evidence.take_takeovers();
+        takeovers.retain(|_| !self.config.durable && !self.config.in_order);
+        for it in &takeovers {
+            let Takeover { keys, helpers, .. } = it;
+            let is_gone =
+                |write: &Write| ![keys].into_iter().chain(helpers).any(|it| write.is_in(it));
+            self.oracle.ledger.give_up_where(it.token, is_gone);
+        }
+        if !takeovers.is_empty() {
+            // The replies of this step may be those of the new leader.
+            self.begin_history();
+            self.ring.date_history_back(ms(STEP_MS));
+        }
+    }
+
     /// The key of a write that a read must find now: often the latest such write.
     pub(crate) fn key_to_read(&mut self, token: Token) -> Option<String> {
         let age = match self.application.races {
@@ -233,9 +255,11 @@ impl World {
     /// the rule for a single rack may accept a store.
     fn check_acceptance(&mut self, index: usize) {
         let node = &self.ring.nodes[index];
-        let proof = node
-            .proof()
-            .filter(|it| it.kind == ProofKind::AcceptedLocal);
+        // The sidecar reports no proof while it stops, which may begin within one step of the acceptance.
+        let proof = node.disk.record.proof.as_ref().filter(|it| {
+            it.kind == ProofKind::AcceptedLocal
+                && Some(it.run_id.as_str()) == node.incarnation(ProcessName::Store)
+        });
         let (Some(proof), Some(run_id), Some(desired)) = (
             proof,
             node.incarnation(ProcessName::Store),
@@ -246,7 +270,7 @@ impl World {
         if !self
             .oracle
             .accepted
-            .insert((run_id.to_owned(), proof.since))
+            .insert((run_id.to_owned(), Some(proof.since)))
             || self.config.follows
             // A new group begins in this way, and has no keys to lose.
             || !self.ring.owns_keys(desired.node.token)

@@ -51,6 +51,8 @@ pub(crate) struct Oracle {
     pub permitted: BTreeSet<String>,
     /// The most nodes in each rack that the spec has had since the last change of size ended.
     pub largest_size: u32,
+    /// Whether the ring has changed between leaders and the classical mode.
+    pub has_switched: bool,
     /// Whether a person has deleted the token record of the serving ring.
     pub record_was_deleted: bool,
 }
@@ -242,13 +244,20 @@ impl World {
 
     fn check_deletion(&mut self, name: &str) {
         let began = self.nodes().any(Node::has_serve_order);
-        let counts = |node: &Node| node.is_ready() || node.is_proven();
-        if !began || !self.node(name).is_some_and(counts) {
+        let is_out = |node: &Node| node.is_distrusted() || node.facts().misses_token;
+        let is_in = |node: &Node| node.is_ready() || node.is_proven() && !is_out(node);
+        if !began || !self.node(name).is_some_and(is_in) {
             return;
         }
         let declared = self.expected_nodes();
         let mut others = declared.iter().filter(|other| *other != name);
-        let down = others.find(|other| !self.node(other).is_some_and(Node::is_ready));
+        // The ring does without a rack that has no data and no place, once that rack has stopped counting.
+        let counted = self.node(name).and_then(|it| it.disk.desired.as_ref());
+        let counts = |other: &str| {
+            let mut racks = counted.into_iter().flat_map(|it| &it.quorum_racks);
+            racks.any(|it| other.contains(it.as_str()))
+        };
+        let down = others.find(|other| self.node(other).map_or(counts(other), |it| !it.is_ready()));
         if let Some(other) = down {
             let what = format!("{name} is taken out while {other} is down");
             self.oracle.fail(what);
@@ -264,6 +273,10 @@ impl World {
         else {
             return;
         };
+        // Such a node counts for no majority, and the ring may get a majority only by its copy.
+        if self.config.durable && node.facts().needs_copy {
+            return;
+        }
         let own = node.token();
         let peers = self.nodes().filter(|other| other.token() == own);
         let peers: BTreeSet<String> = peers.map(|other| other.name.clone()).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dynomite_api::Token;
 use dynomite_api::crd::{DynomiteClusterStatus, Headline, Health, NodeHints};
-use dynomite_planner::{Outcome, Plan, StepName, Wait};
+use dynomite_planner::{Failure, Outcome, Plan, StepName, Wait};
 
 use crate::ring::Node;
 use crate::world::World;
@@ -162,8 +162,12 @@ impl World {
             let what = format!("Ready is {} without a reason", ready.status);
             self.oracle.fail(what);
         }
-        // A comparison is routine work in a ring that is ready.
-        let failed = (outcome.failures.iter()).any(|it| it.step != StepName::Compare);
+        // A ring that is ready compares its replicas, takes backups and writes Events.
+        let is_routine = |it: &Failure| {
+            matches!(it.step, StepName::Compare | StepName::Snapshot)
+                || it.target.starts_with("Event")
+        };
+        let failed = !outcome.failures.iter().all(is_routine);
         if ready.status == "True" && failed {
             self.oracle
                 .fail("Ready is True although an action failed".to_owned());

@@ -76,6 +76,7 @@ impl World {
             let records = &mut self.oracle.ledger.records;
             if records.note(loss, token, self.ring.now) {
                 self.say(format!("the status records: {}", loss.message));
+                self.ring.reach(&loss.message);
             }
         }
     }
@@ -90,7 +91,14 @@ impl World {
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
+        // "Switching between the modes" in `docs/reference/consistency.md`.
+        let is_switched = self.oracle.has_switched && self.config.misses_writes;
         match it.standing {
+            Standing::Ordered | Standing::Rerouted if is_switched => {
+                let mut excuses = write.excuses(ring, keys);
+                excuses.push(Excuse::recorded(write.sent));
+                excuses
+            }
             // "With a leader" in `docs/reference/recovery.md`.
             Standing::Rerouted if write.has_effect_in(keys) => vec![Excuse::Silent],
             Standing::Ordered | Standing::Rerouted => write.excuses(ring, keys),

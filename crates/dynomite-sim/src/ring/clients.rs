@@ -137,6 +137,10 @@ impl Ring {
         self.clients[client].pending.is_empty()
     }
 
+    pub(crate) fn node_of(&self, operation: &Operation) -> usize {
+        self.clients[operation.client].node
+    }
+
     /// The datacenter in which a request was sent.
     pub(crate) fn origin(&self, operation: &Operation) -> usize {
         self.nodes[self.clients[operation.client].node].datacenter
@@ -208,6 +212,13 @@ impl Ring {
     /// Ends the history of racing requests, because the data may not continue it.
     pub(crate) fn end_history(&mut self) {
         self.history_starts.push((self.operations.len(), self.now));
+    }
+
+    /// The last history has ended so much earlier.
+    pub(crate) fn date_history_back(&mut self, time: Duration) {
+        if let Some((_, end)) = self.history_starts.last_mut() {
+            *end = end.saturating_sub(time);
+        }
     }
 
     /// The number of the present history, from 0.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynomite_api::Token;
 use dynomite_api::contract::{Persistence, ProofKind};
 
-use super::{Node, Ring};
+use super::{Freeze, Node, Ring};
 use crate::store::{Keys, Value};
 use crate::time::ms;
 
@@ -29,6 +29,14 @@ pub(crate) struct NodeFailure {
     pub(crate) survivors: Vec<Keys>,
 }
 
+/// A replica leads without replicas that may have later writes, and says so.
+pub(crate) struct Takeover {
+    pub(crate) token: Token,
+    pub(crate) keys: Keys,
+    /// The keys of each replica that could have helped it.
+    pub(crate) helpers: Vec<Keys>,
+}
+
 /// A store has executed an append to a list or a stream as a primary.
 pub(crate) struct Append {
     pub(crate) result: Value,
@@ -40,11 +48,22 @@ pub(crate) struct Append {
 pub(crate) struct Evidence {
     failures: Vec<NodeFailure>,
     appends: BTreeMap<String, Vec<Append>>,
+    takeovers: Vec<Takeover>,
+    /// When a client last sent a flush.
+    flushed_at: Option<Duration>,
 }
 
 impl Evidence {
     pub(crate) fn failures(&self) -> &[NodeFailure] {
         &self.failures
+    }
+
+    pub(crate) fn take_takeovers(&mut self) -> Vec<Takeover> {
+        std::mem::take(&mut self.takeovers)
+    }
+
+    pub(crate) fn note_flush(&mut self, now: Duration) {
+        self.flushed_at = Some(now);
     }
 
     pub(crate) fn appends(&self, key: &str) -> &[Append] {
@@ -75,15 +94,22 @@ impl Ring {
         }
     }
 
-    /// A node is about to copy. After a failure in a partition, the logs of the two sides may have no entry in
-    /// common: see "With a leader" in `docs/reference/recovery.md`.
+    /// A node is about to copy or to stop, and cannot join its leader. "When no merge is possible" in
+    /// `docs/reference/recovery.md` names the causes.
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
-        let token = self.nodes[node].token();
-        let mut failures = self.evidence.failures.iter();
-        let has_cause = failures.any(|it| it.token == token && self.now < it.at + APART);
-        // The operator acts on an earlier report.
-        let apart_at = self.nodes[node].apart_at;
-        if has_cause && apart_at.is_some_and(|it| self.now < it + NOTICED) {
+        let (pod, evidence) = (&self.nodes[node], &self.evidence);
+        let is_recent = |at: Duration| self.now < at + APART;
+        let mut failures = evidence.failures.iter();
+        let has_restarted = |it: &Node| it.server.as_ref().map(|it| it.started) > pod.parted_at;
+        let has_cause = failures.any(|it| it.token == pod.token() && is_recent(it.at))
+            || pod.parted_at.is_some() && self.other_holders(node).all(has_restarted)
+            || evidence.flushed_at.is_some_and(is_recent)
+            || self.log_bytes.is_some()
+            // See "With a home" in `docs/reference/datacenters.md`.
+            || pod.datacenter != self.home;
+        // The operator acts on an earlier report, and a pod that leaves still waits for its merge.
+        let decided = pod.terminating.unwrap_or(self.now);
+        if has_cause && pod.apart_at.is_some_and(|it| decided < it + NOTICED) {
             self.note_failure(node);
         }
     }
@@ -91,6 +117,14 @@ impl Ring {
     /// A node ends against its will, or must give up its data.
     pub fn note_failure(&mut self, node: usize) {
         self.note_loss_since(node, Duration::ZERO);
+    }
+
+    /// The operator has given up on a node at `ordered`, and has recorded that in the same pass.
+    pub(super) fn note_removal(&mut self, node: usize, ordered: Duration) {
+        self.note_failure(node);
+        if let Some(failure) = self.evidence.failures.last_mut() {
+            failure.at = ordered.saturating_sub(Duration::from_secs(1));
+        }
     }
 
     fn note_loss_since(&mut self, node: usize, explains_since: Duration) {
@@ -110,6 +144,38 @@ impl Ring {
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),
         };
         self.evidence.failures.push(failure);
+    }
+
+    /// Whether a node that is cut off may leave or copy without its merge, by "A pod that leaves" in
+    /// `docs/reference/recovery.md`. The operator has decided at `ordered`.
+    pub(super) fn has_outlasted_wait(&self, node: usize, ordered: Duration) -> bool {
+        let pod = &self.nodes[node];
+        let wait = (pod.disk.desired.as_ref()).and_then(|it| it.desired_order()?.wait);
+        pod.cut_at.is_some_and(|cut| {
+            pod.is_deleted_by_person
+                || ordered < cut + NOTICED
+                || wait.is_some_and(|wait| cut + wait <= ordered)
+        })
+    }
+
+    pub(super) fn note_takeover(&mut self, node: usize) {
+        let helps = |it: &usize| {
+            let other = &self.nodes[*it];
+            *it != node
+                && other.token() == self.nodes[node].token()
+                && other.facts().position.is_some()
+                && other.freeze == Freeze::Nothing
+                && !other.disk.fails
+                && self.are_connected(node, *it)
+                && self.are_connected(*it, node)
+        };
+        let helpers = self.all().filter(helps).map(|it| self.keys(it).clone());
+        let takeover = self.nodes[node].token().map(|token| Takeover {
+            token,
+            keys: self.keys(node).clone(),
+            helpers: helpers.collect(),
+        });
+        self.evidence.takeovers.extend(takeover);
     }
 
     pub(super) fn note_append(&mut self, node: usize, key: String, result: Value) {

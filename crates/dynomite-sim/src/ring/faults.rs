@@ -14,6 +14,15 @@ impl Ring {
         self.network.blocked.insert((from, to));
     }
 
+    /// The connections that one node opens to another lose their data, as behind a broken proxy.
+    pub fn block_dials(&mut self, from: usize, to: usize) {
+        self.say(format!(
+            "the connections from {} to {} lose their packets",
+            self.nodes[from].name, self.nodes[to].name
+        ));
+        self.network.dead_dials.insert((from, to));
+    }
+
     pub fn separate(&mut self, a: usize, b: usize) {
         self.block(a, b);
         self.block(b, a);
@@ -41,13 +50,50 @@ impl Ring {
     }
 
     pub(crate) fn is_partitioned(&self) -> bool {
-        !self.network.blocked.is_empty()
+        !self.network.blocked.is_empty() || !self.network.dead_dials.is_empty()
     }
 
     pub fn end_partitions(&mut self) {
         self.say("the network is whole");
         self.network.blocked.clear();
+        self.network.dead_dials.clear();
         self.release();
+    }
+
+    /// Ends the faults of all nodes and ways, except those that concern one of these nodes.
+    pub(crate) fn heal_except(&mut self, broken: &[usize]) {
+        let stays = |way: &(usize, usize)| broken.contains(&way.0) || broken.contains(&way.1);
+        self.network.blocked.retain(stays);
+        self.network.dead_dials.retain(stays);
+        self.network.loss_percent = 0;
+        for node in self.all().filter(|it| !broken.contains(it)) {
+            self.thaw(node);
+            (self.nodes[node].slowdown, self.nodes[node].disk.fails) = (None, false);
+        }
+        self.release();
+    }
+
+    /// Whether the node, or a way to it, has a fault that lasts.
+    pub(crate) fn is_troubled(&self, node: usize) -> bool {
+        let pod = &self.nodes[node];
+        pod.freeze != Freeze::Nothing
+            || pod.slowdown.is_some()
+            || pod.disk.fails
+            || self.is_cut(node)
+    }
+
+    fn is_cut(&self, node: usize) -> bool {
+        let mut ways = self.network.blocked.iter().chain(&self.network.dead_dials);
+        ways.any(|way| way.0 == node || way.1 == node)
+    }
+
+    pub(super) fn date_cuts(&mut self) {
+        for node in self.all() {
+            let since = self.nodes[node].cut_at.unwrap_or(self.now);
+            let cut_at = self.is_cut(node).then_some(since);
+            let pod = &mut self.nodes[node];
+            (pod.cut_at, pod.parted_at) = (cut_at, cut_at.or(pod.parted_at));
+        }
     }
 
     pub fn heal_network(&mut self) {

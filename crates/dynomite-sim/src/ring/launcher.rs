@@ -75,9 +75,11 @@ impl Ring {
         }
         let since = *self.nodes[node].terminating.get_or_insert(self.now);
         let stopped = !PROCESSES.iter().any(|name| self.nodes[node].runs(*name));
-        if stopped && self.nodes[node].containers() != [false; 2] {
-            for name in PROCESSES {
-                self.kill_container(node, name, grace);
+        if stopped && !self.nodes[node].exited {
+            if self.nodes[node].containers() != [false; 2] {
+                for name in PROCESSES {
+                    self.kill_container(node, name, grace);
+                }
             }
             self.tell(node, Event::Terminate);
         }

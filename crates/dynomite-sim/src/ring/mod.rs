@@ -9,6 +9,7 @@ mod bucket;
 mod channels;
 mod clients;
 mod comparison;
+mod engine_log;
 mod evidence;
 mod faults;
 mod health;
@@ -24,7 +25,7 @@ mod staging;
 mod tunnel;
 mod volume;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ use self::bucket::Bucket;
 use self::clients::Client;
 pub use self::clients::{Operation, Reply, SEVERAL_DATABASES};
 use self::evidence::Evidence;
-pub(crate) use self::evidence::NodeFailure;
+pub(crate) use self::evidence::{NodeFailure, Takeover};
 use self::network::{Network, Part};
 pub use self::node::{Freeze, Node};
 pub use self::server::Commit;
@@ -104,6 +105,12 @@ pub struct Ring {
     pub complaints: Vec<String>,
     /// The transcript.
     pub log: Vec<String>,
+    /// The messages of engines, and the reasons of sidecars and operators, that have occurred.
+    pub(crate) reached: BTreeSet<String>,
+    /// How many elections were won.
+    pub(crate) elections: usize,
+    /// The engines' limit for their logs, if it is lower than the product's.
+    pub(crate) log_bytes: Option<u64>,
     without: Without,
     map: Option<RingMap>,
     /// The group of the first node, which must hold databases 1 to 15.
@@ -125,6 +132,7 @@ impl Ring {
     /// A ring of nodes with these names. No pod runs yet.
     pub fn new(seed: u64, names: impl Iterator<Item = String>, without: Without) -> Self {
         let verbosity = std::env::var("DYNOMITE_TEST_TRACE").ok();
+        engine_log::listen();
         let mut ring = Self {
             now: Duration::ZERO,
             random: Random::new(seed),
@@ -145,6 +153,9 @@ impl Ring {
             commits: Vec::new(),
             complaints: Vec::new(),
             log: Vec::new(),
+            reached: BTreeSet::new(),
+            elections: 0,
+            log_bytes: None,
             without,
             map: None,
             first_group: None,
@@ -179,6 +190,12 @@ impl Ring {
         self.log.push(line);
     }
 
+    pub(crate) fn reach(&mut self, path: &str) {
+        if !self.reached.contains(path) {
+            self.reached.insert(path.to_owned());
+        }
+    }
+
     /// The running node with this address or host name.
     pub(crate) fn resolve(&self, host: &str) -> Option<usize> {
         let label = host.split('.').next()?;
@@ -190,6 +207,7 @@ impl Ring {
     /// Lets time pass.
     pub fn run(&mut self, time: Duration) {
         let end = self.now + time;
+        self.date_cuts();
         while let Some(next) = self.queue.first_entry()
             && next.key().0 <= end
         {

@@ -65,6 +65,8 @@ pub struct Network {
     pub loss_percent: u64,
     /// Nothing arrives from the first node at the second node.
     pub(super) blocked: BTreeSet<(usize, usize)>,
+    /// The first node can open connections to the second node, but they carry no data.
+    pub(super) dead_dials: BTreeSet<(usize, usize)>,
     /// Ways with a longer delay than the usual delay.
     pub slow: BTreeMap<(usize, usize), Duration>,
     /// How often any process has written to a connection.
@@ -210,7 +212,8 @@ impl Ring {
             _ => false,
         };
         let (way, is_wanted) = ((from.node, to.node), from.is_open);
-        let is_reached = self.are_connected(way.0, way.1);
+        let blocked = &self.network.blocked;
+        let is_reached = !blocked.contains(&way) && !blocked.contains(&(way.1, way.0));
         let is_accepted = is_wanted && is_reached && listens;
         self.network.wires[wire].ends[1].is_open = is_accepted;
         self.network.wires[wire].is_broken = !is_accepted;
@@ -235,8 +238,14 @@ impl Ring {
         open.max_by_key(|attempt| attempt.0)
     }
 
+    /// Whether a connection from `a` to `b` works.
     pub(crate) fn are_connected(&self, a: usize, b: usize) -> bool {
-        !self.network.blocked.contains(&(a, b)) && !self.network.blocked.contains(&(b, a))
+        let Network {
+            blocked,
+            dead_dials,
+            ..
+        } = &self.network;
+        !blocked.contains(&(a, b)) && !blocked.contains(&(b, a)) && !dead_dials.contains(&(a, b))
     }
 
     pub(super) fn send(&mut self, wire: usize, from: usize, mut bytes: Bytes) {
@@ -297,8 +306,12 @@ impl Ring {
             let Some((_, next)) = end.incoming.front().filter(|it| it.0 <= self.now) else {
                 return;
             };
-            let is_blocked =
-                self.network.blocked.contains(&(from, end.node)) && !matches!(next, Packet::Failed);
+            let dial = (ends[0].node, ends[1].node);
+            let is_blocked = match next {
+                Packet::Failed => false,
+                Packet::Bytes(_) if self.network.dead_dials.contains(&dial) => true,
+                _ => self.network.blocked.contains(&(from, end.node)),
+            };
             if is_blocked || end.is_paused || self.is_frozen(end.node, end.part) {
                 self.network.stuck.insert((wire, to));
                 return;

@@ -8,6 +8,7 @@ use dynomite_engine::{Engine, RunState};
 use dynomite_lifecycle::{Lifecycle, Outline, ProcessName};
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::rescale::{DesiredRescale, RescaleFacts};
+use serde::{Deserialize, Serialize};
 
 use super::launcher::Launcher;
 use super::server::Server;
@@ -17,7 +18,7 @@ use super::volume::Disk;
 use crate::store::{Keys, Store, StoreFiles};
 
 /// The processes of a node that stand still. Their clocks go on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Freeze {
     #[default]
     Nothing,
@@ -50,6 +51,10 @@ pub struct Node {
     pub(crate) is_deleted_by_person: bool,
     /// When its engine last said that it cannot join the log of another leader.
     pub(super) apart_at: Option<Duration>,
+    /// Since when some way to it is cut.
+    pub(super) cut_at: Option<Duration>,
+    /// When the last cut began.
+    pub(super) parted_at: Option<Duration>,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,

@@ -42,7 +42,9 @@ pub(super) struct Server {
     pub(super) incarnation: String,
     pub(super) backlog: Backlog,
     pub(super) volume_jobs: Vec<VolumeJob>,
-    started: Duration,
+    /// Whether the engine was told that its volume fails.
+    pub(super) knows_failure: bool,
+    pub(super) started: Duration,
     seeds_at: Duration,
     /// When an idle engine slept through a tick.
     postponed_tick: Option<Duration>,
@@ -118,6 +120,9 @@ impl Ring {
         if let Without::Engine(protection) = self.without {
             engine.take_out(protection);
         }
+        if let Some(bytes) = self.log_bytes {
+            engine.limit_log(bytes);
+        }
         if desired.store.persistence != Persistence::None {
             engine.open_volume(pod.disk.hard_state.clone().into());
         }
@@ -126,6 +131,7 @@ impl Ring {
             incarnation,
             backlog: Backlog::open(&pod.disk.backlog),
             volume_jobs: Vec::new(),
+            knows_failure: false,
             started: self.now,
             seeds_at: self.now,
             postponed_tick: None,
@@ -139,8 +145,19 @@ impl Ring {
     pub(super) fn stop_server(&mut self, node: usize, grace: Duration) {
         // See "A pod that leaves" in `docs/reference/recovery.md`.
         let since = self.nodes[node].terminating;
-        if self.network.loss_percent > 0 && since.is_some_and(|it| it + MERGE_LIMIT <= self.now) {
+        // Nobody merges with a rack that has been removed, so only the operator waits for that.
+        let desired = self.nodes[node].disk.desired.as_ref();
+        let is_removed = desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack));
+        let has_waited = |since| {
+            since + MERGE_LIMIT <= self.now
+                && (self.network.loss_percent > 0 || self.has_outlasted_wait(node, since))
+        };
+        if let Some(since) = since.filter(|it| is_removed && self.has_outlasted_wait(node, *it)) {
+            self.note_removal(node, since);
+        } else if since.is_some_and(has_waited) {
             self.note_failure(node);
+        } else {
+            self.note_end_of_proof(node);
         }
         if let Some(server) = self.nodes[node].server.as_mut().filter(|it| !it.drains()) {
             server.stop_by = Some(self.now + grace);
@@ -208,6 +225,10 @@ impl Ring {
         let result = act(self.nodes[node].engine_mut()?, now);
         while let Some(output) = self.nodes[node].engine_mut()?.poll_output() {
             self.perform(node, output);
+        }
+        self.read_engine_log(node);
+        if let Err(rule) = self.nodes[node].engine_mut()?.check_invariants() {
+            panic!("{rule}: {}", self.nodes[node].describe());
         }
         Some(result)
     }

@@ -165,10 +165,11 @@ impl Ring {
                 command @ (Command::Expose | Command::PauseStream | Command::KeepFiles),
             ) => return self.obey(node, id, command),
             NodeEffect::Command(id, command) => self.begin(node, Task::Command(id, command)),
-            NodeEffect::Note(line) => self.say(format!(
-                "{} {}: {}",
-                self.nodes[node].name, line.reason, line.message
-            )),
+            NodeEffect::Note(line) => {
+                self.reach(line.reason);
+                let name = &self.nodes[node].name;
+                self.say(format!("{name} {}: {}", line.reason, line.message));
+            }
             NodeEffect::Exit => {
                 self.archive(node, true);
                 self.nodes[node].exited = true;

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use dynomite_engine::ProcessorUse;
+use serde::{Deserialize, Serialize};
 
 use super::network::Part;
 use super::{Freeze, Ring};
 
 const FACTOR: u32 = 20;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Slowdown {
     /// The engine runs for 10 ms of every 200 ms, as under a tight limit of processor time.
     Engine,

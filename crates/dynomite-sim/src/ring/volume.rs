@@ -1,15 +1,18 @@
 //! A node's data volume: what its processes write there, and what a power cut leaves of it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_engine::limits::TICK;
-use dynomite_engine::{VolumeEvent, VolumeJob};
+use dynomite_engine::{Backlog, VolumeCondition, VolumeEvent, VolumeJob};
 use dynomite_lifecycle::Record;
 
 use super::network::Part;
 use super::{Ring, Timer};
 use crate::store::{Keys, StoreFiles};
+
+const SAVE_AGAIN: Duration = Duration::from_secs(1);
 
 /// The content of a node's data volume.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +30,8 @@ pub struct Disk {
     /// The engine's files.
     pub hard_state: Vec<u8>,
     pub backlog: BTreeMap<String, Vec<u8>>,
+    /// Whether the engine can neither read nor write its files.
+    pub fails: bool,
 }
 
 impl Ring {
@@ -48,17 +53,39 @@ impl Ring {
         let Some(server) = pod.server.as_deref_mut() else {
             return;
         };
-        let events = server.volume_jobs.drain(..).filter_map(|job| match job {
-            VolumeJob::SaveHardState(hard_state) => {
-                pod.disk.hard_state = hard_state.into();
-                Some(VolumeEvent::HardStateSaved)
-            }
-            VolumeJob::Backlog(job) => server
-                .backlog
-                .carry_out(job, &mut pod.disk.backlog)
-                .map(VolumeEvent::Read),
+        let fails = pod.disk.fails;
+        let news = (std::mem::replace(&mut server.knows_failure, fails) != fails).then(|| {
+            VolumeEvent::Changed(VolumeCondition {
+                is_nearly_full: false,
+                failure: fails.then(|| "Input/output error".to_owned()),
+            })
         });
-        for event in events.collect::<Vec<_>>() {
+        // The server tries a hard state again and again.
+        let is_due = |job: &mut VolumeJob| !fails || matches!(job, VolumeJob::Backlog(_));
+        let mut no_files = BTreeMap::new();
+        let events = server
+            .volume_jobs
+            .extract_if(.., is_due)
+            .filter_map(|job| match job {
+                VolumeJob::SaveHardState(hard_state) => {
+                    pod.disk.hard_state = hard_state.into();
+                    Some(VolumeEvent::HardStateSaved)
+                }
+                VolumeJob::Backlog(job) if fails => {
+                    let piece = Backlog::open(&no_files).carry_out(job, &mut no_files);
+                    no_files.clear();
+                    piece.map(VolumeEvent::Read)
+                }
+                VolumeJob::Backlog(job) => server
+                    .backlog
+                    .carry_out(job, &mut pod.disk.backlog)
+                    .map(VolumeEvent::Read),
+            });
+        let events: Vec<_> = events.chain(news).collect();
+        if !server.volume_jobs.is_empty() {
+            self.after(SAVE_AGAIN, Timer::Volume(node));
+        }
+        for event in events {
             self.with_engine(node, |engine, now| engine.handle_volume(now, event));
         }
     }

@@ -48,7 +48,7 @@ fn late_node(world: &mut World) -> Result<(), String> {
     world.settle()
 }
 
-pub(super) fn set_zone(world: &mut World, letter: &str, schedulable: bool) {
+pub(crate) fn set_zone(world: &mut World, letter: &str, schedulable: bool) {
     let zone = format!("zone-{letter}");
     if let Seen::Known(nodes) = &mut world.server.objects.kubernetes_nodes {
         let node = KubernetesNode {
@@ -204,6 +204,8 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
             WriteOrder::One
         };
         world.pause_races();
+        // A classical ring promises nothing for a key with several writers.
+        world.application.sequences = None;
         world.edit(|spec| spec.consistency.order = Some(order));
         world.until("the engines follow the spec", SETTLES_MS, |world| {
             world.runs_in_mode(classical)

@@ -12,11 +12,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::api_server::STANDING_RESTORE;
 use crate::store::VOLUME_FULL;
 use crate::time::{moment, ms};
-use crate::world::{RACKS, World};
+use crate::world::{DATACENTERS, RACKS, World};
 
 impl World {
     /// A person accepts what the status proposes.
-    pub(super) fn accept_proposals(&mut self) {
+    pub(crate) fn accept_proposals(&mut self) {
         let waits = self.operator.last.waits.iter();
         let proposals = waits.filter_map(|waiting| match &waiting.wait {
             Wait::NoProvenReplica(lost) => {
@@ -50,7 +50,7 @@ impl World {
     }
 
     /// A person sets the machines' clocks when the status asks for it. The ring must recover first.
-    pub(super) fn synchronise_clocks(&mut self) {
+    pub(crate) fn synchronise_clocks(&mut self) {
         let mut waits = self.operator.last.waits.iter();
         if self.all_ready() && waits.any(|waiting| waiting.wait.reason() == "ClockDiffers") {
             for node in &mut self.ring.nodes {
@@ -86,19 +86,24 @@ impl World {
         }
     }
 
-    /// Cuts these racks off from all other nodes, with requests in flight. The operator and clients reach them.
-    pub(super) fn cut_racks(&mut self, letters: &[&str]) {
+    pub(crate) fn send_requests_in_flight(&mut self) {
         if self.config.write_every > 0 {
             (0..3).for_each(|_| self.send_requests());
             let longest = self.ring.network.delay.as_millis().try_into();
             let head_start = self.random.millis(longest.unwrap_or(0));
             self.ring.run(head_start);
         }
+    }
+
+    /// Cuts these racks off from all other nodes, with requests in flight. The operator and clients reach them.
+    pub(crate) fn cut_racks(&mut self, letters: &[&str]) {
+        self.send_requests_in_flight();
         let inside = |node: &usize| {
             let name = &self.ring.nodes[*node].name;
+            let datacenter = DATACENTERS[self.config.datacenter];
             letters
                 .iter()
-                .any(|it| name.contains(&format!("dc1-{it}-")))
+                .any(|it| name.contains(&format!("{datacenter}-{it}-")))
         };
         let side: Vec<usize> = self.ring.all().filter(inside).collect();
         self.ring.cut_off(&side);
@@ -108,7 +113,7 @@ impl World {
         self.cut_racks(&[letter]);
     }
 
-    pub(super) fn somebody_deletes_claim(&mut self, name: &str) {
+    pub(crate) fn somebody_deletes_claim(&mut self, name: &str) {
         let now = moment(self.now);
         self.server.bump();
         let claim = Cluster::claim_name(name);
@@ -125,7 +130,7 @@ impl World {
         self.say("somebody deletes the token record");
     }
 
-    pub(super) fn annotate_replace(&mut self, name: &str) {
+    pub(crate) fn annotate_replace(&mut self, name: &str) {
         let version = self.server.bump();
         if let Some(pod) = self.server.objects.pods.get_mut(name) {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
@@ -191,7 +196,7 @@ impl World {
         self.ring.kill_process(self.index(name), ProcessName::Store);
     }
 
-    pub(super) fn fill_volume(&mut self, name: &str, full: bool) {
+    pub(crate) fn fill_volume(&mut self, name: &str, full: bool) {
         self.say(format!("the volume of {name} is full: {full}"));
         self.ring.with_store(self.index(name), |store| {
             store.refusal = full.then_some(VOLUME_FULL);
@@ -226,13 +231,13 @@ impl World {
         self.set_racks(&letters);
     }
 
-    pub(super) fn set_racks(&mut self, letters: &[&str]) {
+    pub(crate) fn set_racks(&mut self, letters: &[&str]) {
         let racks = letters.iter().map(|letter| RackSpec {
             name: format!("{}-{letter}", self.server.resource.spec.datacenter),
             zone: Some(format!("zone-{letter}")),
             ..RackSpec::default()
         });
-        let quorum = self.config.quorum && letters.len() == RACKS.len();
+        let quorum = self.config.quorum && letters.len() >= RACKS.len();
         let level = if quorum {
             ConsistencyLevel::DcQuorum
         } else {
@@ -249,7 +254,7 @@ impl World {
         self.say(format!("the racks are {letters:?}"));
     }
 
-    pub(super) fn change_settings(&mut self, value: u64) {
+    pub(crate) fn change_settings(&mut self, value: u64) {
         self.edit(|spec| {
             // The engine accepts no smaller value.
             let value = 100_000 + value;

@@ -15,6 +15,7 @@ use std::fmt;
 
 use dynomite_api::contract::OrderRole;
 
+pub(crate) use self::changes::set_zone;
 pub use self::datacenters::seeds_of_local_trouble;
 pub use self::durability::seeds_of_durable_trouble;
 use crate::mutation::Without;

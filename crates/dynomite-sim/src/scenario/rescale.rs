@@ -69,7 +69,7 @@ pub(super) fn configure(
 }
 
 impl World {
-    pub(super) fn set_size(&mut self, size: u32) {
+    pub(crate) fn set_size(&mut self, size: u32) {
         self.edit(|spec| {
             spec.nodes_per_rack = size;
             spec.rescale.get_or_insert_default().allow_separate_keys = true;

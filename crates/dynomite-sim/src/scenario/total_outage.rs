@@ -8,7 +8,7 @@ use crate::world::{RACKS, World};
 impl World {
     /// Within `most` milliseconds, these nodes lose their power, and all that their stores write from now on,
     /// unless those sync each write.
-    pub(super) fn cut_power(&mut self, names: Vec<String>, most: u64) -> Result<(), String> {
+    pub(crate) fn cut_power(&mut self, names: Vec<String>, most: u64) -> Result<(), String> {
         let files = |name: String| {
             (
                 self.ring.nodes[self.index(&name)].files(self.ring.now),

@@ -99,6 +99,8 @@ impl Execution<'_> {
             ["LRANGE", key, "0", "-1"] => {
                 Ok(write::strings_reply(self.read(key, Value::List)?.iter()))
             }
+            // A merge repeats the effects of the other side.
+            _ if words == super::FAULTY_EFFECT => Err("ERR the effect has lost its key"),
             _ => panic!("the model store does not know {words:?}"),
         }
     }

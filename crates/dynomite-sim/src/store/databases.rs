@@ -69,8 +69,16 @@ impl StoreFiles {
             counts[number].0 += 1;
             counts[number].1 += usize::from(item.expires.is_some());
         };
+        let database = |name| key_name::split(name).0.in_store().0 as usize;
         for (name, item) in &self.keys {
-            count(key_name::split(name).0.in_store().0 as usize, item);
+            count(
+                if self.used.is_empty() {
+                    0
+                } else {
+                    database(name)
+                },
+                item,
+            );
         }
         for (number, keys) in (1..).zip(&self.further) {
             for item in keys.values() {

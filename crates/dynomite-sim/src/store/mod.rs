@@ -451,7 +451,7 @@ impl Store {
                 self.offset()
             )
             .into(),
-            ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
+            ["INFO", ref sections @ ..] => write::bulk_reply(self.info(sections).as_bytes()),
             ["CONFIG", "GET", "*appendfsync*"] if self.syncs => {
                 write::strings_reply(["appendfsync", "always", "no-appendfsync-on-rewrite", "no"])
             }
@@ -529,7 +529,7 @@ impl Store {
         }
     }
 
-    fn info(&self) -> String {
+    fn info(&self, sections: &[&str]) -> String {
         let role = match self.feed {
             None => "role:master".to_owned(),
             Some(Feed::Tunnel) => {
@@ -548,7 +548,13 @@ impl Store {
         let second = self.old_id.as_ref();
         let former = second.map_or("", |old| &old.0);
         let second = second.map_or("-1".to_owned(), |old| old.1.to_string());
-        let keyspace = self.data.info();
+        // A follower asks for the section `stats` after each batch, and only this section takes long.
+        let has_keyspace = sections.is_empty() || sections.contains(&"keyspace");
+        let keyspace = if has_keyspace {
+            self.data.info()
+        } else {
+            String::new()
+        };
         format!(
             "redis_version:{}\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n\
              unexpected_error_replies:{}\r\n{role}\r\nconnected_slaves:{}\r\nmaster_replid:{}\r\n\

@@ -22,6 +22,7 @@ mod failures;
 mod heavy_requests;
 mod idle;
 mod load;
+mod outages;
 mod races;
 mod rack_reads;
 mod receipts;

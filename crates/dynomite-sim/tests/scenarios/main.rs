@@ -2,6 +2,7 @@
 //!
 //! `DYNOMITE_SIM_SEED=7` runs that seed alone. Odd seeds run in one order, and even seeds classically.
 
+mod generator;
 mod oracles;
 mod recorded;
 

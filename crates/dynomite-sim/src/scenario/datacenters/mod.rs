@@ -97,7 +97,7 @@ pub(super) fn run(
 ) -> Option<Result<FinishedRun, Box<FailedRun>>> {
     let play = play_of(scenario)?;
     let configs = configs_of(databases, scenario, seed, without);
-    let mut federation = Federation::new(scenario, seed, &configs[0]);
+    let mut federation = Federation::new(seed, scenario as u64, &configs[0], configs.len());
     let went = play(&mut federation, configs)
         .and_then(|()| federation.ends_equal())
         .and_then(|()| federation.judge_local_writes());
@@ -118,7 +118,7 @@ impl Federation {
         self.steps(2000)
     }
 
-    fn set_load(&mut self, write_every: u64) {
+    pub(crate) fn set_load(&mut self, write_every: u64) {
         for datacenter in self.all() {
             self.config(datacenter).write_every = write_every;
         }
@@ -130,7 +130,7 @@ impl Federation {
     }
 
     /// Every datacenter serves every request, and all stores end with the same, complete data.
-    fn ends_equal(&mut self) -> Result<(), String> {
+    pub(crate) fn ends_equal(&mut self) -> Result<(), String> {
         self.settle()?;
         let first = self.ring.operations.len();
         self.set_load(2);
@@ -143,6 +143,10 @@ impl Federation {
         check(failed.is_none(), || {
             format!("settled datacenters fail a request: {failed:?}")
         })?;
+        self.check_in_sync()
+    }
+
+    pub(crate) fn check_in_sync(&mut self) -> Result<(), String> {
         self.all()
             .try_for_each(|datacenter| self.at(datacenter, |world| world.check_in_sync()))
     }

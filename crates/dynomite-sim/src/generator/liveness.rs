@@ -1,0 +1,176 @@
+//! The faults of a minority stay, and all else heals. The Service must then serve every request, and go on doing so
+//! when that minority returns. The times are those of "When a ring serves again" in `docs/reference/thresholds.md`.
+
+use dynomite_api::contract::ConsistencyLevel;
+
+use super::actor::{Actor, follow_advice};
+use crate::federation::Federation;
+use crate::history::check;
+use crate::ring::{Freeze, Node, Operation};
+use crate::store::SEQUENCE_PREFIX;
+use crate::time::ms;
+use crate::world::World;
+
+/// The time for restarts, copies and elections, milliseconds.
+const SERVES_MS: u64 = 30_000;
+/// For so long no request may fail, and the leaders must stay. That is longer than a request's timeout.
+const CALM_MS: u64 = 7000;
+/// A handover and a return to the preferred replica may fall into that time, for each token.
+const ELECTIONS: usize = 2;
+/// The reasons with which the status waits for a missing replica.
+const WAITS: [&str; 3] = ["AwaitingAdmission", "ReplicaMissing", "MergingReplicas"];
+
+pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), String> {
+    let home = actor.all.home();
+    // `NeverServed` in `docs/runbooks/unavailable.md`: an unreachable pod blocks a new ring.
+    let has_served = actor.all.nodes(home).any(Node::has_serve_order);
+    let broken = choice
+        .filter(|_| has_served)
+        .map(|it| minority(actor, home, it))
+        .unwrap_or_default();
+    actor.heal_except(&broken);
+    let names: Vec<_> = (broken.iter().map(|it| &actor.all.ring.nodes[*it].name)).collect();
+    actor
+        .all
+        .ring
+        .say(format!("these nodes stay broken: {names:?}"));
+    let limit = (!actor.shape.is_durable).then_some(u64::from(actor.shape.wait_seconds) * 1000);
+    let all = &mut actor.all;
+    all.set_load(2);
+    if !serves_again(all, limit, &broken)? || broken.is_empty() {
+        return Ok(());
+    }
+    let first = all.ring.operations.len();
+    actor.heal_except(&[]);
+    let all = &mut actor.all;
+    all.steps(CALM_MS)?;
+    let requests = all.ring.operations[first..].iter();
+    let mut of_majority = requests.filter(|it| !broken.contains(&all.ring.node_of(it)));
+    // The merge of a sequence that both sides have written may leave the outcome of an append open.
+    let is_judged = |it: &Operation| it.reply.is_some() && !it.word(1).starts_with(SEQUENCE_PREFIX);
+    let failed = of_majority.find(|it| is_judged(it) && !it.is_served());
+    check(failed.is_none(), || {
+        format!("the return of a minority fails a request of the majority: {failed:?}")
+    })
+}
+
+/// The nodes of as many broken racks as the home can spare.
+fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
+    let (nodes, spare) = actor.all.at(home, |world| {
+        let nodes: Vec<_> = world.own().map(|it| (world.rack_of(it), it)).collect();
+        (nodes, world.spare_racks())
+    });
+    let broken = nodes.iter().filter(|(_, it)| actor.is_broken(home, *it));
+    let mut racks: Vec<_> = broken.map(|(rack, _)| *rack).collect();
+    racks.dedup();
+    let first = choice.checked_rem(racks.len()).unwrap_or(0);
+    racks.rotate_left(first);
+    racks.truncate(spare);
+    let stay = nodes.into_iter().filter(|(rack, _)| racks.contains(rack));
+    stay.map(|(_, node)| node).collect()
+}
+
+/// Runs until the ring has been calm for [`CALM_MS`]. Returns false if the ring waits as the manual says, for a
+/// missing replica and without a `limit`.
+fn serves_again(
+    all: &mut Federation,
+    limit: Option<u64>,
+    broken: &[usize],
+) -> Result<bool, String> {
+    let (begun, mut watched) = (all.now, all.ring.operations.len());
+    let (mut failed_at, mut failure) = (begun, String::new());
+    let (mut elections, mut pods) = (all.ring.elections, pod_uids(all));
+    let mut waited = 0;
+    let most_elections = ELECTIONS * all.config(0).most_nodes() as usize;
+    let is_stuck = |all: &Federation, oldest: usize| {
+        let open = all.ring.operations.get(oldest);
+        open.is_some_and(|it| it.called + ms(1000) < all.ring.now)
+    };
+    while all.now < failed_at + CALM_MS || is_stuck(all, watched) && all.now < begun + 2 * SERVES_MS
+    {
+        let before = all.now;
+        all.steps(250)?;
+        follow_advice(all);
+        if !broken.is_empty() && waits_for_replica(all) {
+            waited += all.now - before;
+        }
+        let open = &all.ring.operations[watched..];
+        let has_ended =
+            |it: &&Operation| it.reply.is_some() || it.called + ms(CALM_MS) < all.ring.now;
+        let ended = open.iter().take_while(has_ended).count();
+        let failed = open[..ended].iter().rfind(|it| !it.is_served());
+        let failed =
+            failed.map(|it| format!("{it:?} at {}", all.ring.nodes[all.ring.node_of(it)].name));
+        watched += ended;
+        // A roll moves the leaders on purpose.
+        if pods != pod_uids(all) {
+            (elections, pods) = (all.ring.elections, pod_uids(all));
+        }
+        let won = all.ring.elections - elections;
+        let unrest = (won > most_elections).then(|| format!("{won} elections in a row"));
+        if let Some(what) = failed.or(unrest).or_else(|| lacks_endpoint(all)) {
+            (failed_at, failure, elections) = (all.now, what, all.ring.elections);
+        }
+        let excused = waited.min(limit.unwrap_or(0));
+        if failed_at > begun + SERVES_MS + excused {
+            if limit.is_none() && waits_for_replica(all) || awaits_frozen_replica(all, broken) {
+                return Ok(false);
+            }
+            let (seconds, state) = ((failed_at - begun) / 1000, all.describe());
+            return Err(format!(
+                "a healthy majority does not serve after {seconds} s: {failure}\n{state}"
+            ));
+        }
+    }
+    Ok(true)
+}
+
+fn pod_uids(all: &Federation) -> Vec<String> {
+    all.ring.nodes.iter().map(|it| it.uid.clone()).collect()
+}
+
+fn lacks_endpoint(all: &mut Federation) -> Option<String> {
+    let empty = (all.all()).find(|it| all.at(*it, |world| world.endpoints().is_empty()));
+    empty.map(|_| "a Service has no endpoint".to_owned())
+}
+
+/// After all replicas were down, the status names the wait only when that has lasted.
+fn waits_for_replica(all: &Federation) -> bool {
+    let nodes = || all.nodes(all.home());
+    let is_proven = |node: &Node| nodes().any(|it| it.token() == node.token() && it.is_proven());
+    !nodes().filter(|it| it.token().is_some()).all(is_proven)
+        || all.status(all.home()).is_some_and(|status| {
+            let conditions = status.conditions.iter().map(|it| &it.reason);
+            let mut reasons = conditions.chain(status.plan.iter().map(|it| &it.reason));
+            reasons.any(|it| WAITS.contains(&it.as_str()))
+        })
+}
+
+/// "After all replicas were down" in `docs/reference/recovery.md`: a token always waits for a replica that runs, but
+/// is unreachable.
+fn awaits_frozen_replica(all: &Federation, broken: &[usize]) -> bool {
+    let nodes = &all.ring.nodes;
+    let mut frozen =
+        (broken.iter().map(|it| &nodes[*it])).filter(|it| it.freeze() != Freeze::Nothing);
+    frozen.any(|frozen| {
+        let mut replicas = nodes.iter().filter(|it| it.token() == frozen.token());
+        replicas.all(|it| it.name == frozen.name || !it.is_proven())
+    })
+}
+
+impl World {
+    /// How many racks may be broken while the others are a majority. While racks come or go, none may.
+    fn spare_racks(&self) -> usize {
+        let resource = &self.server.resource;
+        let mut declared: Vec<_> = resource.spec.racks.iter().map(|it| &it.name).collect();
+        declared.sort();
+        let is_steady = self.server.objects.stateful_sets.len() == declared.len()
+            && (resource.status.iter())
+                .any(|it| it.quorum_racks.iter().eq(declared.iter().copied()));
+        match resource.spec.consistency.write {
+            _ if !is_steady => 0,
+            ConsistencyLevel::DcOne if declared.len() == 2 => 1,
+            _ => (declared.len() - 1) / 2,
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! One generator for rings, faults and operations. A seed gives a [`Schedule`], which is plain data: it can be
+//! shrunk, saved and replayed, and it keeps its faults when the code changes.
+//!
+//! - `shape`: the ring; `action`: the faults and operations; `schedule`: how a seed chooses both
+//! - `actor`: carries an action out; `liveness`: the phase in which only a minority stays broken
+//! - `shrinker`, `paths`, `campaign`: what `cargo xtask simulate` does with many runs
+
+mod action;
+mod actor;
+pub mod campaign;
+mod liveness;
+mod paths;
+mod schedule;
+mod shape;
+mod shrinker;
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use self::actor::{Actor, has_its_mode};
+pub use self::schedule::Schedule;
+pub use self::shrinker::shrink;
+use crate::mutation::Without;
+
+/// What a run has done, and how it has ended.
+#[derive(Debug)]
+pub struct Run {
+    /// The violation, if there was one.
+    pub failure: Option<String>,
+    /// The transcript.
+    pub log: Vec<String>,
+    pub requests: usize,
+    /// The actions that have found a target.
+    pub actions: usize,
+    reached: BTreeSet<String>,
+}
+
+impl Run {
+    /// The failure without its names and numbers, so that equal failures have equal kinds.
+    pub fn kind(&self) -> Option<String> {
+        let sentence = self.failure.as_ref()?.split([':', ';', '\n']).next()?;
+        let words = sentence.split(' ');
+        let general = words.filter(|it| !it.contains(|it: char| it.is_ascii_digit()));
+        Some(general.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// Runs a schedule; `without` leaves a protection out. A panic counts as a failure.
+pub fn run(schedule: &Schedule, without: Without) -> Run {
+    let mut actor = Actor::new(schedule, without);
+    let went = catch_unwind(AssertUnwindSafe(|| play(&mut actor, schedule)));
+    let failure = went.unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied());
+        Err(format!("a panic, {}", text.unwrap_or("without a message")))
+    });
+    let (actions, all) = (actor.actions, &mut actor.all);
+    all.return_shared();
+    Run {
+        failure: failure.err(),
+        log: std::mem::take(&mut all.ring.log),
+        requests: all.ring.operations.len(),
+        actions,
+        reached: std::mem::take(&mut all.ring.reached),
+    }
+}
+
+fn play(actor: &mut Actor, schedule: &Schedule) -> Result<(), String> {
+    if !schedule.shape.begins_at_once {
+        actor.settle()?;
+        actor.all.steps(1500)?;
+    }
+    for step in &schedule.steps {
+        actor.act(step)?;
+        actor.all.steps(step.pause_ms)?;
+    }
+    liveness::judge(actor, schedule.minority)?;
+    ends_in_sync(actor)?;
+    let all = &mut actor.all;
+    all.at(all.home(), |it| it.check_history(schedule.seed))
+}
+
+/// When nothing is written any more, the replicas are equal. They stay so while clients write.
+fn ends_in_sync(actor: &mut Actor) -> Result<(), String> {
+    actor.all.set_load(0);
+    actor.settle()?;
+    if actor.all.config(0).misses_writes {
+        // The last writes of a dead coordinator count only some seconds later.
+        actor.all.steps(8000)?;
+        actor.settle()?;
+    }
+    if !has_its_mode(&mut actor.all) {
+        let what = "the engines run in the mode of the spec";
+        actor.all.until(what, 60_000, has_its_mode)?;
+        actor.all.steps(2000)?;
+        actor.settle()?;
+    }
+    actor.all.check_in_sync()?;
+    actor.all.ends_equal()
+}

@@ -1,0 +1,88 @@
+//! The losses, repairs, merges and waits that the generator is meant to reach.
+//!
+//! Each is named by words of an engine's log line, of a record of lost writes, or by a reason of a sidecar or of
+//! the status.
+
+use std::collections::BTreeSet;
+
+const PATHS: [(&str, &[&str]); 4] = [
+    (
+        "loss",
+        &[
+            "both sides of a partition wrote their keys",
+            "no leader could merge them",
+            "stopped or lost its store before another replica",
+            "ended without passing them on",
+            "went on without the replicas",
+            "the leader failed before their repair",
+            "their values win the comparison",
+            "has lost its data while its replicas differed",
+            "ends without files before its replicas have them",
+            "is removed while it is cut off",
+            "has all writes: what node",
+            "is taken out while its writes are unknown",
+            "no other replica has data",
+        ],
+    ),
+    (
+        "repair",
+        &[
+            "keys of uncommitted writes get the leader's values",
+            "the store has rejected one of these commands",
+            "the leader is gone before its repair",
+            "it needs a backlog or a copy",
+            "the store resumes from its files",
+            "the saved votes are damaged",
+            "the store may differ from its replicas",
+            "Copied",
+            "FilesKept",
+            "ComparedFirst",
+            "NodeBehind",
+        ],
+    ),
+    (
+        "merge",
+        &[
+            "WritesConflicted",
+            "hands over to a replica whose log can merge",
+            "MergingReplicas",
+        ],
+    ),
+    (
+        "wait",
+        &[
+            "AwaitingAdmission",
+            "NoMajority",
+            "TooFewReplicas",
+            "ReplicaMissing",
+            "NoProvenReplica",
+            "NoHeadroom",
+            "NodeCutOff",
+            "LeftOut",
+            "OnlyCopy",
+            "OtherNodeBehind",
+            "OtherNodeCutOff",
+            "OtherNodeDown",
+            "OtherNodeUnknown",
+            "PeerWarmingUp",
+            "StillCounted",
+            "WouldLoseData",
+            "NotOnDisk",
+            "VolumeFails",
+            "HomeUnreachable",
+            "SwitchingOver",
+            "MoveFailed",
+        ],
+    ),
+];
+
+/// The paths that are not among the `reached` lines and reasons.
+pub(super) fn unreached(reached: &BTreeSet<String>) -> Vec<String> {
+    let all = PATHS
+        .iter()
+        .flat_map(|(kind, paths)| paths.iter().map(move |it| (kind, it)));
+    let missed = all.filter(|(_, path)| !reached.iter().any(|it| it.contains(**path)));
+    missed
+        .map(|(kind, path)| format!("{kind}: {path}"))
+        .collect()
+}
