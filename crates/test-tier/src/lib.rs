@@ -15,7 +15,9 @@ pub const LONG: &str = "DYNOMITE_TEST_LONG";
 pub const STRICT: &str = "DYNOMITE_TEST_STRICT";
 /// Names the first of the seeds that replace the usual ones.
 pub const SEED: &str = "DYNOMITE_TEST_SEED";
-/// The time for each loop over seeds in a long run, unless `DYNOMITE_TEST_SECONDS` gives another.
+/// Names the time for each loop over seeds.
+pub const SECONDS: &str = "DYNOMITE_TEST_SECONDS";
+/// That time in a long run, unless the variable gives another.
 const BUDGET: Duration = Duration::from_secs(10);
 
 pub fn is_long() -> bool {
@@ -81,7 +83,7 @@ fn choose(
         let number = text.parse();
         number.unwrap_or_else(|_| panic!("seeds and seconds are whole numbers, not `{text}`"))
     };
-    let seconds = variable("DYNOMITE_TEST_SECONDS").map(|it| Duration::from_secs(number(&it)));
+    let seconds = variable(SECONDS).map(|it| Duration::from_secs(number(&it)));
     let mut budget = seconds.or(variable(LONG).map(|_| BUDGET));
     let first = variable(SEED).map(|it| number(&it));
     if let Some(text) = variable("DYNOMITE_SIM_SEED") {

@@ -2,6 +2,7 @@
 //!
 //! - `demo`: from nothing to a ring that survives faults
 //! - `suite`: `cargo xtask test` and `chaos`
+//! - `simulate`: new seeds for the simulation
 //! - `fuzz`: generated inputs for our parsers
 //! - `redis_suite`: Redis' own tests against rings
 //! - `storage_services`: third-party object storage for tests
@@ -25,6 +26,7 @@ mod plugin;
 mod redis_suite;
 mod reference;
 mod release;
+mod simulate;
 mod size;
 mod storage_services;
 mod suite;
@@ -80,6 +82,8 @@ enum Command {
     Bench(bench::BenchArguments),
     /// Injects random faults into a ring under a recorded load, then checks the data.
     Chaos(suite::Chaos),
+    /// Runs the simulation with new seeds on all CPUs, and shrinks each failure.
+    Simulate(simulate::SimulateArguments),
     /// Fuzzes the parsers of requests, peer messages, RDB files and ACL rules.
     Fuzz(fuzz::FuzzArguments),
     /// Starts a ring in three zones, breaks it under load, and counts the lost writes; without root, a local ring.
@@ -112,6 +116,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::RedisSuite(arguments) => redis_suite::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Chaos(arguments) => suite::chaos(&arguments),
+        Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
     }

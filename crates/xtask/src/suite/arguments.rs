@@ -27,6 +27,8 @@ pub(crate) enum Part {
     Api,
     /// The demo, with its faults.
     Demo,
+    /// `cargo xtask simulate`, for eight minutes.
+    Simulate,
     /// Third-party object storage on loopback.
     Services,
     /// checkov on the chart and the manifests.
@@ -214,7 +216,7 @@ fn changed_paths(range: &str) -> Result<String> {
 }
 
 /// The time in seconds. Tests count up from it, so runs that are hours apart share no seed.
-fn new_seed() -> u64 {
+pub(crate) fn new_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed();
     now.unwrap_or_default().as_secs()
 }

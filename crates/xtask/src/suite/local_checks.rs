@@ -15,7 +15,9 @@ use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
 use super::{Part, Run, chart, checkov, deny, distribution, guides, luacheck, workflows};
 use crate::stage::Stage;
-use crate::{book, cluster, demo, downloads, process, release, storage_services, tidy, workspace};
+use crate::{
+    book, cluster, demo, downloads, process, release, simulate, storage_services, tidy, workspace,
+};
 
 /// The programs and modules of the tests that a long run repeats with the three ends of the range.
 const WITH_EACH_STORE: [(&str, &str); 2] = [
@@ -146,8 +148,15 @@ impl Run<'_> {
             return;
         }
         let (tier, tools) = (self.arguments.tier(), self.inputs.tools.clone());
+        // The part `simulate` gives these tests their time for new seeds.
+        let is_simulated =
+            ["dynomite-sim ", "dynomite-order "].map(|it| program.name.starts_with(it));
+        let seconds = is_simulated
+            .contains(&true)
+            .then_some((test_tier::SECONDS, "0"));
         let prepare = |command: &mut Command| {
             command
+                .envs(seconds)
                 .envs(tier)
                 .envs(tools)
                 .envs(store.map(|it| (STORES, it)));
@@ -221,6 +230,11 @@ impl Run<'_> {
     pub(super) fn slow_checks(&mut self) {
         if self.wants(Part::Services) {
             self.services();
+        }
+        if self.wants(Part::Simulate) {
+            let seed = self.arguments.seed.unwrap_or_else(super::new_seed);
+            let simulated = simulate::simulate(8, seed, &mut self.stages);
+            self.note("simulate", simulated);
         }
         if self.wants(Part::Hardening) {
             let checked = checkov::check(&mut self.stages);

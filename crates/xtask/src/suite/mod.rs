@@ -39,7 +39,7 @@ use workshop::processor_time::MachineTime;
 
 use crate::stage::{Stage, Stages, say};
 use crate::{cluster, image, process};
-pub(crate) use arguments::{Arguments, Part};
+pub(crate) use arguments::{Arguments, Part, new_seed};
 pub(crate) use deny::check_advisories;
 pub(crate) use environment::down;
 use environment::{Variables, environment};
