@@ -403,7 +403,7 @@ pub struct Unproven {
     /// The permission to serve what the store has, while the node holds one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permission: Option<Permission>,
-    /// Which writes of clients the store's files hold; absent when the node never noted it.
+    /// Which writes of clients the store holds; absent when the node never noted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<Account>,
     /// Unlike the account, it is never behind the files, and never ahead of them.

@@ -173,7 +173,9 @@ impl Prover {
         Unproven {
             since: self.unproven_since.unwrap_or(now),
             permission,
-            account: cx.record.account.clone(),
+            // A store that has outlived its engine may have a copy, or writes, that its files still lack.
+            account: (cx.record.account.as_ref())
+                .map(|it| self.account_of_store(cx).unwrap_or(it).clone()),
             applied_position: cx.applied_position(),
             is_flawed: cx.volume.has_loaded_flaw(),
         }

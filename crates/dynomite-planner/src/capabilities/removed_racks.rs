@@ -61,13 +61,27 @@ fn services(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The running nodes of leaving racks. They get all writes, because clients may still read from
-/// them.
+/// The nodes of leaving racks that still run. They get all writes, because clients may still read from them.
+///
+/// Such a rack is listed with all its tokens. Otherwise the engines would give the range of a missing node to its
+/// neighbour, which would answer for keys that it does not own.
 pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
-    let leaving = pass.ring.leaving.iter();
-    leaving
-        .filter_map(|node| Some(node.as_peer(pass.cluster, Some(node.address()?))))
-        .collect()
+    let (cluster, mut peers) = (pass.cluster, Vec::new());
+    let running = || pass.ring.leaving.iter().filter(|it| it.address().is_some());
+    peers.extend(running().map(|it| it.as_peer(cluster, it.address())));
+    for neighbour in running() {
+        for (ordinal, token) in pass.ring.tokens.by_ordinal.iter().enumerate() {
+            let host = cluster.host(&cluster.node_name(&neighbour.rack.name, ordinal));
+            if peers.iter().all(|it| it.host != host) {
+                peers.push(Peer {
+                    host,
+                    token: *token,
+                    ..neighbour.as_peer(cluster, None)
+                });
+            }
+        }
+    }
+    peers
 }
 
 #[cfg(test)]

@@ -147,7 +147,8 @@ impl Holdings {
         if candidates.iter().any(|x| !nodes[*x].is_partial()) {
             candidates.retain(|x| !nodes[*x].is_partial());
         }
-        candidates.sort_by_key(|x| &nodes[*x].rack.name);
+        // Of two replicas with equal numbers, only the voter has the repairs of a comparison.
+        candidates.sort_by_key(|x| (!self.replicas[*x].votes, &nodes[*x].rack.name));
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());
         if let Some((x, reference)) = self.reference.and_then(|x| Some((x, all[x]?))) {
             let sources = reference.received.sources().iter();

@@ -47,7 +47,8 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     let has_begun = |node: &Node<'_>| node.order().is_some();
     let is_classical = |node: &Node<'_>| {
         let held = node.document();
-        node.proven() && held.is_some_and(|held| held.order == Some(DesiredWriteOrder::Classical))
+        node.has_proof()
+            && held.is_some_and(|held| held.order == Some(DesiredWriteOrder::Classical))
     };
     let is_unheard = |node: &Node<'_>| node.report.is_err() && node.pod.is_some_and(may_run);
     if ring.all().any(is_classical)

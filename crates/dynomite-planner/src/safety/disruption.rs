@@ -15,6 +15,8 @@ use crate::wait::LeaveRefusal;
 
 /// How long a token without a majority waits for a pod that ends or starts.
 const RESTART: SignedDuration = SignedDuration::from_mins(1);
+/// How long such a token waits for a silent pod that has left the endpoints, or for a node that finds no donor.
+const LEAVING: SignedDuration = SignedDuration::from_secs(10);
 
 /// Whether a node may leave now.
 ///
@@ -126,7 +128,10 @@ fn can_spare_for_copy(
     if is_needed_for_majority(ring, node) {
         // That replica copies the leader by itself, and two copies at once would leave the writes on one volume.
         let is_opening = |peer: &Node<'_>| !peer.ready() && peer.heard().is_some_and(|it| it.ready);
-        return match peers().find(|peer| is_restarting(peer, now) || is_opening(peer)) {
+        let may_copy = |peer: &&Node<'_>| {
+            is_restarting(peer, now) || is_opening(peer) || may_have_order(peer, now)
+        };
+        return match peers().find(may_copy) {
             Some(peer) => Err(refusal::node_down(peer)),
             None => has_room(ring, node),
         };
@@ -186,7 +191,17 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
             .or(meta.creation_timestamp.as_ref());
         since.is_some_and(|it| now.duration_since(it.0) < RESTART)
     });
-    is_recent && node.is_on_its_way() && (node.terminating() || !node.has_proof())
+    let is_long = |since| now.duration_since(since) >= LEAVING;
+    let finds_no_donor = node.awaits_donor_since().is_some_and(is_long);
+    let starts =
+        node.address().is_none() || node.report.is_ok() && !node.has_proof() && !finds_no_donor;
+    is_recent && node.is_on_its_way() && (node.terminating() || starts)
+}
+
+/// Whether a silent node may just have been told to renew its data. Such a node leaves the endpoints at once.
+fn may_have_order(node: &Node<'_>, now: Timestamp) -> bool {
+    let has_just_left = |since| now.duration_since(since) < LEAVING;
+    node.report.is_err() && (node.pod_ready() || node.unready_since().is_some_and(has_just_left))
 }
 
 /// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses

@@ -26,7 +26,9 @@ pub(crate) use refusal::do_without;
 pub(crate) use removal::{may_remove, next_to_leave, quorum_racks};
 pub(crate) use replacement::{Cause, is_coming, may_replace, risk_of_reviving};
 pub(crate) use roll::{is_exempt_from_roll, may_delete_at_once, may_roll, survives_restart};
-pub(crate) use writes::{Change, ending, may_give_up, may_give_up_any, outvoted, undecided};
+pub(crate) use writes::{
+    Change, ending, may_give_up, may_give_up_any, outnumbered, outvoted, undecided,
+};
 pub use writes::{GivenUp, Verdict};
 
 #[cfg(test)]

@@ -82,6 +82,10 @@ fn can_do_without(
     if node.cannot_take_copy() {
         return Ok(());
     }
+    // No wait brings that data back, and the token may need this replica for its majority.
+    if matches!(cause, Cause::VolumeLost { .. }) && !node.ready() && !cluster.is_durable() {
+        return Ok(());
+    }
     let is_lost = |peer: &Node<'_>| match cause_of(peer) {
         Some(Cause::VolumeLost { .. }) => true,
         Some(Cause::HostGone { .. }) => !cluster.has_volumes(),

@@ -157,6 +157,30 @@ pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Opt
     })
 }
 
+/// The commits that only racks without volumes had, if those racks stop counting. The engines would not record that,
+/// because the remaining replicas are then a majority.
+pub(crate) fn outnumbered(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Option<GivenUp> {
+    let (present, wanted) = (ring.counted.in_use.first()?, &ring.counted.wanted);
+    let is_dropped = |rack: &String| !wanted.contains(rack) && cluster.rack_spec(rack).is_some();
+    let has_data = |it: &&Node<'_>| it.has_proof() && present.contains(&it.rack.name);
+    let survivors: Vec<_> = ring.holders(token).filter(has_data).collect();
+    let has_commits = |it: &&&Node<'_>| {
+        facts(it)
+            .and_then(|it| it.position)
+            .is_some_and(|it| it.committed.0 > 0)
+    };
+    let node = survivors.iter().find(has_commits)?;
+    (present.iter().any(is_dropped) && 2 * survivors.len() < present.len()).then(|| GivenUp {
+        node: node.name.clone(),
+        reason: LossReason::WritesPossiblyLost,
+        writes: 0,
+        message: format!(
+            "the last writes may be lost, because most replicas of node {} have lost their data and cannot start",
+            node.name
+        ),
+    })
+}
+
 fn writes_at_one(cluster: &Cluster) -> bool {
     cluster.consistency.write == ConsistencyLevel::DcOne
 }
@@ -287,7 +311,9 @@ impl Question<'_, '_> {
         // Without a voter, a key's older value may win. Without the reference, no copy has the repairs.
         let is_needed = |x: &usize| {
             let (node, is_reference) = (self.nodes[*x], self.holdings.reference == Some(*x));
-            let is_awaited = self.holdings.replicas[*x].votes && self.is_awaited(node);
+            // After a long partition, a node shows its writes before its pod is ready again.
+            let is_back = node.has_proof() && !node.terminating();
+            let is_awaited = self.holdings.replicas[*x].votes && (is_back || self.is_awaited(node));
             !node.ready() && (is_reference || is_awaited)
         };
         match (0..self.nodes.len()).find(is_needed) {

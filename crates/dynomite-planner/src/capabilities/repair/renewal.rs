@@ -33,7 +33,9 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     }
     let nodes = pass.ring.all();
     let ending = nodes.filter_map(|it| safety::ending(pass.cluster, pass.ring, it));
-    step.give_up(pass, ending.collect());
+    let tokens = pass.ring.sync.tokens();
+    let outnumbered = tokens.filter_map(|it| safety::outnumbered(pass.cluster, pass.ring, it));
+    step.give_up(pass, ending.chain(outnumbered).collect());
     if let Some(round) = pass.compared.round.as_ref().filter(|it| it.is_of_gaps) {
         step.give_up(pass, safety::outvoted(pass.cluster, pass.ring, round.token));
         step.give_up(pass, safety::undecided(pass.ring, round.token));

@@ -40,7 +40,7 @@ fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
 }
 
 /// How a node's volume was lost, if it was.
-fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
+pub(crate) fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     let claim = node.claim?;
     if claim.metadata.deletion_timestamp.is_some() {
         return None;

@@ -16,6 +16,7 @@
 mod causes;
 pub(crate) mod dead_container;
 
+pub(crate) use self::causes::volume_loss;
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

@@ -31,6 +31,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use super::merge;
 use crate::capabilities::backup;
+use crate::capabilities::replacement::volume_loss;
 use crate::capabilities::warm_up::{accepted_by_person, may_get_proof};
 use crate::helpers::kubectl;
 use crate::observed::pod_status;
@@ -448,7 +449,17 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let unreached = replicas.filter(|node| node.host_is_down).count();
         let may_go_on = pass.cluster.gives_up_by_timer() && (needed < 2 || unreached < needed);
         let wait = SignedDuration::from_secs(i64::from(recovery.wait_seconds));
-        let wait = if has_all { wait.min(GRACE) } else { wait };
+        let is_gone = |name: &String| {
+            let mut replicas = pass.ring.holders(self.token);
+            replicas.any(|it| it.name == *name && volume_loss(pass, it).is_some())
+        };
+        let wait = if self.missing.iter().all(is_gone) {
+            SignedDuration::ZERO
+        } else if has_all {
+            wait.min(GRACE)
+        } else {
+            wait
+        };
         // An older sidecar does not say since when the token waits.
         let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
         match (after(GRACE), after(wait)) {
