@@ -295,7 +295,7 @@ impl OrderFacts {
 pub struct LoneWrites {
     /// How many were acknowledged.
     pub count: u64,
-    /// Whether a replica that could take them has served when it was last heard.
+    /// Whether a replica that could take them has served when it was last heard, or was never heard.
     pub has_taker: bool,
     /// Whether such a replica is heard now.
     pub hears_taker: bool,

@@ -106,6 +106,8 @@ pub(crate) struct Link {
     pub(super) worked_at: Option<Duration>,
     /// Whether the peer last reported that it serves.
     pub(super) serving: bool,
+    /// Whether its run state has refused the last probe. An error of its store does not count.
+    pub(super) stands_by: bool,
     /// An answer is overdue.
     pub(super) suspect: bool,
     pub(super) speaks: Speaks,
@@ -165,6 +167,7 @@ impl Link {
             same_dc,
             backoff: PEER_RETRY_MIN,
             serving: true,
+            stands_by: false,
             away_since: Some(Duration::ZERO),
             ..Self::default()
         }
@@ -211,6 +214,10 @@ impl Link {
 
     pub(crate) fn is_serving(&self) -> bool {
         self.serving
+    }
+
+    pub(crate) fn stands_by(&self) -> bool {
+        self.stands_by && !self.serving
     }
 
     pub(crate) fn is_suspect(&self) -> bool {

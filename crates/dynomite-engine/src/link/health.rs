@@ -100,7 +100,10 @@ impl Link {
             return;
         }
         match message.purpose {
-            Purpose::Probe => self.serving = !reply::is_error(answer),
+            Purpose::Probe => {
+                (self.serving, self.stands_by) =
+                    (!reply::is_error(answer), answer == error_text::STATE);
+            }
             _ if is_refusal(answer) && answer != error_text::PAST => self.serving = false,
             // A node that is catching up takes writes already; only a read shows that it serves.
             _ if !message.write => self.serving = true,

@@ -533,7 +533,8 @@ impl Replication {
 fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> bool {
     let answers = |id: &LinkId| match *id {
         LinkId::STORE => is_own_serving,
-        _ => (links.get(*id)).is_some_and(|it| it.takes_requests() && !it.is_suspect()),
+        _ => (links.get(*id))
+            .is_some_and(|it| it.takes_requests() && !it.stands_by() && !it.is_suspect()),
     };
     let topology = ring.topology();
     let mut segments = (0..topology.segments()).map(|it| topology.segment(it));

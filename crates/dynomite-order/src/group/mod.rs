@@ -24,6 +24,8 @@ use crate::volume::PeerSerial;
 pub(crate) struct Group {
     peers: Vec<Peer>,
     votes: bool,
+    /// Whether a membership has counted this replica since its start.
+    has_voted: bool,
     size: usize,
     preference: u64,
     /// Our timestamp when a replica was last seen to lose its data or its votes.
@@ -37,6 +39,7 @@ impl Group {
         Self {
             peers: Vec::new(),
             votes: true,
+            has_voted: false,
             size: 1,
             preference: 0,
             last_loss: Uptime(0),
@@ -52,6 +55,7 @@ impl Group {
                 .push(Peer::new(member, at.map(|at| known.swap_remove(at))));
         }
         (self.votes, self.size) = (membership.votes, membership.voters);
+        self.has_voted |= self.votes && !self.peers.is_empty();
         self.preference = membership.preference;
         self.recall(&[]);
     }
@@ -70,6 +74,11 @@ impl Group {
     }
 
     /// Whether this replica is a voter.
+    /// Whether this replica has lost its vote, because its rack leaves the ring.
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.has_voted && !self.votes
+    }
+
     pub(crate) fn votes(&self) -> bool {
         self.votes
     }

@@ -65,6 +65,8 @@ pub struct Beginning {
     pub may_differ: bool,
     /// With `may_differ`: this store has missed writes, so it leads only if no other can.
     pub has_missed_writes: bool,
+    /// An engine that is cut off may have distributed writes that this store lacks, and no gap shows them.
+    pub lacks_peer: bool,
     /// The data was copied while the order was wanted, so this replica may have forgotten an election.
     pub is_late_copy: bool,
 }

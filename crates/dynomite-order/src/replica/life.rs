@@ -1,6 +1,6 @@
 //! How a replica enters and leaves the order: the transitions of [`Life`].
 
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LossCause, OrderPosition};
 
 use super::Replica;
 use crate::extension::{Event, Extension};
@@ -27,6 +27,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if config.leaves && !old.leaves && !old.serves {
             self.give_up_lone_writes();
+        }
+        // At a quorum, nobody would record the end of a replica that has written alone before.
+        let mut peers = self.group.peers();
+        if config.writes_at_quorum
+            && !old.writes_at_quorum
+            && peers.any(|it| merging::run_that_is_alone(it).is_some())
+        {
+            self.note_loss(LossCause::GivenUp, 0);
         }
         if old.serves != config.serves {
             self.election.restart_waits();
@@ -66,8 +74,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         } else {
             Source::Own
         };
-        if beginning.may_differ && beginning.has_missed_writes {
+        if beginning.may_differ && (beginning.has_missed_writes || beginning.lacks_peer) {
             self.driver.note_deviation();
+        }
+        // The first leader's values win, and no log has the writes that the two sides have distributed.
+        if beginning.may_differ && beginning.lacks_peer {
+            self.note_loss(LossCause::GivenUp, 0);
         }
     }
 

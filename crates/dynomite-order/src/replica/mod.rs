@@ -21,7 +21,7 @@ use crate::driver::Driver;
 use crate::election::Election;
 use crate::extension::{Context, Event, Extension};
 use crate::follower::{Backfill, Lag};
-use crate::group::{Group, has_jumped};
+use crate::group::{Group, Peer, has_jumped};
 use crate::interface::{
     Attempt, CallerId, Config, CutId, Incarnation, Membership, NodeId, Now, PeerId, Protections,
     Recipient,
@@ -533,6 +533,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Sets the replicas of the group. Peers that stay keep their state.
     pub fn set_membership(&mut self, membership: Membership) {
         self.remotes.set_own(membership.datacenter);
+        let stays = |peer: &&Peer| membership.peers.iter().any(|it| it.rack == peer.rack());
+        for peer in self.group.peers().filter(|it| !stays(it)) {
+            if let Some(run) = merging::run_that_is_alone(peer) {
+                self.losses.note_end(self.now, run, peer.rack());
+            }
+        }
         self.group.set(membership);
         if let Role::Leader(leader) = &mut self.role {
             leader.forget_all_outside(&self.group);

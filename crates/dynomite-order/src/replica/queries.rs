@@ -103,6 +103,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 let is_outside = !self.lag.was_ever_in_sync() && !self.life.has_ended();
                 self.life.is_lost()
                     || self.lag.is_too_far()
+                    || self.group.is_dismissed()
                     || is_outside && self.group.states().any(PeerState::has_majority)
             }
         }

@@ -101,7 +101,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         {
             leader.resign();
         }
-        if self.config.desired.is_none() && self.lag.is_too_far() {
+        if self.config.desired.is_none() && following::misses_end(&self.view()) {
             self.leave_order();
         }
         if election::may_shut_down(&self.view()) {

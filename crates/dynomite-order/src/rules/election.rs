@@ -268,7 +268,7 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
     }
     let (group, waited) = (view.group, view.election.ticks_leaderless());
     // A rack that was removed hears nothing from the others, and nobody would merge its writes.
-    if !group.votes() && group.voters().any(Peer::is_connected) {
+    if group.is_dismissed() || !group.votes() && group.voters().any(Peer::is_connected) {
         return false;
     }
     let awaits_merge = merging::is_unmergeable(view) && view.config.desired.is_some();

@@ -6,6 +6,7 @@ use super::{epoch, merging, reading};
 use crate::follower::Gap;
 use crate::interface::{PeerId, Protection};
 use crate::leader::Leader;
+use crate::limits::{ALONE, SILENT};
 use crate::log::Log;
 use crate::message::Status;
 use crate::view::View;
@@ -114,4 +115,11 @@ pub(crate) fn needs_copy(view: &View) -> bool {
         || view.lag.is_too_far()
             && !view.life.log().is_some_and(has_hope)
             && merging::wanted_leader(view).is_none()
+}
+
+/// Whether the last entry of an order that ends cannot reach this replica. A replica without a vote never leads, so
+/// it cannot write that entry itself.
+pub(crate) fn misses_end(view: &View) -> bool {
+    let is_left = view.role.is_waiting() && view.election.ticks_leaderless() >= ALONE + SILENT;
+    view.lag.is_too_far() || is_left && !view.group.votes()
 }

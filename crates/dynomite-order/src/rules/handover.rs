@@ -98,7 +98,16 @@ pub(crate) fn is_due(view: &View) -> bool {
         !view.is_fit() && (had_time && !is_needed || !view.health.is_stuck) || !view.group.votes();
     let yields = best_successor(view, leader)
         .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
+    // A leader takes no follower before its store leads, so it has no successor to name.
+    let never_began = is_unfit
+        && view.health.is_stuck
+        && view.phase != StorePhase::Leading
+        && (view.group.voters().filter_map(Peer::with_log)).any(|(it, _)| it.can_lead());
+    // Nobody would merge its writes.
+    let is_left_behind = view.group.is_dismissed() && !leader.term().is_elected();
     yields
+        || never_began
+        || is_left_behind
         || epoch::needs_new_term(view)
         || !view.config.serves
         || view.health.declines && view.phase == StorePhase::Leading

@@ -69,15 +69,24 @@ pub(crate) fn wanted_successor(view: &View) -> Option<NodeId> {
     able.find(|id| view.group.states().any(|it| it.wanted_leader == *id))
 }
 
+/// The last own entry that is committed, or that such a peer has.
+fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogIndex {
+    let statuses = view.group.peers().filter_map(Peer::status);
+    let statuses = statuses.filter(|it| counts(it));
+    let shared = statuses.filter_map(|it| shared_with(log, it, LogIndex::ZERO));
+    shared.fold(log.committed(), LogIndex::max)
+}
+
 pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
     let log = view.life.log()?;
-    let statuses = view.group.peers().filter_map(Peer::status);
-    let shared = statuses.filter_map(|it| shared_with(log, it, LogIndex::ZERO));
-    let shared = shared.fold(log.committed(), LogIndex::max);
+    let shared = last_shared_with(view, log, |_| true);
     let serves = |it: &Status| !it.state.is_away() && !following::needs_copy(view);
+    // A node that has just started may never have reached a voter that serves.
+    let is_unknown = |it: &Peer| it.last_word().is_none();
     (shared < log.last()).then(|| LoneWrites {
         count: log.acknowledged_writes_after(shared),
-        has_taker: view.group.peers().filter_map(Peer::last_word).any(serves),
+        has_taker: view.group.peers().filter_map(Peer::last_word).any(serves)
+            || view.group.voters().any(is_unknown),
         hears_taker: view.group.peers().filter_map(Peer::heard).any(serves),
     })
 }
@@ -122,15 +131,16 @@ pub(crate) fn is_unmergeable(view: &View) -> bool {
 
 /// What is lost if the log ends now. The writes stay if all replicas stop, because the freshest files then count.
 pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
-    let lone = lone_writes(view).filter(|it| it.count > 0 && !view.life.has_ended())?;
-    let cause = if view.lag.ticks_out_of_reach().is_some() {
-        LossCause::Unmerged
-    } else if lone.has_taker {
-        LossCause::Unshared
+    let log = view.life.log().filter(|it| !it.has_ended())?;
+    let (cause, writes) = if view.lag.ticks_out_of_reach().is_some() {
+        // A peer without a majority may have to give these entries up too, and counts only those that it has answered.
+        let last = last_shared_with(view, log, |it| it.state.has_majority());
+        (LossCause::Unmerged, log.acknowledged_writes_after(last))
     } else {
-        return None;
+        let lone = lone_writes(view).filter(|it| it.has_taker)?;
+        (LossCause::Unshared, lone.count)
     };
-    Some((cause, lone.count))
+    (writes > 0).then_some((cause, writes))
 }
 
 /// Whether the last run of a peer may have taken writes with it. `status` is the first of its next run.
@@ -142,6 +152,12 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
         last.state.id != status.state.id
             && (has_served || log.is_some_and(|it| has_dropped_suffix(it, last)))
     })
+}
+
+/// The run of a peer that is cut off, and may have taken writes since it was last heard.
+pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
+    let last = peer.last_word().filter(|it| it.state.is_active())?;
+    (peer.silent_ticks() >= ALONE).then_some(last.state.id)
 }
 
 /// Whether other entries have committed in place of a peer's last entries. A peer that stops does not join, so no

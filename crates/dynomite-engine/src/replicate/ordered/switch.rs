@@ -194,8 +194,8 @@ impl Switch {
         if begins {
             replica.begin(Beginning {
                 may_differ: store.has_distributed,
-                // An engine that is cut off may have distributed writes which no gap shows yet.
-                has_missed_writes: store.missing_writes > 0 || self.absent_peer(cx.links).is_some(),
+                has_missed_writes: store.missing_writes > 0,
+                lacks_peer: self.absent_peer(cx.links).is_some(),
                 is_late_copy: std::mem::take(&mut self.is_late_copy),
             });
         } else if replica.store().is_left_attached() {
