@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use dynomite_api::Token;
 use dynomite_api::contract::ConsistencyLevel;
+use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::consistency::Consistency;
 
@@ -183,9 +184,13 @@ impl World {
     fn send_to(&mut self, node: usize, request: &str) {
         let pod = &self.ring.nodes[node];
         let level = pod.engine().map(|it| it.report().write_consistency);
+        let is_quorum = level.is_some_and(|it| it != Consistency::DcOne);
+        let is_told = (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical());
+        // While the order ends, a write may go either way. It gets the weaker of the two promises.
+        let is_classical = is_told && (is_quorum || pod.facts().role == OrderRole::Classical);
         let promise = Promise {
-            is_quorum: level.is_some_and(|it| it != Consistency::DcOne),
-            is_classical: (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical()),
+            is_quorum,
+            is_classical,
         };
         let client = self.idle_client(node);
         let operation = self.call(client, request);

@@ -332,7 +332,11 @@ impl World {
             } else {
                 result
             };
-            self.say(format!("operator: {target}: {} {result:?}", planned.why));
+            let why = match &planned.action {
+                Action::Event { message, .. } => message.clone(),
+                _ => planned.why.to_string(),
+            };
+            self.say(format!("operator: {target}: {why} {result:?}"));
             if let Err((false, reason)) = result
                 && reason != "NotFound"
             {
@@ -368,7 +372,7 @@ impl World {
                     address, desired, ..
                 } => drop(self.assign(address, desired)),
                 action @ (Action::Delete { .. } | Action::DeleteAtOnce { .. }) => {
-                    self.check_disruption(action);
+                    // Its preconditions name only this pod, so it cannot know what its successor has taken out.
                     let _ = self.call_kubernetes(|it| it.act(action));
                 }
                 _ => {}

@@ -89,9 +89,11 @@ impl Campaign {
             let (seed, started) = (next.fetch_add(1, Ordering::Relaxed), Instant::now());
             let schedule = Schedule::of_seed(seed);
             let run = run(&schedule, Without::Nothing);
+            if let Some(kind) = run.kind() {
+                println!("seed {seed} fails: {kind}");
+            }
             let news = lock(findings).add(seed, run, started.elapsed());
             if let Some(kind) = news {
-                println!("seed {seed} fails, and is shrunk now: {kind}");
                 let mut short = shrink(&schedule, &kind, Without::Nothing);
                 short.about = kind;
                 fs::write(file_of(&self.folder, seed), short.to_string())?;

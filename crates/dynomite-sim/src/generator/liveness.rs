@@ -15,6 +15,8 @@ use crate::world::World;
 const SERVES_MS: u64 = 30_000;
 /// For so long no request may fail, and the leaders must stay. That is longer than a request's timeout.
 const CALM_MS: u64 = 7000;
+/// A node that fails its clients leaves the Service within this time.
+const LEAVES_MS: u64 = 6000;
 /// A handover and a return to the preferred replica may fall into that time, for each token.
 const ELECTIONS: usize = 2;
 /// The reasons with which the status waits for a missing replica.
@@ -38,6 +40,11 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     let all = &mut actor.all;
     all.set_load(2);
     if !serves_again(all, limit, &broken)? || broken.is_empty() {
+        return Ok(());
+    }
+    // Beside a broken minority, a roll may cost the majority for a moment.
+    let mut others = all.ring.all().filter(|it| !broken.contains(it));
+    if others.any(|it| all.ring.nodes[it].has_pod() && !all.ring.nodes[it].is_ready()) {
         return Ok(());
     }
     let first = all.ring.operations.len();
@@ -80,7 +87,7 @@ fn serves_again(
     let (begun, mut watched) = (all.now, all.ring.operations.len());
     let (mut failed_at, mut failure) = (begun, String::new());
     let (mut elections, mut pods) = (all.ring.elections, pod_uids(all));
-    let mut waited = 0;
+    let (mut waited, mut seen_elections, mut elected_at) = (0, elections, None);
     let most_elections = ELECTIONS * all.config(0).most_nodes() as usize;
     let is_stuck = |all: &Federation, oldest: usize| {
         let open = all.ring.operations.get(oldest);
@@ -98,7 +105,17 @@ fn serves_again(
         let has_ended =
             |it: &&Operation| it.reply.is_some() || it.called + ms(CALM_MS) < all.ring.now;
         let ended = open.iter().take_while(has_ended).count();
-        let failed = open[..ended].iter().rfind(|it| !it.is_served());
+        if std::mem::replace(&mut seen_elections, all.ring.elections) != all.ring.elections {
+            elected_at = Some(all.now);
+        }
+        // A broken node that has reached the last leader may not reach the next, and then becomes unready.
+        let is_leaving = |it: &Operation| {
+            broken.contains(&all.ring.node_of(it))
+                && elected_at.is_some_and(|it| all.now < it + LEAVES_MS)
+        };
+        let failed = open[..ended]
+            .iter()
+            .rfind(|it| !it.is_served() && !is_leaving(it));
         let failed =
             failed.map(|it| format!("{it:?} at {}", all.ring.nodes[all.ring.node_of(it)].name));
         watched += ended;
@@ -113,7 +130,8 @@ fn serves_again(
         }
         let excused = waited.min(limit.unwrap_or(0));
         if failed_at > begun + SERVES_MS + excused {
-            if limit.is_none() && waits_for_replica(all) || awaits_frozen_replica(all, broken) {
+            if limit.is_none() && waits_for_replica(all) || awaits_unreachable_replica(all, broken)
+            {
                 return Ok(false);
             }
             let (seconds, state) = ((failed_at - begun) / 1000, all.describe());
@@ -146,15 +164,15 @@ fn waits_for_replica(all: &Federation) -> bool {
         })
 }
 
-/// "After all replicas were down" in `docs/reference/recovery.md`: a token always waits for a replica that runs, but
-/// is unreachable.
-fn awaits_frozen_replica(all: &Federation, broken: &[usize]) -> bool {
+/// "When a ring serves again": a token always waits for a replica that runs but is unreachable, if no other replica
+/// has proven data.
+fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
     let nodes = &all.ring.nodes;
-    let mut frozen =
-        (broken.iter().map(|it| &nodes[*it])).filter(|it| it.freeze() != Freeze::Nothing);
-    frozen.any(|frozen| {
-        let mut replicas = nodes.iter().filter(|it| it.token() == frozen.token());
-        replicas.all(|it| it.name == frozen.name || !it.is_proven())
+    let runs = |it: &&Node| it.freeze() != Freeze::Nothing || it.is_proven();
+    let mut unreachable = broken.iter().map(|it| &nodes[*it]).filter(runs);
+    unreachable.any(|awaited| {
+        let mut replicas = nodes.iter().filter(|it| it.token() == awaited.token());
+        replicas.all(|it| it.name == awaited.name || !it.is_proven())
     })
 }
 

@@ -107,6 +107,8 @@ impl Shape {
             && !(self.is_durable && (self.is_dc_one || self.is_in_memory))
             // A person must decide what follows the loss of a home's data.
             && !(is_linked && (self.racks != 3 || self.is_reckless || self.begins_at_once))
+            // No copy can catch up with a log that overflows within a second.
+            && !(is_linked && self.log_bytes.is_some_and(|it| it < 40_000))
     }
 
     pub(super) fn config(&self, without: Without) -> WorldConfig {

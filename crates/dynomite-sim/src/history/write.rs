@@ -6,6 +6,9 @@ use std::time::Duration;
 use crate::ring::{NodeFailure, Operation, Ring};
 use crate::store::{Keys, Value};
 
+/// The replicas of one side copy within this time.
+const TURNS: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) key: String,
@@ -111,7 +114,9 @@ impl Write {
             if it.was_always_alone {
                 Excuse::Silent
             } else {
-                Excuse::recorded(it.at)
+                // Replicas that give the write up one after the other need only one record.
+                let mut all = self.failures(ring).filter(|first| it.at < first.at + TURNS);
+                Excuse::recorded(all.next().map_or(it.at, |first| first.at))
             }
         });
         conflict.into_iter().chain(failure).collect()

@@ -196,6 +196,26 @@ impl World {
         }
     }
 
+    /// Racks without volumes stop counting when they cannot start. The ring then goes on without the writes that only
+    /// they had, with a record.
+    pub(super) fn excuse_what_no_store_has(&mut self) {
+        if self.config.persistent {
+            return;
+        }
+        let (nodes, ledger) = (&self.ring.nodes, &mut self.oracle.ledger);
+        let (before, tokens) = (
+            ledger.given_up,
+            ledger.owed.keys().copied().collect::<Vec<_>>(),
+        );
+        for token in tokens {
+            ledger.give_up_where(token, |it| !nodes.iter().any(|node| it.is_in(node.keys())));
+        }
+        let survivors = self.nodes().filter(|it| it.is_proven()).count();
+        if self.oracle.ledger.given_up > before || 2 * survivors < self.declared().len() {
+            self.begin_history();
+        }
+    }
+
     /// A ring may go on without writes that only absent or restarted replicas have had: see "Two replicas that fail
     /// together" in `docs/reference/consistency.md`. Their loss then needs a record.
     pub(crate) fn follow_takeovers(&mut self) {
@@ -234,6 +254,8 @@ impl World {
 
     /// A read has not found a key.
     pub(crate) fn check_missed_read(&mut self, node: usize, token: Token, key: &str) {
+        // A store may have been accepted in this very step.
+        self.own().for_each(|it| self.check_acceptance(it));
         let mut owed = self.oracle.ledger.owed.get(&token).into_iter().flatten();
         if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key) {
             let name = &self.ring.nodes[node].name;
@@ -244,11 +266,23 @@ impl World {
     }
 
     pub(super) fn check_data(&mut self) {
+        self.config.misses_writes = self.config.misses_writes || self.has_stale_address();
         self.follow_tentative_writes();
         for node in self.own() {
             self.check_acceptance(node);
             self.check_reader(node);
         }
+    }
+
+    /// Whether a node serves while another has not learned its new address, which parts the two as a partition does.
+    fn has_stale_address(&self) -> bool {
+        let is_unknown_to = |node: &Node, other: &Node| {
+            let mut peers = other.disk.desired.iter().flat_map(|it| &it.peers);
+            let host = node.disk.desired.as_ref().map(|it| &it.node.host);
+            peers.any(|it| Some(&it.host) == host && it.address.as_ref() != Some(&node.address))
+        };
+        let serving = || self.nodes().filter(|it| it.is_ready());
+        self.config.classical && serving().any(|node| serving().any(|it| is_unknown_to(node, it)))
     }
 
     /// The writes that an accepted store lacks are no longer owed. Only a person, a recovery, or
@@ -286,7 +320,7 @@ impl World {
         // The operator accepts a store when no node of the token has a proof.
         let has_peer =
             |other: &Node| other.name != *name && other.token() == Some(token) && other.is_proven();
-        let recovers = !alone && !self.nodes().any(has_peer);
+        let recovers = (!alone || self.config.racks > 1) && !self.nodes().any(has_peer);
         if let Some(lack) = lack.as_ref().filter(|_| recovers && self.config.in_order) {
             self.oracle.fail(format!(
                 "{name} serves and lacks {lack}, although all ended in order"

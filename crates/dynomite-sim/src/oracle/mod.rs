@@ -15,7 +15,7 @@ mod tentative;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
-use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
+use dynomite_api::annotations::{ANNOTATION_REPLACE, ANNOTATION_SERVED_SINCE};
 use dynomite_api::contract::{NodeDesired, SettingsByName};
 use dynomite_api::crd::DynomiteCluster;
 use dynomite_lifecycle::ProcessName;
@@ -25,7 +25,7 @@ use jiff::Timestamp;
 pub(crate) use self::data::{ARRIVES_MS, Ledger, Promise};
 use self::status::Experience;
 pub(crate) use self::status::untold_wait;
-use crate::ring::Node;
+use crate::ring::{Freeze, Node};
 use crate::world::World;
 
 /// The history that the invariants need, and the first violation.
@@ -249,7 +249,19 @@ impl World {
         if !began || !self.node(name).is_some_and(is_in) {
             return;
         }
-        let declared = self.expected_nodes();
+        let mut declared = self.expected_nodes();
+        // A person may have a node replaced that is silent or left out. That waits only for its own replicas.
+        let pod = self.server.objects.pods.get(name);
+        let marks = pod.and_then(|it| it.metadata.annotations.as_ref());
+        let is_sound = |it: &Node| it.is_ready() && it.freeze() == Freeze::Nothing;
+        let may_be_silent =
+            self.operator.mute.contains_key(name) || self.ring.network.loss_percent > 0;
+        if marks.is_some_and(|it| it.contains_key(ANNOTATION_REPLACE))
+            && (may_be_silent || !self.node(name).is_some_and(is_sound))
+        {
+            let token = self.oracle.tokens.get(name);
+            declared.retain(|it| self.oracle.tokens.get(it) == token);
+        }
         let mut others = declared.iter().filter(|other| *other != name);
         // The ring does without a rack that has no data and no place, once that rack has stopped counting.
         let counted = self.node(name).and_then(|it| it.disk.desired.as_ref());
@@ -258,8 +270,9 @@ impl World {
             racks.any(|it| other.contains(it.as_str()))
         };
         let down = others.find(|other| self.node(other).map_or(counts(other), |it| !it.is_ready()));
-        if let Some(other) = down {
-            let what = format!("{name} is taken out while {other} is down");
+        let down = down.map(|other| format!("{name} is taken out while {other} is down"));
+        declared.retain(|other| self.node(other).is_some() || counts(other));
+        if let Some(what) = down {
             self.oracle.fail(what);
         }
         self.take_out(name, |other| declared.contains(other));
@@ -333,6 +346,9 @@ impl World {
             return;
         }
         self.say(format!("{name} counts the racks {given:?}"));
+        if given.len() < held.len() {
+            self.excuse_what_no_store_has();
+        }
         let changed = held
             .iter()
             .chain(given)
@@ -348,6 +364,20 @@ impl World {
     pub(crate) fn check_document(&mut self, name: &str, given: &NodeDesired) {
         if let Some(desired) = &given.rescale {
             self.check_desired(desired);
+        }
+        // The ring may have retired a group while this rack was removed.
+        let last_pod = self.oracle.generations.get(name).map(|it| &it.1);
+        let is_retired = |it: &Token| {
+            self.nodes()
+                .all(|node| node.name == name || node.token() != Some(*it))
+        };
+        let former = self
+            .oracle
+            .tokens
+            .get(name)
+            .filter(|it| !self.ring.owns_keys(**it));
+        if last_pod != Some(&given.node.pod_uid) && former.is_some_and(is_retired) {
+            self.oracle.tokens.remove(name);
         }
         let token = *self
             .oracle

@@ -57,7 +57,12 @@ impl Experience {
     }
 
     /// How the plugin's first line or the condition `Available` contradicts the clients, if it does.
-    fn contradicts(&self, status: &DynomiteClusterStatus, now: u64) -> Option<String> {
+    fn contradicts(
+        &self,
+        status: &DynomiteClusterStatus,
+        now: u64,
+        has_unready_help: bool,
+    ) -> Option<String> {
         let available = status
             .conditions
             .iter()
@@ -84,7 +89,9 @@ impl Experience {
             "True" if served.any(|it| it == Some(false)) => {
                 Some("Available is True while every write of a token fails".to_owned())
             }
-            "False" if !writes_locally && served.all(|it| it == Some(true)) => {
+            "False"
+                if !writes_locally && !has_unready_help && served.all(|it| it == Some(true)) =>
+            {
                 Some("Available is False while every write succeeds".to_owned())
             }
             _ => None,
@@ -111,8 +118,12 @@ impl World {
         let mut found: Vec<String> = unadmitted
             .map(|name| format!("the status counts {name} as a voter while it is not admitted"))
             .collect();
+        // A pod that leaves serves its replicas' clients until its writes are merged, but nobody can count on it.
+        let has_unready_help = self
+            .nodes()
+            .any(|it| it.terminating.is_some() && it.reads());
         let (now, experience) = (self.now, &mut self.oracle.experience);
-        found.extend(experience.contradicts(status, now));
+        found.extend(experience.contradicts(status, now, has_unready_help));
         let mut before = std::mem::take(&mut experience.contradictions);
         // An operator that was away had no chance to correct the status.
         if std::mem::replace(&mut experience.judged_at, now) + FOLLOWS_MS / 2 < now {

@@ -3,6 +3,7 @@
 //! Each lost write needs a cause of its own that the manual names, and the record that the manual promises for it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dynomite_api::crd::LossStatus;
 
@@ -13,6 +14,8 @@ use crate::world::World;
 
 /// The pause between two searches for the writes during a partition, milliseconds.
 const SEARCH_MS: u64 = 500;
+/// A killed engine is back and connected within this time.
+const RESTART: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -37,22 +40,30 @@ pub(super) struct Tentative {
 
 impl World {
     pub(super) fn follow_tentative_writes(&mut self) {
-        let (ring, ledger) = (&self.ring, &mut self.oracle.ledger);
-        let is_split = ring.is_partitioned();
-        if is_split && !self.now.is_multiple_of(SEARCH_MS) {
+        let is_split = self.ring.is_partitioned();
+        if is_split && !self.now.is_multiple_of(SEARCH_MS)
+            || self.oracle.ledger.tentative.is_empty()
+        {
             return;
         }
+        let declared = self.declared();
+        let (ring, ledger) = (&self.ring, &mut self.oracle.ledger);
         for mut it in std::mem::take(&mut ledger.tentative) {
             let token = ring.group_of(&it.write.key);
             let replicas = ring.nodes.iter().filter(|node| node.token() == token);
-            let (pods, has_it) = (replicas.filter(|node| node.has_pod()), |node: &&Node| {
-                it.write.is_in(node.keys())
-            });
+            let (pods, has_it) = (
+                replicas.clone().filter(|node| node.has_pod()),
+                |node: &&Node| it.write.is_in(node.keys()),
+            );
             let mut serving = pods.clone().filter(|node| node.holds_data());
-            // With leaders, a replica that resumes from its files may win an election without the write.
-            let is_ordered = matches!(it.standing, Standing::Ordered | Standing::Rerouted);
+            // Replicas that return with their own files may win an election, or a comparison, without the write.
+            let needs_all = match it.standing {
+                Standing::Minority => self.config.misses_writes,
+                standing => standing != Standing::Majority,
+            };
+            let members = replicas.filter(|node| node.has_pod() || declared.contains(&node.name));
             let has_spread = !is_split
-                && (!is_ordered || pods.clone().all(|node| has_it(&node)))
+                && (!needs_all || members.clone().all(|node| has_it(&node)))
                 && it.standing != Standing::GivenUp
                 && serving.clone().any(|node| node.terminating.is_none())
                 && serving.clone().all(|node| has_it(&node));
@@ -61,7 +72,7 @@ impl World {
                 continue;
             }
             if it.standing == Standing::Minority
-                && 2 * serving.by_ref().filter(has_it).count() > pods.count()
+                && 2 * serving.by_ref().filter(has_it).count() > members.count()
             {
                 it.standing = Standing::Majority;
             }
@@ -91,6 +102,11 @@ impl World {
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
+        // An engine that has just started takes writes before it is connected to all replicas.
+        let follows_restart = || {
+            let mut failures = ring.evidence.failures().iter();
+            failures.any(|it| (it.at..it.at + RESTART).contains(&write.sent))
+        };
         // "Switching between the modes" in `docs/reference/consistency.md`.
         let is_switched = self.oracle.has_switched && self.config.misses_writes;
         match it.standing {
@@ -107,7 +123,9 @@ impl World {
             // such a ring does not record what a crash costs.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
-            Standing::Minority if self.config.misses_writes => vec![Excuse::recorded(write.sent)],
+            Standing::Minority if self.config.misses_writes || follows_restart() => {
+                vec![Excuse::recorded(write.sent)]
+            }
             Standing::Majority | Standing::Minority => Vec::new(),
         }
     }

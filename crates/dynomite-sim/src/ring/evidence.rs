@@ -85,7 +85,8 @@ impl Ring {
         let pod = &self.nodes[node];
         let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
             let is_alone = it.peers.iter().all(|peer| peer.token != it.node.token);
-            it.store.persistence == Persistence::None && (it.order.is_classical() || is_alone)
+            let is_last = is_alone || self.other_holders(node).next().is_none();
+            it.store.persistence == Persistence::None && (it.order.is_classical() || is_last)
         });
         match pod.terminating.filter(|_| is_loss) {
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
@@ -151,7 +152,9 @@ impl Ring {
     pub(super) fn has_outlasted_wait(&self, node: usize, ordered: Duration) -> bool {
         let pod = &self.nodes[node];
         let wait = (pod.disk.desired.as_ref()).and_then(|it| it.desired_order()?.wait);
-        pod.cut_at.is_some_and(|cut| {
+        // A removed rack gets no merge even if its network heals while its pods end.
+        let is_removed = pod.is_removed() && ordered < pod.cut_until + NOTICED;
+        (pod.cut_at.or(pod.parted_at.filter(|_| is_removed))).is_some_and(|cut| {
             pod.is_deleted_by_person
                 || ordered < cut + NOTICED
                 || wait.is_some_and(|wait| cut + wait <= ordered)
@@ -163,6 +166,7 @@ impl Ring {
             let other = &self.nodes[*it];
             *it != node
                 && other.token() == self.nodes[node].token()
+                && other.datacenter == self.nodes[node].datacenter
                 && other.facts().position.is_some()
                 && other.freeze == Freeze::Nothing
                 && !other.disk.fails

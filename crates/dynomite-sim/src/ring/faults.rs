@@ -93,6 +93,9 @@ impl Ring {
             let cut_at = self.is_cut(node).then_some(since);
             let pod = &mut self.nodes[node];
             (pod.cut_at, pod.parted_at) = (cut_at, cut_at.or(pod.parted_at));
+            if cut_at.is_some() {
+                pod.cut_until = self.now;
+            }
         }
     }
 

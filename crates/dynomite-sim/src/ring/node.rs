@@ -55,6 +55,8 @@ pub struct Node {
     pub(super) cut_at: Option<Duration>,
     /// When the last cut began.
     pub(super) parted_at: Option<Duration>,
+    /// The last time at which it was cut off.
+    pub(super) cut_until: Duration,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
     pub(super) sidecar: Option<Box<Sidecar>>,
@@ -78,6 +80,12 @@ impl Node {
             name,
             ..Self::default()
         }
+    }
+
+    /// Whether its rack has stopped counting.
+    pub(super) fn is_removed(&self) -> bool {
+        let desired = self.disk.desired.as_ref();
+        desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack))
     }
 
     pub fn has_pod(&self) -> bool {

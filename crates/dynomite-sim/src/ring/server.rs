@@ -146,8 +146,7 @@ impl Ring {
         // See "A pod that leaves" in `docs/reference/recovery.md`.
         let since = self.nodes[node].terminating;
         // Nobody merges with a rack that has been removed, so only the operator waits for that.
-        let desired = self.nodes[node].disk.desired.as_ref();
-        let is_removed = desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack));
+        let is_removed = self.nodes[node].is_removed();
         let has_waited = |since| {
             since + MERGE_LIMIT <= self.now
                 && (self.network.loss_percent > 0 || self.has_outlasted_wait(node, since))
