@@ -198,7 +198,7 @@ pub struct OrderFacts {
     /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests. A classical
     /// engine of release 0.5 or earlier never says so.
     pub refuses_quorum: bool,
-    /// Whether the node reaches no replica of some token, so that it fails that token's requests at every level. Also
+    /// Whether the node reaches no replica of some token, or in a classical ring too few for its level. Also
     /// reported while the order is off.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub misses_token: bool,

@@ -430,11 +430,15 @@ impl Replication {
     pub(crate) fn order_facts(&self, view: View<'_>) -> OrderFacts {
         let has_distributed = self.classical.store_use().has_distributed;
         let mut facts = self.ordered.facts(view, has_distributed);
-        if facts.role == OrderRole::Classical {
-            facts.refuses_quorum = !reaches_quorum(view);
-        }
         let is_own_serving = self.ordered.replica().state() != OrderState::Unavailable;
         facts.misses_token = misses_token(view, is_own_serving);
+        if facts.role == OrderRole::Classical {
+            facts.refuses_quorum = !reaches_quorum(view, view.ring.own_segment());
+            let config = self.ordered.replica().config();
+            let mut segments = 0..view.ring.topology().segments();
+            facts.misses_token |= (config.writes_at_quorum || config.reads_at_leader)
+                && segments.any(|it| !reaches_quorum(view, it));
+        }
         facts
     }
 
@@ -541,10 +545,10 @@ fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> boo
     segments.any(|it| !it.local.iter().any(answers))
 }
 
-/// Whether enough replicas of the own token answer for a classical quorum.
-fn reaches_quorum(View { ring, links, .. }: View<'_>) -> bool {
+/// Whether enough replicas of a segment answer for a classical quorum.
+fn reaches_quorum(View { ring, links, .. }: View<'_>, segment: usize) -> bool {
     let voters = ring.voters();
-    let owners = voters.arrange(&ring.topology().segment(ring.own_segment()).local);
+    let owners = voters.arrange(&ring.topology().segment(segment).local);
     let reached = owners[..voters.count].iter().filter(|id| {
         let link = links.get(**id);
         link.is_some_and(|it| it.takes_requests() && !it.is_suspect())

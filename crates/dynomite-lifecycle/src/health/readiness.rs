@@ -193,7 +193,7 @@ fn why_left_out(cx: &Context) -> Option<&'static str> {
         )
     } else if facts.misses_token && desired.majority_elsewhere {
         Some(
-            "this node reaches no replica of some token, and other nodes do: check the network between their peer ports",
+            "this node reaches too few replicas of some token, and other nodes reach enough: check the network between their peer ports",
         )
     } else {
         None

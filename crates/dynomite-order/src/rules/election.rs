@@ -209,7 +209,7 @@ fn could_win(view: &View) -> bool {
     });
     would_elect(view, |peer| {
         peer.with_log().is_some_and(|(state, at)| {
-            let helps = state.is_active() && state.admitted && state.leads().is_none();
+            let helps = state.is_active() && state.leads().is_none_or(|it| !it.is_elected());
             state.majority == Majority::Missing
                 && may_vote(view, at, &own)
                 && (helps || !has_leader)

@@ -131,7 +131,7 @@ pub(crate) fn is_unmergeable(view: &View) -> bool {
 
 /// What is lost if the log ends now. The writes stay if all replicas stop, because the freshest files then count.
 pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
-    let log = view.life.log().filter(|it| !it.has_ended())?;
+    let log = view.life.log().filter(|_| !view.life.has_ended())?;
     let (cause, writes) = if view.lag.ticks_out_of_reach().is_some() {
         // A peer without a majority may have to give these entries up too, and counts only those that it has answered.
         let last = last_shared_with(view, log, |it| it.state.has_majority());

@@ -104,9 +104,13 @@ impl World {
             let back = node.is_some_and(|node| {
                 node.is_ready() && node.terminating.is_none() && !node.is_distrusted()
             });
+            // Its order was withdrawn, and only its own fault keeps it out.
+            let is_broken = node.is_some_and(|it| {
+                it.is_proven() && !it.is_distrusted() && it.freeze() != Freeze::Nothing
+            });
             // A stale view may show the pod as it was before its renewal.
             let may_seem_listed = self.config.stale_ms > 0 && self.config.misses_writes;
-            !(back && (may_seem_listed || self.in_endpoints(name)))
+            !(is_broken || back && (may_seem_listed || self.in_endpoints(name)))
         });
         self.oracle.taken = taken;
     }
