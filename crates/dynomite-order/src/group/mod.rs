@@ -73,12 +73,12 @@ impl Group {
         present.chain(self.absent.iter().copied()).collect()
     }
 
-    /// Whether this replica is a voter.
     /// Whether this replica has lost its vote, because its rack leaves the ring.
     pub(crate) fn is_dismissed(&self) -> bool {
         self.has_voted && !self.votes
     }
 
+    /// Whether this replica is a voter.
     pub(crate) fn votes(&self) -> bool {
         self.votes
     }

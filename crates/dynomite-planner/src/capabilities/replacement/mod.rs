@@ -16,7 +16,6 @@
 mod causes;
 pub(crate) mod dead_container;
 
-pub(crate) use self::causes::volume_loss;
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -27,6 +26,7 @@ use crate::ring::Node;
 use crate::safety::{self, Cause};
 use crate::spec::ObjectKind;
 use crate::wait::{LeaveRefusal, Notice, Wait};
+pub(crate) use causes::volume_loss;
 use causes::{HOST_GRACE, ask_about_silence, cause, command, lost_host, replica_may_return};
 
 impl Cause {
