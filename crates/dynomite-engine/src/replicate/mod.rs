@@ -144,6 +144,9 @@ impl Replication {
             is_in_rack: self.lanes.only_reads(id) && !cx.sessions.is_in(id, Mode::Watch),
         };
         let from_client = cx.sessions.client(id).is_some();
+        if !from_client && way == Way::Direct && plan.access == Access::Write {
+            self.ordered.note_classical_write(id);
+        }
         let job = cx
             .jobs
             .insert(cx.now, id, sequence, from_client, plan, charge);

@@ -75,7 +75,9 @@ impl Comparison {
             (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         let (mut with_shared, mut own, mut untraced) = (Vec::new(), Vec::new(), Vec::new());
         let mut plain = Vec::new();
-        for entry in ours {
+        // The repair of a rejected effect restates values, and changes none.
+        let is_restatement = |it: &Entry| it.repairs().is_some_and(|it| it.after < it.last);
+        for entry in ours.filter(|it| !is_restatement(it)) {
             if !sources.contains_key(&entry.id) && is_plain(entry, &last_ids, hints) {
                 plain.push(entry);
                 continue;

@@ -45,6 +45,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
+    /// A coordinator has sent a classical write, so it has taken back all its operations. Some of them may have
+    /// crossed the last [`Reply::Returned`](crate::Reply::Returned), and would be executed again when the order begins.
+    pub fn note_classical_write(&mut self, waiter: Waiter) {
+        if !self.pending.is_empty() && !self.holds_store() {
+            self.pending.forget_coordinator(waiter);
+        }
+    }
+
     /// Decides whether the own store answers reads now, and learns which keys the new entries have written.
     pub(super) fn review_rack_reads(&mut self) {
         if !self.pending.has_rack_reads() {

@@ -258,10 +258,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         log.learn_ids(self.now.since_start, &welcome.origins);
         // A leader that is a new copy itself sends no ids, and says that it is unfit.
-        let is_fit = self.group[from]
+        let knows_ids = self.group[from]
             .status()
-            .is_some_and(|it| it.state.store.fit);
-        if is_fit || !welcome.origins.is_empty() {
+            .is_some_and(|it| it.state.store.fit || it.state.has_own_data);
+        if knows_ids || !welcome.origins.is_empty() {
             self.source.note_ids();
         }
         self.pending.forget_answers_after(common.number);

@@ -9,7 +9,7 @@ use dynomite_protocol::order::LogIndex;
 use super::rack_reads::{Offer, OwnAnswer, READ_INDEX, RackReads};
 use super::verdict::{Situation, Verdict};
 use super::{Sender, Submission};
-use crate::interface::{Attempt, Now, Operation, Protection, Protections, Reply};
+use crate::interface::{Attempt, Now, Operation, Protection, Protections, Reply, Waiter};
 use crate::log::{Entry, Log, RequestId, answers_in};
 use crate::message::{Body, DirectAnswer};
 use crate::output::{Outbox, Output};
@@ -384,6 +384,11 @@ impl Pending {
     pub(crate) fn forget_readers(&mut self) {
         self.by_origin
             .retain(|_, it| matches!(it.sender, Sender::Coordinator(_)));
+    }
+
+    pub(crate) fn forget_coordinator(&mut self, waiter: Waiter) {
+        self.by_origin
+            .retain(|_, it| !matches!(it.sender, Sender::Coordinator(it) if it == waiter));
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -65,7 +65,17 @@ pub(crate) fn admits(view: &View, leader: &Leader, applicant: &Peer, number: Log
     let counts = |peer: &Peer| peer.id() == applicant.id() || peer.counts(view.history());
     let restarted_cleanly = applicant.starts().inherits(leader.term())
         && view.group.is_majority(|it| counts(it) && has(it));
-    has(applicant) && (leader.is_founder(applicant) || restarted_cleanly || are_enough(view, has))
+    // A replica whose store hangs confirms nothing. Its status can show as well that it knows no later term.
+    let vouches = |peer: &Peer| {
+        let is_loyal = |it: &Status| !it.state.store.fit && it.state.promised <= leader.term();
+        peer.follows(leader.term())
+            && peer.heard().is_some_and(is_loyal)
+            && view.group.has_spoken_since_last_loss(peer)
+    };
+    has(applicant)
+        && (leader.is_founder(applicant)
+            || restarted_cleanly
+            || are_enough(view, |it| has(it) || vouches(it)))
 }
 
 /// Quorum intersection: whether this replica and those for which `agrees` holds know of every acknowledged

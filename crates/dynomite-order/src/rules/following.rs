@@ -28,7 +28,7 @@ enum Relation {
 pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, Gap) {
     let joined = view.role.follower().filter(|it| it.has_joined());
     let rank = |(term, elected, _): (Term, EntryId, PeerId)| (term.counter, elected, term);
-    let (mut best, mut too_far, mut apart) = (None, false, false);
+    let (mut best, mut too_far, mut apart) = (None, None, false);
     for peer in view.group.peers() {
         let Some(status) = peer.heard().filter(|_| peer.clock_shift().is_some()) else {
             continue;
@@ -46,17 +46,19 @@ pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, 
         } else {
             relation(view, log, status, term, at)
         };
-        too_far |= relation == Relation::TooFar;
+        too_far = too_far.max((relation == Relation::TooFar).then_some(term.counter));
         apart |= relation == Relation::Apart;
         let found = (term, at.elected, peer.id());
         if relation == Relation::Joinable && best.is_none_or(|best| rank(found) > rank(best)) {
             best = Some(found);
         }
     }
-    let best = best.filter(|(term, ..)| view.may_follow() && (term.is_elected() || !too_far));
+    // A leader of a later term may need this replica for its majority.
+    let is_current = |term: &Term| too_far.is_none_or(|it| term.is_elected() && term.counter >= it);
+    let best = best.filter(|(term, ..)| view.may_follow() && is_current(term));
     // Beside a majority, only the other side needs a copy.
     let apart = apart && !view.has_quorum();
-    let gap = if too_far && best.is_none() && !view.is_followed_by_majority() {
+    let gap = if too_far.is_some() && best.is_none() && !view.is_followed_by_majority() {
         Gap::TooFar { apart }
     } else if apart {
         Gap::Apart

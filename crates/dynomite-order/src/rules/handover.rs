@@ -104,7 +104,8 @@ pub(crate) fn is_due(view: &View) -> bool {
         && view.phase != StorePhase::Leading
         && (view.group.voters().filter_map(Peer::with_log)).any(|(it, _)| it.can_lead());
     // Nobody would merge its writes.
-    let is_left_behind = view.group.is_dismissed() && !leader.term().is_elected();
+    let is_left_behind =
+        view.group.is_dismissed() && (!leader.term().is_elected() || view.refuses_quorum());
     yields
         || never_began
         || is_left_behind

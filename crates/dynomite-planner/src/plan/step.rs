@@ -133,6 +133,20 @@ impl Step {
         }
     }
 
+    /// As [`Self::give_up`], for a comparison. The reference keeps its proof, and may lose other writes later.
+    pub(crate) fn give_up_by_comparison(
+        &mut self,
+        pass: &Pass<'_>,
+        round: &Round,
+        given_up: Vec<GivenUp>,
+    ) {
+        let earlier = self.losses.len();
+        self.give_up(pass, given_up);
+        for loss in &mut self.losses[earlier..] {
+            loss.id = digest(&(&loss.id, loss.reason, &round.gaps));
+        }
+    }
+
     /// Takes a person's annotation off the cluster, and answers it by an Event.
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();
@@ -267,6 +281,6 @@ pub(crate) struct Round {
     pub(crate) token: Token,
     pub(crate) number: u64,
     pub(crate) basis: String,
-    /// Whether it makes up for missed writes. Then only the ready voters take part.
-    pub(crate) is_of_gaps: bool,
+    /// Identifies the missed writes that it makes up for, if any. Then only the ready voters take part.
+    pub(crate) gaps: Option<String>,
 }

@@ -41,7 +41,11 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     }
     // Nodes that leave still take writes and pass them on: they must know the others.
     for node in pass.ring.all() {
-        let Some(address) = node.live_address() else {
+        // A terminating pod cannot pass its last writes on without the new address of a restarted replica.
+        let misses_replica =
+            (node.order()).is_some_and(|it| it.unheard_seconds.is_some() || !it.is_in_step());
+        let address = node.address().filter(|_| misses_replica);
+        let Some(address) = address.or(node.live_address()) else {
             continue;
         };
         let report = match &node.report {

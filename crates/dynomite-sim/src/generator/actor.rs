@@ -1,5 +1,6 @@
 //! Carries out the steps of a schedule, and plays the person who follows the status.
 
+use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::WriteOrder;
 use dynomite_lifecycle::ProcessName;
@@ -245,6 +246,28 @@ impl World {
                 self.begin_deletion(&name);
             }
         }
+        // The other racks were removed before this replacement could begin.
+        if self.server.objects.stateful_sets.len() == 1
+            && self.declared().len() == self.running().len()
+        {
+            self.withdraw_replacements();
+        }
+    }
+
+    fn withdraw_replacements(&mut self) {
+        let pods = self.server.objects.pods.iter_mut();
+        let withdrawn = pods.filter_map(|(name, pod)| {
+            pod.metadata
+                .annotations
+                .as_mut()?
+                .remove(ANNOTATION_REPLACE)?;
+            Some(name.clone())
+        });
+        for name in withdrawn.collect::<Vec<_>>() {
+            let version = Some(self.server.bump());
+            let pod = self.server.objects.pods.entry(name);
+            pod.and_modify(|it| it.metadata.resource_version = version);
+        }
     }
 
     pub(super) fn rack_of(&self, node: usize) -> &'static str {
@@ -367,6 +390,9 @@ impl World {
         self.pause_races();
         // A classical ring promises nothing for a key with several writers.
         self.application.sequences = None;
+        let open = self.ring.operations.iter().filter(|it| it.reply.is_none());
+        let raced = open.map(|it| it.word(1)).filter(|it| !it.starts_with('w'));
+        self.oracle.raced_keys.extend(raced.map(str::to_owned));
         self.edit(|spec| spec.consistency.order = Some(order));
     }
 }

@@ -17,6 +17,8 @@ const SERVES_MS: u64 = 30_000;
 const CALM_MS: u64 = 7000;
 /// A node that fails its clients leaves the Service within this time.
 const LEAVES_MS: u64 = 6000;
+/// After all replicas were down, their merge gets at least this time.
+const MERGE_MS: u64 = 30_000;
 /// A handover and a return to the preferred replica may fall into that time, for each token.
 const ELECTIONS: usize = 2;
 /// The reasons with which the status waits for a missing replica.
@@ -128,7 +130,9 @@ fn serves_again(
         if let Some(what) = failed.or(unrest).or_else(|| lacks_endpoint(all)) {
             (failed_at, failure, elections) = (all.now, what, all.ring.elections);
         }
-        let excused = waited.min(limit.unwrap_or(0));
+        let has_merged = all.ring.reached.iter().any(|it| it == "MergingReplicas");
+        let least = if has_merged { MERGE_MS } else { 0 };
+        let excused = waited.min(limit.map_or(0, |it| it.max(least)));
         if failed_at > begun + SERVES_MS + excused {
             if limit.is_none() && waits_for_replica(all) || awaits_unreachable_replica(all, broken)
             {
@@ -165,14 +169,19 @@ fn waits_for_replica(all: &Federation) -> bool {
 }
 
 /// "When a ring serves again": a token always waits for a replica that runs but is unreachable, if no other replica
-/// has proven data.
+/// has proven data with all writes.
 fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
     let nodes = &all.ring.nodes;
+    let has_missed_writes = |node: &Node| {
+        let mut plan = all.status(all.home()).into_iter().flat_map(|it| &it.plan);
+        let words = format!("node {} has missed writes", node.name);
+        plan.any(|it| it.message.contains(&words))
+    };
     let runs = |it: &&Node| it.freeze() != Freeze::Nothing || it.is_proven();
     let mut unreachable = broken.iter().map(|it| &nodes[*it]).filter(runs);
     unreachable.any(|awaited| {
         let mut replicas = nodes.iter().filter(|it| it.token() == awaited.token());
-        replicas.all(|it| it.name == awaited.name || !it.is_proven())
+        replicas.all(|it| it.name == awaited.name || !it.is_proven() || has_missed_writes(it))
     })
 }
 

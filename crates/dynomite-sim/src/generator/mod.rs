@@ -38,10 +38,16 @@ pub struct Run {
 impl Run {
     /// The failure without its names and numbers, so that equal failures have equal kinds.
     pub fn kind(&self) -> Option<String> {
-        let sentence = self.failure.as_ref()?.split([':', ';', '\n']).next()?;
-        let words = sentence.split(' ');
-        let general = words.filter(|it| !it.contains(|it: char| it.is_ascii_digit()));
-        Some(general.collect::<Vec<_>>().join(" "))
+        let mut words = Vec::new();
+        // A short first part may only say where the failure was.
+        for part in self.failure.as_ref()?.split([':', ';', '\n']) {
+            let all = part.split_whitespace();
+            words.extend(all.filter(|it| !it.contains(|it: char| it.is_ascii_digit())));
+            if words.len() >= 4 {
+                break;
+            }
+        }
+        Some(words.join(" "))
     }
 }
 

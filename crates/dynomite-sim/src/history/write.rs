@@ -102,7 +102,8 @@ impl Write {
     /// Why a ring with leaders may end with these keys, which lack the write.
     pub(crate) fn excuses(&self, ring: &Ring, keys: &Keys) -> Vec<Excuse> {
         let (since, is_conflict) = (self.sent, true);
-        let (has_effect, has_conflict) = (self.has_effect_in(keys), self.has_conflict(ring));
+        let has_effect = self.has_effect_in(keys);
+        let has_conflict = self.has_conflict(ring) || self.has_missed_append(ring, keys);
         // Both sides have executed the request, so only its result is another one.
         if has_effect && (has_conflict || self.is_displaced(ring, keys)) {
             return vec![Excuse::Silent];
@@ -120,6 +121,17 @@ impl Write {
             }
         });
         conflict.into_iter().chain(failure).collect()
+    }
+
+    /// Whether an earlier append has stayed that the side of this write has never executed. Its store may have been
+    /// down at the time of this write, so that only a log had it.
+    fn has_missed_append(&self, ring: &Ring, keys: &Keys) -> bool {
+        let found = keys.get(&self.key).map(|it| it.value.elements());
+        let (found, own_side) = (found.unwrap_or_default(), self.own_side(ring));
+        let results = ring.evidence.appends(&self.key).iter().map(|it| &it.result);
+        let earlier = results.take_while(|it| !self.is_kept_by(it));
+        let mut elements = earlier.filter_map(|it| it.elements().pop());
+        elements.any(|it| found.contains(&it) && !own_side.contains(content(it)))
     }
 
     /// Whether both sides have executed an earlier entry of the stream, and the id that stays is above this write's.

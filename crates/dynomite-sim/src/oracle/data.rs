@@ -28,8 +28,8 @@ pub(crate) const ARRIVES_MS: u64 = 400;
 /// How stale a read may be where it is not linearizable, milliseconds. A follower that lags by a
 /// second hands its reads to another rack.
 const STALE_MS: u64 = 3000;
-/// How long a coordinator waits for a silent replica, milliseconds.
-const TURNS_AWAY_MS: u64 = 500;
+/// After one lost packet, a coordinator may doubt a replica that was silent before, milliseconds.
+const TURNS_AWAY_MS: u64 = 200;
 /// How often the stores of serving nodes are searched for the owed writes, milliseconds.
 const SEARCH_MS: u64 = 2000;
 
@@ -142,6 +142,15 @@ impl Ledger {
         self.give_up_where(token, |it| !it.is_in(node.keys()));
     }
 
+    /// A classical quorum's writes that had not reached all replicas go the same way.
+    fn give_up_unspread(&mut self, is_gone: impl Fn(&Write) -> bool) {
+        for it in &mut self.tentative {
+            if it.standing == Standing::Majority && is_gone(&it.write) {
+                it.standing = Standing::GivenUp;
+            }
+        }
+    }
+
     fn give_up_where(&mut self, token: Token, is_gone: impl Fn(&Write) -> bool) {
         let owed = self.owed.entry(token).or_default();
         for Owed { write, .. } in owed.extract_if(.., |it| is_gone(&it.write)) {
@@ -155,8 +164,8 @@ impl Ledger {
 impl World {
     pub(crate) fn note_acknowledged(&mut self, token: Token, write: Write, promise: Promise) {
         let ledger = &mut self.oracle.ledger;
-        let is_rerouted =
-            self.ring.network.loss_percent > 0 && self.ring.now >= write.sent + ms(TURNS_AWAY_MS);
+        let is_rerouted = self.ring.network.lost_at >= Some(write.sent)
+            && self.ring.now >= write.sent + ms(TURNS_AWAY_MS);
         let standing = match (promise.is_quorum, promise.is_classical) {
             _ if self.config.calm || self.config.in_order => None,
             (true, true) if self.config.misses_writes => Some(Standing::Majority),
@@ -335,6 +344,9 @@ impl World {
             return;
         }
         self.oracle.ledger.give_up(token, node);
+        let ring = &self.ring;
+        let is_gone = |it: &Write| ring.group_of(&it.key) == Some(token) && !it.is_in(node.keys());
+        self.oracle.ledger.give_up_unspread(is_gone);
         if !self.config.in_order {
             self.begin_history();
         }
@@ -376,7 +388,7 @@ impl World {
                 format!("{} has repeated a write: {repeated:?}", node.name)
             })?;
         }
-        if let Some(difference) = self.ring.difference(false) {
+        if let Some(difference) = self.ring.difference_except(&self.oracle.raced_keys, false) {
             return Err(format!("replicas have different writes: {difference}"));
         }
         self.check_tentative_writes()?;

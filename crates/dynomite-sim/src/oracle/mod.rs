@@ -53,6 +53,8 @@ pub(crate) struct Oracle {
     pub largest_size: u32,
     /// Whether the ring has changed between leaders and the classical mode.
     pub has_switched: bool,
+    /// The keys of racing requests that were open at such a change. A classical ring may leave them different.
+    pub raced_keys: BTreeSet<String>,
     /// Whether a person has deleted the token record of the serving ring.
     pub record_was_deleted: bool,
 }
@@ -258,8 +260,9 @@ impl World {
         let pod = self.server.objects.pods.get(name);
         let marks = pod.and_then(|it| it.metadata.annotations.as_ref());
         let is_sound = |it: &Node| it.is_ready() && it.freeze() == Freeze::Nothing;
-        let may_be_silent =
-            self.operator.mute.contains_key(name) || self.ring.network.loss_percent > 0;
+        let may_be_silent = self.operator.mute.contains_key(name)
+            || self.ring.network.loss_percent > 0
+            || !self.in_endpoints(name);
         if marks.is_some_and(|it| it.contains_key(ANNOTATION_REPLACE))
             && (may_be_silent || !self.node(name).is_some_and(is_sound))
         {
@@ -291,12 +294,13 @@ impl World {
             return;
         };
         // Such a node counts for no majority, and the ring may get a majority only by its copy.
-        if self.config.durable && node.facts().needs_copy {
+        let peers = self.nodes().filter(|other| other.token() == node.token());
+        let peers: Vec<_> = peers.collect();
+        let lacks_majority = !peers.iter().any(|it| it.facts().majority);
+        if node.facts().needs_copy && (self.config.durable || lacks_majority) {
             return;
         }
-        let own = node.token();
-        let peers = self.nodes().filter(|other| other.token() == own);
-        let peers: BTreeSet<String> = peers.map(|other| other.name.clone()).collect();
+        let peers: BTreeSet<String> = peers.iter().map(|it| it.name.clone()).collect();
         self.take_out(name, |other| peers.contains(other));
     }
 

@@ -1,5 +1,5 @@
 //! The records of lost writes that any status has shown. By `docs/runbooks/lost-writes.md`, a record's number is no
-//! less than its loss.
+//! less than its loss, unless its message says so.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,8 @@ impl Records {
             return false;
         }
         self.counted.insert(loss.id.clone(), loss.writes);
-        let is_unknown = loss.reason == LossReason::WritesPossiblyLost && loss.writes == 0;
+        let is_unknown = loss.reason == LossReason::WritesPossiblyLost && loss.writes == 0
+            || loss.message.contains("at least");
         self.all.push(Record {
             token,
             shown_at: now,

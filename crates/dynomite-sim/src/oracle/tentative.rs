@@ -109,8 +109,17 @@ impl World {
         };
         // "Switching between the modes" in `docs/reference/consistency.md`.
         let is_switched = self.oracle.has_switched && self.config.misses_writes;
+        // The record of a conflict ends with the last engine that has it: "Risk" in `docs/runbooks/lost-writes.md`.
+        let have_all_failed = || {
+            let later = ring.evidence.failures().iter();
+            let later = later.filter(|it| (write.sent..write.sent + RESTART).contains(&it.at));
+            let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
+            failed.len() >= self.server.resource.spec.racks.len()
+        };
         match it.standing {
-            Standing::Ordered | Standing::Rerouted if is_switched => {
+            Standing::Ordered | Standing::Rerouted
+                if is_switched || have_all_failed() && !write.excuses(ring, keys).is_empty() =>
+            {
                 let mut excuses = write.excuses(ring, keys);
                 excuses.push(Excuse::recorded(write.sent));
                 excuses

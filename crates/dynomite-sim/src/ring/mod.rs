@@ -284,6 +284,14 @@ impl Ring {
 
     /// The first key in which two running replicas differ. Expiry times count only with equal clocks.
     pub fn difference(&self, equal_clocks: bool) -> Option<String> {
+        self.difference_except(&BTreeSet::new(), equal_clocks)
+    }
+
+    pub(crate) fn difference_except(
+        &self,
+        ignored: &BTreeSet<String>,
+        equal_clocks: bool,
+    ) -> Option<String> {
         let running = || self.nodes.iter().filter(|it| it.has_pod());
         running().find_map(|node| {
             let first = running().find(|it| it.token() == node.token())?;
@@ -294,7 +302,8 @@ impl Ring {
                 }
                 (a, b) => a != b,
             };
-            let key = ours.keys().chain(theirs.keys()).find(differs)?;
+            let all = ours.keys().chain(theirs.keys());
+            let key = all.filter(|it| !ignored.contains(*it)).find(differs)?;
             let (a, b) = (ours.get(key), theirs.get(key));
             Some(format!(
                 "{key} is {a:?} at {} and {b:?} at {}",

@@ -63,6 +63,8 @@ pub struct Network {
     pub delay: Duration,
     /// The percentage of packets between nodes that are lost and sent again.
     pub loss_percent: u64,
+    /// When the last packet was lost.
+    pub(crate) lost_at: Option<Duration>,
     /// Nothing arrives from the first node at the second node.
     pub(super) blocked: BTreeSet<(usize, usize)>,
     /// The first node can open connections to the second node, but they carry no data.
@@ -280,7 +282,11 @@ impl Ring {
     /// Draws whether one packet is lost.
     pub(crate) fn is_lost(&mut self) -> bool {
         let percent = self.network.loss_percent;
-        percent > 0 && self.random.below(100) < percent
+        let is_lost = percent > 0 && self.random.below(100) < percent;
+        if is_lost {
+            self.network.lost_at = Some(self.now);
+        }
+        is_lost
     }
 
     fn enqueue(&mut self, wire: usize, to: usize, delay: Duration, packet: Packet) {

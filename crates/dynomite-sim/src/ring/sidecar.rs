@@ -218,6 +218,16 @@ impl Ring {
             match task {
                 Task::Save(record) => self.nodes[node].disk.record = *record,
                 Task::Answer(event) => self.tell(node, *event),
+                // A slow store has the engine's earlier writes in its sockets, and executes those first.
+                Task::Command(_, Command::CopyDonor)
+                    if let Some(stall) = self.stall(node, Part::Store) =>
+                {
+                    let delay = stall + ms(1);
+                    if let Some(sidecar) = self.sidecar(node) {
+                        sidecar.tasks.push((now + delay, task));
+                    }
+                    self.wake(node, delay);
+                }
                 Task::Command(id, command) => {
                     if let Some(answer) = self.obey(node, id, command) {
                         self.tell(node, answer);

@@ -73,35 +73,6 @@ pub(super) fn calm_roll(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Racks come and go, some with their earlier volumes, and each time one fault occurs. The final
-/// racks have all data.
-pub(super) fn racks_change(world: &mut World) -> Result<(), String> {
-    world.settle()?;
-    for _ in 0..world.random.between(2, 4) {
-        let declared: Vec<String> = world.declared().into_iter().collect();
-        let name = world.random.pick(&declared).cloned().unwrap_or_default();
-        let pause = world.random.between(100, 12_000);
-        if world.random.one_in(2) {
-            let letter = name.rsplit('-').nth(1).unwrap_or_default().to_owned();
-            world.cut_rack(&letter);
-            world.steps(pause)?;
-            if world.random.one_in(2) {
-                world.ring.heal_network();
-            }
-            world.change_racks();
-            world.pause(100, 12_000)?;
-            world.ring.heal_network();
-        } else {
-            world.change_racks();
-            world.steps(pause)?;
-            world.kill_store(&name);
-        }
-        world.steps(8000)?;
-        world.settle_with_a_person()?;
-    }
-    Ok(())
-}
-
 /// The ring is held as for a restore. No node answers, even when processes die. After the release,
 /// a node that kept its data does not copy.
 pub(super) fn held_ring(world: &mut World) -> Result<(), String> {

@@ -9,15 +9,10 @@ use crate::ring::{Node, Reply, SEVERAL_DATABASES};
 use crate::world::{World, WorldConfig, defaults};
 
 /// The seeds take these scenarios in turn. Only a long run gets to all of them.
-const REPLAYED: [Scenario; 12] = [
-    Scenario::LeaderFaults,
-    Scenario::Partition,
+const REPLAYED: [Scenario; 7] = [
     Scenario::TroubledSwitchover,
-    Scenario::KillThings,
     Scenario::RescaleTroubles,
     Scenario::PowerCut,
-    Scenario::LossyLinks,
-    Scenario::RacksChange,
     Scenario::RescalePowerCut,
     Scenario::DatacenterFaults,
     Scenario::ForcedPromotion,

@@ -203,12 +203,6 @@ impl World {
         });
     }
 
-    pub(super) fn kill_engine(&mut self) {
-        let name = self.any_node();
-        self.ring
-            .kill_process(self.index(&name), ProcessName::Engine);
-    }
-
     pub(super) fn mute_something(&mut self) {
         let names: Vec<String> = self.declared().into_iter().collect();
         if let Some(name) = self.random.pick(&names).cloned() {
@@ -219,16 +213,6 @@ impl World {
             ));
             self.operator.mute.insert(name, until);
         }
-    }
-
-    /// The ring gets other racks, at least one of three.
-    pub(super) fn change_racks(&mut self) {
-        let mut letters = RACKS.to_vec();
-        letters.retain(|_| self.random.one_in(2));
-        if letters.is_empty() {
-            letters.extend(self.random.pick(&RACKS).copied());
-        }
-        self.set_racks(&letters);
     }
 
     pub(crate) fn set_racks(&mut self, letters: &[&str]) {

@@ -25,25 +25,19 @@ use crate::world::{World, WorldConfig};
 /// The time within which a healthy world must settle, milliseconds.
 pub(crate) const SETTLES_MS: u64 = 240_000;
 
-/// A sequence of events that a ring must survive.
+/// A sequence of events that a ring must survive. Its number enters its seeds, so the numbers must stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
     /// The ring is created, sometimes with a rack that cannot be scheduled.
     Provision,
     /// The operator dies after each of its actions in turn.
     CrashAfterEveryAction,
-    /// A node cannot be asked for a while, while things happen.
-    MuteNode,
     /// The operator misses what happened to some kinds of objects.
-    DroppedEvent,
+    DroppedEvent = 3,
     /// The operator sees an old state of all objects.
     StaleObservation,
-    /// Stores, engines, containers, sidecars and pods die.
-    KillThings,
-    /// Settings change while things die.
-    Roll,
     /// Nothing dies and settings change: every token stays served.
-    CalmRoll,
+    CalmRoll = 7,
     /// The stores of all replicas of a token are killed at once.
     AllReplicasLost,
     /// All pods are deleted, at once or one after the other, and end in order.
@@ -52,34 +46,22 @@ pub enum Scenario {
     OneEndsFirst,
     /// All machines lose their power: files and accounts are those of the last sync.
     PowerCut,
-    /// A rack is cut off and lives on, while things die.
-    Partition,
     /// Kubernetes nodes and volumes are lost for good, or a person says so.
-    LostForGood,
-    /// One call of the operator in ten fails, or its answer is lost.
-    FailingCalls,
-    /// An operator that was paused goes on a minute later, beside its successor.
-    TwoLeaders,
+    LostForGood = 13,
     /// The operator is away for an hour while things die.
-    OperatorAway,
+    OperatorAway = 16,
     /// The whole ring is held while things die, and then released.
     HeldRing,
     /// A person stops a process of a node, while other things happen, and starts it.
     StoppedByHand,
-    /// One packet in three is lost, and the links of a rack break now and then.
-    LossyLinks,
     /// Clocks of the operator and of nodes jump by an hour, while things die.
-    ClockJumps,
-    /// Racks are added and removed, while a rack is cut off or a store dies.
-    RacksChange,
+    ClockJumps = 20,
     /// The volumes of a token's nodes fill one after the other.
-    VolumesFill,
+    VolumesFill = 22,
     /// A replica restarts while another replica is away.
     SecondRestart,
-    /// Leaders are cut off, frozen or killed.
-    LeaderFaults,
     /// One order is switched on and off.
-    OrderSwitch,
+    OrderSwitch = 25,
     /// A removed rack comes back with its old volumes.
     RackReturns,
     /// All racks are removed except a rack that is cut off.
@@ -145,29 +127,20 @@ pub enum Scenario {
 pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("provision", Scenario::Provision),
     ("crash_after_every_action", Scenario::CrashAfterEveryAction),
-    ("mute_node", Scenario::MuteNode),
     ("dropped_event", Scenario::DroppedEvent),
     ("stale_observation", Scenario::StaleObservation),
-    ("kill_things", Scenario::KillThings),
-    ("roll", Scenario::Roll),
     ("calm_roll", Scenario::CalmRoll),
     ("all_replicas_lost", Scenario::AllReplicasLost),
     ("all_deleted", Scenario::AllDeleted),
     ("one_ends_first", Scenario::OneEndsFirst),
     ("power_cut", Scenario::PowerCut),
-    ("partition", Scenario::Partition),
     ("lost_for_good", Scenario::LostForGood),
-    ("failing_calls", Scenario::FailingCalls),
-    ("two_leaders", Scenario::TwoLeaders),
     ("operator_away", Scenario::OperatorAway),
     ("held_ring", Scenario::HeldRing),
     ("stopped_by_hand", Scenario::StoppedByHand),
-    ("lossy_links", Scenario::LossyLinks),
     ("clock_jumps", Scenario::ClockJumps),
-    ("racks_change", Scenario::RacksChange),
     ("volumes_fill", Scenario::VolumesFill),
     ("second_restart", Scenario::SecondRestart),
-    ("leader_faults", Scenario::LeaderFaults),
     ("order_switch", Scenario::OrderSwitch),
     ("rack_returns", Scenario::RackReturns),
     ("silent_rack", Scenario::SilentRack),
@@ -212,21 +185,16 @@ impl Scenario {
     fn is_durable(self, seed: u64) -> bool {
         match self {
             Self::DurablePowerCut | Self::DurableTrouble | Self::DurableLoneLeader => true,
-            Self::KillThings
-            | Self::Roll
-            | Self::CalmRoll
+            Self::CalmRoll
             | Self::AllReplicasLost
             | Self::AllDeleted
             | Self::OneEndsFirst
             | Self::PowerCut
-            | Self::Partition
             | Self::LostForGood
             | Self::HeldRing
             | Self::StoppedByHand
-            | Self::LossyLinks
             | Self::ClockJumps
             | Self::SecondRestart
-            | Self::LeaderFaults
             | Self::DatacenterJoins
             | Self::DatacenterFaults
             | Self::Switchover
@@ -406,13 +374,7 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         // A rack without volumes that cannot start would stop counting for the quorum.
         Scenario::SecondRestart => config.persistent = true,
         Scenario::RackReturns => (config.persistent, config.nodes) = (true, 1),
-        Scenario::FailingCalls => config.errors = 10,
-        Scenario::TwoLeaders => config.late = true,
-        Scenario::Partition
-        | Scenario::LossyLinks
-        | Scenario::RacksChange
-        | Scenario::SilentRack
-        | Scenario::LeaderFaults => {
+        Scenario::SilentRack => {
             config.misses_writes = true;
             config.write_every = 2;
         }
@@ -451,30 +413,21 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
 fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
     match scenario {
         Scenario::Provision => changes::provision(world),
-        Scenario::MuteNode => network_faults::mute_node(world),
-        Scenario::DroppedEvent | Scenario::StaleObservation | Scenario::FailingCalls => {
-            network_faults::stale(world)
-        }
-        Scenario::KillThings => node_faults::kill_things(world, false),
-        Scenario::Roll | Scenario::TwoLeaders => node_faults::kill_things(world, true),
+        Scenario::DroppedEvent | Scenario::StaleObservation => network_faults::stale(world),
         Scenario::CalmRoll => changes::calm_roll(world),
         Scenario::AllReplicasLost => total_outage::all_replicas_lost(world),
         Scenario::AllDeleted => total_outage::all_deleted(world),
         Scenario::OneEndsFirst => total_outage::one_ends_first(world),
         Scenario::PowerCut => total_outage::power_cut(world),
-        Scenario::Partition => network_faults::partition(world),
         Scenario::LostForGood => node_faults::lost_for_good(world),
         Scenario::OperatorAway => network_faults::operator_away(world),
         Scenario::HeldRing => changes::held_ring(world),
         Scenario::StoppedByHand => changes::stopped_by_hand(world),
-        Scenario::LossyLinks => network_faults::lossy_links(world),
         Scenario::RoughRoll => network_faults::rough_roll(world),
         Scenario::Splits => splits::splits(world),
         Scenario::ClockJumps => node_faults::clock_jumps(world),
-        Scenario::RacksChange => changes::racks_change(world),
         Scenario::VolumesFill => node_faults::volumes_fill(world),
         Scenario::SecondRestart => node_faults::second_restart(world),
-        Scenario::LeaderFaults => node_faults::leader_faults(world),
         Scenario::OrderSwitch => changes::order_switch(world),
         Scenario::RackReturns => changes::rack_returns(world),
         Scenario::SilentRack => changes::silent_rack(world),

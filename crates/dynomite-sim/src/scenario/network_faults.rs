@@ -4,20 +4,6 @@ use dynomite_api::crd::StorageMedium;
 
 use crate::world::{RACKS, World};
 
-pub(super) fn mute_node(world: &mut World) -> Result<(), String> {
-    for _ in 0..6 {
-        let pause = world.pause(500, 8000)?;
-        world.mute_something();
-        match world.random.below(4) {
-            0 => world.kill_something(),
-            1 => world.change_settings(pause),
-            2 => world.operator_dies(3000),
-            _ => {}
-        }
-    }
-    world.settle_with_a_person()
-}
-
 pub(super) fn stale(world: &mut World) -> Result<(), String> {
     for _ in 0..6 {
         let pause = world.pause(1000, 8000)?;
@@ -63,68 +49,6 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     if before != after {
         return Err("the operator's return has replaced pods".to_owned());
     }
-    Ok(())
-}
-
-/// A rack is cut off from the others, clients and operator reach all of them;
-/// when the network is whole again the replicas end equal without help.
-pub(super) fn partition(world: &mut World) -> Result<(), String> {
-    world.settle()?;
-    // After two faults, every replica of a classical ring may lack some acknowledged write.
-    let overlapping = world.random.one_in(3);
-    for _ in 0..world.random.between(1, 3) {
-        let letters = ["a", "b", "c"];
-        let letter = *world.random.pick(&letters).unwrap_or(&"a");
-        world.cut_rack(letter);
-        let lasts = world.random.between(1000, 20_000);
-        world.steps(lasts / 2)?;
-        if world.random.one_in(3) {
-            world.kill_engine();
-        }
-        if world.random.one_in(4) {
-            world.operator_dies(lasts);
-        }
-        world.steps(lasts / 2)?;
-        world.ring.heal_network();
-        if overlapping {
-            world.pause(100, 8000)?;
-        } else {
-            world.steps(8000)?;
-            world.settle_with_a_person()?;
-        }
-    }
-    Ok(())
-}
-
-/// The network loses packets. Data on connections arrives seconds late, and the operator's requests
-/// are lost. If connections also break, the replicas end equal without help.
-pub(super) fn lossy_links(world: &mut World) -> Result<(), String> {
-    const LOSS_PERCENT: u64 = 30;
-    world.settle()?;
-    let breaks = world.random.one_in(2);
-    world.ring.network.loss_percent = LOSS_PERCENT;
-    world.say(format!("{LOSS_PERCENT} packets in a hundred are lost"));
-    for _ in 0..world.random.between(3, 8) {
-        let pause = world.pause(500, 9000)?;
-        match world.random.below(6) {
-            0 => {
-                let name = world.any_node();
-                world.kill_store(&name);
-            }
-            1 => world.change_settings(pause),
-            2 => world.operator_dies(pause),
-            _ if breaks => {
-                world.cut_rack("b");
-                world.ring.break_blocked_connections();
-                world.pause(50, 3000)?;
-                world.ring.heal_network();
-            }
-            _ => {}
-        }
-    }
-    world.steps(5000)?;
-    world.ring.network.loss_percent = 0;
-    world.say("nothing is lost any more");
     Ok(())
 }
 

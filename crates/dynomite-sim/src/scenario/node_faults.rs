@@ -1,32 +1,11 @@
 //! Scenarios in which processes, volumes, machines or clocks fail.
 
-use dynomite_api::contract::{NodePhase, OrderRole};
+use dynomite_api::contract::NodePhase;
 
 use super::changes::set_zone;
 use crate::kubernetes::Death;
-use crate::ring::{Freeze, Node};
+use crate::ring::Node;
 use crate::world::{RACKS, World};
-
-pub(super) fn kill_things(world: &mut World, roll: bool) -> Result<(), String> {
-    if !world.random.one_in(4) {
-        world.settle()?;
-    }
-    let events = world.random.between(3, 10);
-    for _ in 0..events {
-        let pause = world.pause(100, 9000)?;
-        world.kill_something();
-        if roll && world.random.one_in(3) {
-            world.change_settings(pause);
-        }
-        if world.random.one_in(6) {
-            world.mute_something();
-        }
-        if world.random.one_in(6) {
-            world.operator_dies(pause);
-        }
-    }
-    world.settle_with_a_person()
-}
 
 /// Something of one rack is lost for good; the node comes back with its token
 /// and all data, on another Kubernetes node or with another volume.
@@ -197,29 +176,4 @@ pub(super) fn second_restart(world: &mut World) -> Result<(), String> {
     world.steps(35_000)?;
     set_zone(world, away, true);
     world.settle()
-}
-
-/// Leaders are cut off, frozen or killed, one after the other. In a classical ring any node is.
-pub(super) fn leader_faults(world: &mut World) -> Result<(), String> {
-    world.settle()?;
-    for _ in 0..world.random.between(2, 4) {
-        let any = world.any_node();
-        let leader = world
-            .nodes()
-            .find(|node| node.facts().role == OrderRole::Leader);
-        let name = leader.map_or(any, |node| node.name.clone());
-        let node = world.index(&name);
-        match world.random.below(5) {
-            0 => world.ring.freeze(node, Freeze::Pod),
-            1 => world.ring.freeze(node, Freeze::Store),
-            2 => world.remove_pod(&name),
-            _ => world.ring.isolate(node),
-        }
-        world.pause(300, 4000)?;
-        world.ring.thaw(node);
-        world.ring.heal_network();
-        world.steps(8000)?;
-        world.settle()?;
-    }
-    Ok(())
 }

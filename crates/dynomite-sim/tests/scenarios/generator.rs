@@ -5,9 +5,19 @@ use std::path::Path;
 
 use dynomite_sim::generator::{Schedule, run};
 use dynomite_sim::mutation::Without;
+use serde_json::{Value, json};
 
 /// A change of the code moves the timing of a schedule, so each also runs with the next seed.
 const TIMINGS: u64 = 2;
+
+/// A ring of this shape suffers these actions, with a pause of some seconds after each.
+pub(crate) fn schedule(shape: &Value, actions: &Value, seed: u64) -> Schedule {
+    let actions = actions.as_array().unwrap().iter();
+    let step = |it| json!({"action": it, "pause_ms": 1000 + seed * 700 % 5000});
+    let steps: Vec<_> = actions.map(step).collect();
+    let schedule = json!({"seed": seed, "shape": shape, "steps": steps});
+    schedule.to_string().parse().unwrap()
+}
 
 fn expect_none_fails(schedules: impl Iterator<Item = Schedule>) {
     let failures = schedules.filter_map(|it| {
@@ -30,6 +40,14 @@ fn even_seeds() {
 #[test]
 fn odd_seeds() {
     expect_none_fails((1..60).step_by(2).map(Schedule::of_seed));
+}
+
+#[test]
+fn durable_rings_keep_every_write_through_partitions() {
+    let shape = json!({"is_durable": true});
+    let cuts =
+        json!([{"Isolate": "Leader"}, "Heal", {"CutRacks": 2}, {"Kill": ["Leader", "Engine"]}]);
+    expect_none_fails((1..3).map(|seed| schedule(&shape, &cuts, seed)));
 }
 
 #[test]

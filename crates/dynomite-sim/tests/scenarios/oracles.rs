@@ -2,23 +2,29 @@
 
 use dynomite_engine::Protection;
 use dynomite_order::Protection as Rule;
+use dynomite_sim::generator;
 use dynomite_sim::mutation::Without;
 use dynomite_sim::scenario::{Scenario, run, seeds_of_durable_trouble, seeds_of_local_trouble};
 use dynomite_sim::world::{World, WorldConfig};
+use serde_json::{Value, json};
+
+use crate::generator::schedule;
 
 const NO_CAUSE: &str = "lost without a cause";
 
 /// Some seed fails with one of these complaints.
 #[track_caller]
 fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
-    // Write numbers and clocks are judged in the classical mode, which has the even seeds. The
-    // engines' protections are for quorums in one order.
-    let (first, step) = match without {
-        Without::Numbers | Without::SteadyClock => (2, 2),
-        Without::Engine(_) => (1, 4),
-        _ => (1, 1),
-    };
-    expect_among((first..60).step_by(step), scenario, without, expected);
+    // Clocks are judged in the classical mode, which has the even seeds.
+    let step = 1 + u64::from(without == Without::SteadyClock);
+    expect_among((1..60).map(|it| it * step), scenario, without, expected);
+}
+
+/// With some seed, a [`schedule`] fails with one of these complaints.
+#[track_caller]
+fn expect_of_schedule(shape: &Value, actions: &Value, without: Without, expected: &[&str]) {
+    let failure = |seed| generator::run(&schedule(shape, actions, seed), without).failure;
+    expect_one((1..40).filter_map(failure), without, expected);
 }
 
 /// A trouble shows that local writes need a rule.
@@ -38,15 +44,21 @@ fn expect_among(
     without: Without,
     expected: &[&str],
 ) {
+    let failure = |seed| {
+        let broken = run(scenario, seed, without).err()?;
+        Some(format!("seed {seed}: {}", broken.what))
+    };
+    expect_one(seeds.filter_map(failure), without, expected);
+}
+
+#[track_caller]
+fn expect_one(failures: impl Iterator<Item = String>, without: Without, expected: &[&str]) {
     let mut others = Vec::new();
-    for seed in seeds {
-        match run(scenario, seed, without) {
-            Err(broken) if expected.iter().any(|it| broken.what.contains(it)) => {
-                return println!("seed {seed}: {}", broken.what);
-            }
-            Err(broken) => others.push(broken.what),
-            Ok(_) => {}
+    for failure in failures {
+        if expected.iter().any(|it| failure.contains(it)) {
+            return println!("{failure}");
         }
+        others.push(failure);
     }
     panic!("without {without:?}, no seed fails with {expected:?}: {others:#?}");
 }
@@ -101,8 +113,9 @@ fn a_merge_of_only_the_writes_that_each_replica_has_acknowledged() {
 
 #[test]
 fn a_store_that_is_open_before_its_data_is_proven() {
-    expect_complaint(
-        Scenario::KillThings,
+    expect_of_schedule(
+        &json!({"is_in_memory": true, "is_classical": true}),
+        &json!([{"Kill": [{"Other": 0}, "Store"]}]),
         Without::Proof,
         &["answers reads and lacks"],
     );
@@ -128,8 +141,9 @@ fn a_second_pod_that_goes_with_the_first() {
 
 #[test]
 fn a_node_that_keeps_its_data_without_permission() {
-    expect_complaint(
-        Scenario::KillThings,
+    expect_of_schedule(
+        &json!({"is_classical": true}),
+        &json!([{"Kill": [{"Other": 0}, "Store"]}]),
         Without::Grants,
         &["nobody has accepted"],
     );
@@ -146,26 +160,22 @@ fn a_document_that_is_older_than_the_one_held() {
 
 #[test]
 fn a_former_leader_when_nodes_accept_any_document() {
-    expect_complaint(
-        Scenario::TwoLeaders,
+    expect_of_schedule(
+        &json!({"has_shaky_operator": true}),
+        &json!(["Roll", "Settle", "Roll", "Settle", "Roll", "Settle"]),
         Without::OrderOfDocuments,
         &["is moved back"],
     );
 }
 
-/// Runs a scenario in which the operator does not learn the received writes.
-fn replicas_differ(scenario: Scenario) {
-    expect_complaint(scenario, Without::Numbers, &["different writes", "lacks"]);
-}
-
 #[test]
 fn replicas_that_differ_when_missed_writes_are_not_reported() {
-    replicas_differ(Scenario::Partition);
-}
-
-#[test]
-fn replicas_that_differ_after_broken_links_when_missed_writes_are_not_reported() {
-    replicas_differ(Scenario::LossyLinks);
+    expect_of_schedule(
+        &json!({"is_classical": true}),
+        &json!([{"Isolate": "Leader"}, "Reset"]),
+        Without::Numbers,
+        &["different writes", "lacks"],
+    );
 }
 
 #[test]
@@ -202,7 +212,7 @@ fn a_process_that_runs_although_a_person_stopped_it() {
 
 #[test]
 fn racks_that_are_removed_while_the_copies_are_only_in_memory() {
-    expect_complaint(Scenario::RacksChange, Without::Files, &["in memory only"]);
+    expect_complaint(Scenario::RackReturns, Without::Files, &["in memory only"]);
 }
 
 #[test]
@@ -244,8 +254,9 @@ fn a_status_that_goes_by_ready_pods_while_clients_get_errors() {
 
 #[test]
 fn a_leader_that_answers_before_a_majority_has_the_write() {
-    expect_complaint(
-        Scenario::LeaderFaults,
+    expect_of_schedule(
+        &json!({"write_every": 1}),
+        &json!([{"Isolate": "Leader"}]),
         Without::Engine(Protection::Order(Rule::Majority)),
         &["acknowledged write", "lost"],
     );
@@ -253,8 +264,9 @@ fn a_leader_that_answers_before_a_majority_has_the_write() {
 
 #[test]
 fn a_deposed_leader_that_keeps_its_uncommitted_writes() {
-    expect_complaint(
-        Scenario::LeaderFaults,
+    expect_of_schedule(
+        &json!({"write_every": 1}),
+        &json!([{"Isolate": "Leader"}]),
         Without::Engine(Protection::Order(Rule::Repair)),
         &["different writes", "repeated a write", "twice"],
     );

@@ -270,6 +270,10 @@ impl Ordered {
         }
     }
 
+    pub(super) fn note_classical_write(&mut self, id: SessionId) {
+        self.replica.note_classical_write(Waiter::Caller(id.into()));
+    }
+
     /// Takes a message of another replica.
     pub(super) fn receive(&mut self, now: Now, id: SessionId, message: Message) {
         self.touch(now);

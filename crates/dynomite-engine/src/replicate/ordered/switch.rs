@@ -50,6 +50,8 @@ pub(super) struct Switch {
     desired: Option<DesiredOrder>,
     /// This engine distributes no writes.
     agreed: bool,
+    /// When its hello last changed.
+    said_at: Duration,
     /// How many writes the store has missed, and when that number last grew.
     missed: (u64, Duration),
     awaits_repair: bool,
@@ -178,6 +180,7 @@ impl Switch {
                     .is_none());
         let words = (desired.is_some(), self.agreed);
         if std::mem::replace(&mut self.said, words) != words {
+            self.said_at = now;
             self.say_hello_to_all(cx);
         }
         if !serves || replica.holds_store() {
@@ -187,10 +190,12 @@ impl Switch {
             Self::drop_silent_peers(cx);
         }
         let is_idle = |link: &Link| link.is_up() && !link.in_flight().iter().any(|it| it.write);
+        // An engine that is cut off from the first replica agrees only when it sees this one begin.
+        let follows_first = now >= self.said_at + 2 * PATIENCE && has_begun_elsewhere(cx.links);
         let begins = self.agreed
             && store.held_writes == 0
             && cx.links.get(LinkId::STORE).is_some_and(is_idle)
-            && self.have_all_said(cx.sessions, |hello| hello.agreed);
+            && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first);
         if begins {
             replica.begin(Beginning {
                 may_differ: store.has_distributed,
@@ -222,11 +227,11 @@ impl Switch {
     }
 
     /// Whether every connected engine of the datacenter has sent such a hello.
-    fn have_all_said(&self, sessions: &Sessions, test: fn(&Hello) -> bool) -> bool {
+    fn have_all_said(&self, sessions: &Sessions, test: impl Fn(&Hello) -> bool) -> bool {
         let mut of_datacenter = sessions
             .peers()
             .filter(|(_, peer)| peer.speaks() != PeerSpeaks::Unknown);
-        of_datacenter.all(|(id, _)| self.hello_of(id).is_some_and(test))
+        of_datacenter.all(|(id, _)| self.hello_of(id).is_some_and(&test))
     }
 
     /// Why the other engines may still distribute writes.

@@ -36,9 +36,10 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     let tokens = pass.ring.sync.tokens();
     let outnumbered = tokens.filter_map(|it| safety::outnumbered(pass.cluster, pass.ring, it));
     step.give_up(pass, ending.chain(outnumbered).collect());
-    if let Some(round) = pass.compared.round.as_ref().filter(|it| it.is_of_gaps) {
-        step.give_up(pass, safety::outvoted(pass.cluster, pass.ring, round.token));
-        step.give_up(pass, safety::undecided(pass.ring, round.token));
+    if let Some(round) = pass.compared.round.as_ref().filter(|it| it.gaps.is_some()) {
+        let mut given_up = safety::outvoted(pass.cluster, pass.ring, round.token);
+        given_up.extend(safety::undecided(pass.ring, round.token));
+        step.give_up_by_comparison(pass, round, given_up);
     }
     step
 }

@@ -146,7 +146,7 @@ impl Replicas<'_, '_> {
             token: self.token,
             number,
             basis: self.basis(),
-            is_of_gaps: self.gaps.is_some(),
+            gaps: self.gaps.map(str::to_owned),
         };
         NextComparison {
             round: Some(round),
@@ -256,7 +256,7 @@ pub(crate) fn order(
     node: &Node<'_>,
 ) -> Option<CompareOrder> {
     let round = next.round.as_ref().filter(|r| r.token == node.token)?;
-    let replicas: Vec<Donor> = if round.is_of_gaps {
+    let replicas: Vec<Donor> = if round.gaps.is_some() {
         ring.ready_voters(node.token).map(Node::as_donor).collect()
     } else {
         ring.holders(node.token).map(Node::as_donor).collect()
