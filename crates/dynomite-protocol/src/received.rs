@@ -190,6 +190,9 @@ impl Source {
 }
 
 impl Received {
+    /// The entries of an ended order count as the writes of a coordinator whose name begins so.
+    pub const ENDED_ORDER: &str = "order-";
+
     /// By incarnation.
     pub fn sources(&self) -> &BTreeMap<String, Source> {
         &self.sources
@@ -268,6 +271,15 @@ impl Received {
     pub fn is_past(&self, incarnation: &str, number: u64) -> bool {
         let source = self.sources.get(incarnation);
         source.is_some_and(|source| number <= source.last)
+    }
+
+    /// Whether the other node has entries of an ended order that this node lacks.
+    pub fn lacks_end_of_order(&self, other: &Self) -> bool {
+        let mut all = other.sources.iter();
+        all.any(|(name, it)| {
+            let has_entries = it.last > 0 && it.missing.is_empty();
+            name.starts_with(Self::ENDED_ORDER) && has_entries && !self.is_past(name, it.last)
+        })
     }
 
     /// Checks that a capture continues this state without a gap. `first` has the first captured

@@ -46,3 +46,7 @@ pub mod scenario;
 pub mod store;
 pub mod time;
 pub mod world;
+
+/// With the system's allocator, a run spends a sixth of its time on allocations.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -3,7 +3,7 @@
 //! The operator only names the desired order in the documents. The engines begin and end the order
 //! among themselves.
 
-use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole};
+use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole, Received};
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::store::Ability;
 use dynomite_protocol::token::Token;
@@ -58,9 +58,25 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     }
     let sync = &ring.sync;
     let lacking = sync.all_behind().map(|(node, _)| node);
-    let mut lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node));
+    let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node));
+    let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
+    let mut lacking = lacking.chain(early.map(|it| &it.name));
     let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
     Some(Unwanted::Behind(node))
+}
+
+/// Whether a node has left the last order without some of its entries. It counts as behind only seconds later.
+fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
+        node.engine()?
+            .received
+            .as_ref()
+            .filter(|_| node.has_proof())
+    }
+    let mut others = ring.peers_of(node).filter(|it| !ring.is_leaving(it));
+    let lacks =
+        |own: &Received| others.any(|it| received(it).is_some_and(|it| own.lacks_end_of_order(it)));
+    received(node).is_some_and(lacks)
 }
 
 /// Whether each token has one replica, and nothing else asks for a log.

@@ -1,7 +1,8 @@
 //! The faults of a minority stay, and all else heals. The Service must then serve every request, and go on doing so
 //! when that minority returns. The times are those of "When a ring serves again" in `docs/reference/thresholds.md`.
 
-use dynomite_api::contract::ConsistencyLevel;
+use dynomite_api::contract::{ConsistencyLevel, OrderRole};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use super::actor::{Actor, follow_advice};
 use crate::federation::Federation;
@@ -86,7 +87,7 @@ fn serves_again(
     limit: Option<u64>,
     broken: &[usize],
 ) -> Result<bool, String> {
-    let (begun, mut watched) = (all.now, all.ring.operations.len());
+    let (mut begun, mut watched) = (all.now, all.ring.operations.len());
     let (mut failed_at, mut failure) = (begun, String::new());
     let (mut elections, mut pods) = (all.ring.elections, pod_uids(all));
     let (mut waited, mut seen_elections, mut elected_at) = (0, elections, None);
@@ -124,6 +125,10 @@ fn serves_again(
         // A roll moves the leaders on purpose.
         if pods != pod_uids(all) {
             (elections, pods) = (all.ring.elections, pod_uids(all));
+            // A single rack has no majority while one of its pods restarts.
+            if all.at(0, |it| it.server.resource.spec.racks.len() == 1) {
+                begun = all.now;
+            }
         }
         let won = all.ring.elections - elections;
         let unrest = (won > most_elections).then(|| format!("{won} elections in a row"));
@@ -157,10 +162,15 @@ fn lacks_endpoint(all: &mut Federation) -> Option<String> {
 }
 
 /// After all replicas were down, the status names the wait only when that has lasted.
-fn waits_for_replica(all: &Federation) -> bool {
+fn waits_for_replica(all: &mut Federation) -> bool {
+    let (is_at_one, all) = (!all.config(0).quorum, &*all);
     let nodes = || all.nodes(all.home());
     let is_proven = |node: &Node| nodes().any(|it| it.token() == node.token() && it.is_proven());
+    // At `DC_ONE`, the status does not name the wait for an admission.
+    let awaits_admission =
+        |it: &Node| it.facts().role == OrderRole::Follower && !it.facts().admitted;
     !nodes().filter(|it| it.token().is_some()).all(is_proven)
+        || is_at_one && nodes().any(awaits_admission)
         || all.status(all.home()).is_some_and(|status| {
             let conditions = status.conditions.iter().map(|it| &it.reason);
             let mut reasons = conditions.chain(status.plan.iter().map(|it| &it.reason));
@@ -194,8 +204,13 @@ impl World {
         let is_steady = self.server.objects.stateful_sets.len() == declared.len()
             && (resource.status.iter())
                 .any(|it| it.quorum_racks.iter().eq(declared.iter().copied()));
+        // A durable ring replaces a lost volume only while all other replicas are ready.
+        let mut claims = self.server.objects.claims.values();
+        let is_lost = |it: &PersistentVolumeClaim| {
+            (it.status.as_ref()).is_some_and(|it| it.phase.as_deref() == Some("Lost"))
+        };
         match resource.spec.consistency.write {
-            _ if !is_steady => 0,
+            _ if !is_steady || self.config.durable && claims.any(is_lost) => 0,
             ConsistencyLevel::DcOne if declared.len() == 2 => 1,
             _ => (declared.len() - 1) / 2,
         }

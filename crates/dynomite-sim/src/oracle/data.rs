@@ -345,7 +345,11 @@ impl World {
         }
         self.oracle.ledger.give_up(token, node);
         let ring = &self.ring;
-        let is_gone = |it: &Write| ring.group_of(&it.key) == Some(token) && !it.is_in(node.keys());
+        let is_gone = |it: &Write| {
+            ring.group_of(&it.key) == Some(token)
+                && !it.is_in(node.keys())
+                && it.last_failure(ring).is_none()
+        };
         self.oracle.ledger.give_up_unspread(is_gone);
         if !self.config.in_order {
             self.begin_history();

@@ -297,11 +297,17 @@ impl World {
         let peers = self.nodes().filter(|other| other.token() == node.token());
         let peers: Vec<_> = peers.collect();
         let lacks_majority = !peers.iter().any(|it| it.facts().majority);
-        if node.facts().needs_copy && (self.config.durable || lacks_majority) {
+        let facts = node.facts();
+        if facts.needs_copy && self.config.durable
+            || (facts.needs_copy || facts.apart) && lacks_majority
+        {
             return;
         }
         let peers: BTreeSet<String> = peers.iter().map(|it| it.name.clone()).collect();
-        self.take_out(name, |other| peers.contains(other));
+        let declared = self.declared();
+        self.take_out(name, |other| {
+            peers.contains(other) && declared.contains(other)
+        });
     }
 
     /// Records that the operator takes a node out. No other node that `matters` may be taken out

@@ -116,9 +116,16 @@ impl World {
             let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
             failed.len() >= self.server.resource.spec.racks.len()
         };
+        // The operator records the writes of a removed rack at once, although its pod may wait before it ends.
+        let is_removed = || {
+            let last = write.last_failure(ring);
+            last.is_some_and(|it| !self.declared().contains(&it.node))
+        };
         match it.standing {
             Standing::Ordered | Standing::Rerouted
-                if is_switched || have_all_failed() && !write.excuses(ring, keys).is_empty() =>
+                if is_switched
+                    || is_removed()
+                    || have_all_failed() && !write.excuses(ring, keys).is_empty() =>
             {
                 let mut excuses = write.excuses(ring, keys);
                 excuses.push(Excuse::recorded(write.sent));

@@ -110,7 +110,10 @@ impl Ring {
             || pod.datacenter != self.home;
         // The operator acts on an earlier report, and a pod that leaves still waits for its merge.
         let decided = pod.terminating.unwrap_or(self.now);
-        if has_cause && pod.apart_at.is_some_and(|it| decided < it + NOTICED) {
+        // A leader that no replica can join does not call itself apart.
+        let others = self.other_holders(node).map(|it| it.apart_at);
+        let apart_at = pod.apart_at.max(others.min().flatten());
+        if has_cause && apart_at.is_some_and(|it| decided < it + NOTICED) {
             self.note_failure(node);
         }
     }

@@ -346,6 +346,9 @@ impl Ring {
         let mut report = self.own_report(node)?;
         self.nodes[node].sidecar.as_mut()?.heard_at = Some(self.now);
         self.without.hide_in(&mut report);
+        for finding in &report.findings {
+            self.reach(&finding.reason);
+        }
         Some(report)
     }
 

@@ -333,7 +333,8 @@ impl Classical {
     /// A replica that has left the order elsewhere then counts as behind.
     pub(super) fn note_end_of_order(&mut self, now: Now, position: &OrderPosition) {
         let name = format!(
-            "order-{:x}",
+            "{}{:x}",
+            Received::ENDED_ORDER,
             identify(&[position.base, position.term.counter, position.term.leader])
         );
         let source = Source {

@@ -50,6 +50,8 @@ pub(super) struct Switch {
     desired: Option<DesiredOrder>,
     /// This engine distributes no writes.
     agreed: bool,
+    /// It has distributed writes after it had agreed, so a replica may have begun without them.
+    has_withdrawn: bool,
     /// When its hello last changed.
     said_at: Duration,
     /// How many writes the store has missed, and when that number last grew.
@@ -80,7 +82,7 @@ impl Switch {
     }
 
     pub(super) fn withdraw(&mut self) {
-        self.agreed = false;
+        (self.agreed, self.has_withdrawn) = (false, true);
     }
 
     pub(super) fn note_classical_copy(&mut self, is_order_wanted: bool) {
@@ -189,7 +191,8 @@ impl Switch {
         if desired.is_some() {
             Self::drop_silent_peers(cx);
         }
-        let is_idle = |link: &Link| link.is_up() && !link.in_flight().iter().any(|it| it.write);
+        let has_open_write = |link: &Link| link.in_flight().iter().any(|it| it.write);
+        let is_idle = |link: &Link| link.is_up() && !has_open_write(link);
         // An engine that is cut off from the first replica agrees only when it sees this one begin.
         let follows_first = now >= self.said_at + 2 * PATIENCE && has_begun_elsewhere(cx.links);
         let begins = self.agreed
@@ -197,10 +200,13 @@ impl Switch {
             && cx.links.get(LinkId::STORE).is_some_and(is_idle)
             && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first);
         if begins {
+            let has_late_writes = std::mem::take(&mut self.has_withdrawn)
+                && cx.settings.write_consistency == Consistency::DcOne
+                && cx.links.local_peers().any(has_open_write);
             replica.begin(Beginning {
                 may_differ: store.has_distributed,
                 has_missed_writes: store.missing_writes > 0,
-                lacks_peer: self.absent_peer(cx.links).is_some(),
+                lacks_peer: has_late_writes || self.absent_peer(cx.links).is_some(),
                 is_late_copy: std::mem::take(&mut self.is_late_copy),
             });
         } else if replica.store().is_left_attached() {
