@@ -334,7 +334,7 @@ impl World {
             };
             let why = match &planned.action {
                 Action::Event { message, .. } => message.clone(),
-                _ => planned.why.to_string(),
+                _ => planned.why.clone(),
             };
             self.say(format!("operator: {target}: {why} {result:?}"));
             if let Err((false, reason)) = result

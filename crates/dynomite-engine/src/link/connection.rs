@@ -79,6 +79,7 @@ pub struct LinkReport {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Link {
     /// The peer; `None` for the store.
     pub(super) peer: Option<Seed>,

@@ -60,6 +60,7 @@ pub struct Member {
 
 /// What is known about a store's data when the order begins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Beginning {
     /// Other replicas may have other data, although they have as many keys.
     pub may_differ: bool,

@@ -65,10 +65,12 @@ pub(crate) fn admits(view: &View, leader: &Leader, applicant: &Peer, number: Log
     let counts = |peer: &Peer| peer.id() == applicant.id() || peer.counts(view.history());
     let restarted_cleanly = applicant.starts().inherits(leader.term())
         && view.group.is_majority(|it| counts(it) && has(it));
-    // A replica whose store hangs confirms nothing. Its status can show as well that it knows no later term.
+    // A replica whose store hangs confirms nothing. Of three replicas, it is the only possible candidate, and
+    // its status can show that it has not stood. Of more, it could still vote for another.
     let vouches = |peer: &Peer| {
         let is_loyal = |it: &Status| !it.state.store.fit && it.state.promised <= leader.term();
-        peer.follows(leader.term())
+        view.group.size() <= 3
+            && peer.follows(leader.term())
             && peer.heard().is_some_and(is_loyal)
             && view.group.has_spoken_since_last_loss(peer)
     };

@@ -1,6 +1,7 @@
 //! The observed state of a cluster: objects by name, and facts that may be unknown.
 
 mod api_replies;
+pub(crate) mod lost_volume;
 pub(crate) mod ownership;
 pub(crate) mod pod_blockers;
 pub mod pod_status;

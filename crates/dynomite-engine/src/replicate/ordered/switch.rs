@@ -46,6 +46,7 @@ pub(crate) struct StoreUse {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Switch {
     desired: Option<DesiredOrder>,
     /// This engine distributes no writes.

@@ -7,7 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::helpers::kubectl;
-use crate::observed::{KubernetesNode, pod_status};
+use crate::observed::lost_volume::volume_loss;
+use crate::observed::pod_status;
 use crate::plan::{Pass, Step};
 use crate::ring::Node;
 use crate::safety::{self, Cause};
@@ -39,28 +40,6 @@ fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
     Some(now.duration_since(created))
 }
 
-/// How a node's volume was lost, if it was.
-pub(crate) fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
-    let claim = node.claim?;
-    if claim.metadata.deletion_timestamp.is_some() {
-        return None;
-    }
-    if pod_status::claim_phase(claim) == Some("Lost") {
-        return Some("its persistent volume is gone".to_owned());
-    }
-    let name = claim.metadata.name.as_ref()?;
-    let volume = pass.observed.volumes.get(name)?.known()?;
-    let nodes = pass.observed.kubernetes_nodes.known()?;
-    let reaches = |seen: &KubernetesNode| {
-        let mut hosts = volume.hosts.iter();
-        !seen.out_of_service
-            && hosts.any(|(label, value)| seen.host_labels.get(label) == Some(value))
-    };
-    let (_, host) = volume.hosts.first()?;
-    let lost = !nodes.is_empty() && !nodes.values().any(reaches);
-    lost.then(|| format!("its volume is on Kubernetes node {host}, which is gone"))
-}
-
 /// Whether a pod that is not scheduled waits for a claim that no controller will create, or
 /// whether a pod runs on a claim that is being deleted.
 fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
@@ -78,7 +57,7 @@ pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
     if request == Some(true) {
         return Some(Cause::Asked { forced: true });
     }
-    if let Some(how) = volume_loss(pass, node) {
+    if let Some(how) = node.claim.and_then(|it| volume_loss(pass.observed, it)) {
         return Some(Cause::VolumeLost { how });
     }
     if let Some(host) = lost_host(pass, node) {

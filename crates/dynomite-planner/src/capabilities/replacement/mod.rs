@@ -26,7 +26,6 @@ use crate::ring::Node;
 use crate::safety::{self, Cause};
 use crate::spec::ObjectKind;
 use crate::wait::{LeaveRefusal, Notice, Wait};
-pub(crate) use causes::volume_loss;
 use causes::{HOST_GRACE, ask_about_silence, cause, command, lost_host, replica_may_return};
 
 impl Cause {

@@ -31,9 +31,9 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use super::merge;
 use crate::capabilities::backup;
-use crate::capabilities::replacement::volume_loss;
 use crate::capabilities::warm_up::{accepted_by_person, may_get_proof};
 use crate::helpers::kubectl;
+use crate::observed::lost_volume::volume_loss;
 use crate::observed::pod_status;
 use crate::plan::{Action, EventKind, Pass, Step};
 use crate::reason;
@@ -451,7 +451,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let wait = SignedDuration::from_secs(i64::from(recovery.wait_seconds));
         let is_gone = |name: &String| {
             let mut replicas = pass.ring.holders(self.token);
-            replicas.any(|it| it.name == *name && volume_loss(pass, it).is_some())
+            let claim = replicas.find(|it| it.name == *name).and_then(|it| it.claim);
+            claim.is_some_and(|it| volume_loss(pass.observed, it).is_some())
         };
         let wait = if self.missing.iter().all(is_gone) {
             SignedDuration::ZERO
