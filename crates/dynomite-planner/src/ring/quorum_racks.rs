@@ -51,7 +51,7 @@ enum ReportedList<'a> {
 }
 
 impl ReportedList<'_> {
-    fn of<'a>(cluster: &Cluster, node: &'a Node<'_>) -> ReportedList<'a> {
+    fn of<'a>(cluster: &Cluster, ring: &Ring<'_>, node: &'a Node<'_>) -> ReportedList<'a> {
         let Ok(report) = &node.report else {
             return match node.pod {
                 Some(pod) if may_run(pod) => ReportedList::Unknown,
@@ -69,7 +69,7 @@ impl ReportedList<'_> {
             let is_from_volume = held.pod_uid != report.pod_uid;
             let is_awaited =
                 list.contains(&node.rack.name) && cluster.rack_spec(&node.rack.name).is_some();
-            is_from_volume && !list.is_empty() && !is_awaited
+            is_from_volume && !list.is_empty() && (!is_awaited || is_dropped(ring, &node.rack.name))
         };
         match (held.quorum_racks.as_deref(), uses) {
             (None, _) | (_, Some(None)) => ReportedList::Unaware,
@@ -81,12 +81,25 @@ impl ReportedList<'_> {
     }
 }
 
+/// Whether all pods that have got a list since their start leave a rack out.
+fn is_dropped(ring: &Ring<'_>, rack: &String) -> bool {
+    let mut lists = (ring.all().filter_map(Node::heard))
+        .filter_map(|report| {
+            let held = report.desired.as_ref();
+            held.filter(|it| it.pod_uid == report.pod_uid)?
+                .quorum_racks
+                .as_ref()
+        })
+        .peekable();
+    lists.peek().is_some() && lists.all(|it| !it.is_empty() && !it.contains(rack))
+}
+
 impl Counted {
     /// Reads the lists from the nodes' reports, and decides the next list.
     pub(crate) fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
         let (mut held, mut in_use, mut unheard) = (Vec::new(), BTreeSet::new(), false);
         for node in ring.all() {
-            match ReportedList::of(cluster, node) {
+            match ReportedList::of(cluster, ring, node) {
                 ReportedList::Nothing => {}
                 ReportedList::Unknown => unheard = true,
                 ReportedList::Unaware => {

@@ -46,8 +46,10 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
         return Ok(());
     }
     // Beside a broken minority, a roll may cost the majority for a moment.
-    let mut others = all.ring.all().filter(|it| !broken.contains(it));
-    if others.any(|it| all.ring.nodes[it].has_pod() && !all.ring.nodes[it].is_ready()) {
+    let declared = all.at(home, |it| it.declared());
+    let others = all.ring.all().filter(|it| !broken.contains(it));
+    let mut others = others.map(|it| &all.ring.nodes[it]);
+    if others.any(|it| (it.has_pod() || declared.contains(&it.name)) && !it.is_ready()) {
         return Ok(());
     }
     let first = all.ring.operations.len();

@@ -290,7 +290,7 @@ impl World {
             let host = node.disk.desired.as_ref().map(|it| &it.node.host);
             peers.any(|it| Some(&it.host) == host && it.address.as_ref() != Some(&node.address))
         };
-        let serving = || self.nodes().filter(|it| it.is_ready());
+        let serving = || self.nodes().filter(|it| it.is_ready() || it.reads());
         self.config.classical && serving().any(|node| serving().any(|it| is_unknown_to(node, it)))
     }
 
