@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::ConsistencyLevel;
-use dynomite_api::contract::OrderRole;
+use dynomite_api::contract::{ConsistencyLevel, OrderRole};
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::consistency::Consistency;
 
