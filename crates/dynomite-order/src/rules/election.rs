@@ -134,6 +134,15 @@ pub(crate) fn wins_with_loss(view: &View) -> bool {
     view.history() != 0
         && (is_given_up || has_followed || follows_commits && !may_be_chosen)
         && !admission::remember_enough(view, |peer| has_voted(view, peer))
+        && !have_begun(view, |peer| has_voted(view, peer))
+}
+
+/// Whether a majority, of this replica and the voters that agree, has run since it began the order. Those replicas
+/// have forgotten nothing, although the winner of a first election may not have admitted them yet.
+fn have_begun(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
+    let has_begun = |peer: &Peer| peer.heard().is_some_and(|it| it.state.has_own_data);
+    let others = view.group.voters().filter(|it| agrees(it) && has_begun(it));
+    others.count() + usize::from(*view.source == Source::Own) >= view.group.majority()
 }
 
 /// Whether this replica announces a clean shutdown, which leaves its last promise with its leader. A replica
@@ -151,15 +160,11 @@ pub(crate) fn may_shut_down(view: &View) -> bool {
 /// For example, A and C commit a write, and C restarts and copies B, which lacks the write. B and C are a
 /// majority, but only B is admitted. So B cannot win, and the election waits for A.
 fn would_elect(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
-    let majority = view.group.majority();
-    let voters = || view.group.voters().filter(|peer| agrees(peer));
     // There are no earlier writes to find if a majority remembers that it has confirmed none.
-    let has_begun = |peer: &&Peer| peer.heard().is_some_and(|it| it.state.has_own_data);
-    let begun = voters().filter(has_begun).count() + usize::from(*view.source == Source::Own);
-    let is_first = view.history() == 0 && begun >= majority;
+    let is_first = view.history() == 0 && have_begun(view, &agrees);
     // A candidate may stop being a voter during its election.
     view.group.votes()
-        && voters().count() + 1 >= majority
+        && view.group.voters().filter(|peer| agrees(peer)).count() + 1 >= view.group.majority()
         && (is_first || admission::are_enough(view, &agrees))
 }
 

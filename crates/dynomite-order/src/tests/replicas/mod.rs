@@ -95,6 +95,29 @@ fn two_to_five_replicas_survive_seeded_faults() {
     }
 }
 
+/// Connections come up in any order, so several first elections follow each other before a follower is admitted.
+#[test]
+fn a_group_that_has_never_restarted_records_no_loss() -> Result<(), Violation> {
+    for size in 3..=5 {
+        let new = World::unconnected("dc", 0, size, false, None);
+        let mut faults = new.faults();
+        faults.retain(|it| matches!(it, Fault::Mend(..) | Fault::Delay(..) | Fault::MendAll));
+        for seed in seeds(0..400) {
+            let mut world = new.clone();
+            for (fault, rounds) in chosen(&faults, seed) {
+                world.inject(fault);
+                world.run(rounds % 4)?;
+            }
+            world.recover()?;
+            for index in 0..size {
+                let losses = world.replica(index).losses();
+                assert_eq!(losses, [], "{size} replicas, seed {seed}");
+            }
+        }
+    }
+    Ok(())
+}
+
 #[test]
 fn each_protection_of_the_replica_is_needed() {
     use Protection::{Admission, Duplicates, Majority, Promise, Repair, Replay};

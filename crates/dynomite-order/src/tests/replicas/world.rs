@@ -166,6 +166,19 @@ impl World {
         has_volumes: bool,
         without: Option<Protection>,
     ) -> Self {
+        let mut world = Self::unconnected(name, first_id, size, has_volumes, without);
+        world.recover().unwrap();
+        world
+    }
+
+    /// A new group whose replicas have not heard each other yet.
+    pub(super) fn unconnected(
+        name: &str,
+        first_id: u64,
+        size: usize,
+        has_volumes: bool,
+        without: Option<Protection>,
+    ) -> Self {
         let mut world = Self {
             size,
             nodes: Vec::new(),
@@ -197,7 +210,6 @@ impl World {
                 incoming: vec![Connection::default(); size],
             });
         }
-        world.recover().unwrap();
         world
     }
 
