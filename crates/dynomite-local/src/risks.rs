@@ -1,8 +1,8 @@
 //! What a person must know of a token's writes, since no operator watches them: why a node must not stop, and
 //! which writes are missing or lost.
 
-use dynomite_api::contract::{NodeReport, OrderFacts, Received};
-use dynomite_api::crd::LossStatus;
+use dynomite_api::contract::{NodeReport, OrderFacts, Received, explain_loss};
+use jiff::Timestamp;
 
 use crate::recovery::Replicas;
 use crate::{NodeDir, report};
@@ -50,11 +50,9 @@ impl Replicas {
         let ordinal = node.name().rsplit('-').next().unwrap_or_default();
         let losses = losses.into_iter().flatten().filter_map(|loss| {
             let name = format!("{}-{ordinal}", loss.rack);
-            let loss = LossStatus::of(loss, name, node.desired().consistency.write)?;
-            Some(format!(
-                "{:.0} {:?}: {}",
-                loss.at.0, loss.reason, loss.message
-            ))
+            let (reason, message) = explain_loss(loss, &name, node.desired().consistency.write)?;
+            let at = Timestamp::from_millisecond(loss.at.try_into().ok()?).ok()?;
+            Some(format!("{at:.0} {reason:?}: {message}"))
         });
         self.missed_by(node.name())
             .into_iter()

@@ -12,6 +12,7 @@ mod desired;
 mod history;
 mod key_tools;
 mod link;
+mod losses;
 mod object_storage;
 mod paths;
 mod report;
@@ -49,6 +50,7 @@ pub use key_tools::{
     ShownValues, WriteList, WriteSearch,
 };
 pub use link::{DatacenterLink, is_unreachable};
+pub use losses::{LossReason, explain_loss};
 pub use object_storage::{
     BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,
     FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE,

@@ -1,12 +1,12 @@
 //! The lasting record of acknowledged writes that a ring has lost.
 
-use dynomite_protocol::order::{Loss, LossCause};
+use dynomite_protocol::order::Loss;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::contract::ConsistencyLevel;
+use crate::contract::{ConsistencyLevel, LossReason, explain_loss};
 
 /// The acknowledged writes that the ring has lost, or may have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -37,71 +37,14 @@ pub struct LossStatus {
 impl LossStatus {
     /// An engine's record about `node`, in a ring that writes at this level. `None` if that level prevents the loss.
     pub fn of(loss: &Loss, node: String, level: ConsistencyLevel) -> Option<Self> {
-        use LossReason::{WritesConflicted, WritesDropped, WritesPossiblyLost};
-        let writes = loss.writes;
-        let (reason, what) = match loss.cause {
-            LossCause::Conflict => (
-                WritesConflicted,
-                format!(
-                    "{writes} writes at DC_ONE are lost, because both sides of a partition wrote their keys, and the values of node {node} stayed"
-                ),
-            ),
-            LossCause::Unmerged => (
-                WritesDropped,
-                format!(
-                    "up to {writes} writes at DC_ONE are lost, because only node {node} had them, and no leader could merge them"
-                ),
-            ),
-            LossCause::Unshared => (
-                WritesPossiblyLost,
-                format!(
-                    "up to {writes} writes at DC_ONE may be lost, because node {node} stopped or lost its store before another replica was known to have them"
-                ),
-            ),
-            LossCause::Ended if level != ConsistencyLevel::DcOne => {
-                return None;
-            }
-            LossCause::Ended => (
-                WritesPossiblyLost,
-                format!(
-                    "the last writes at DC_ONE may be lost, because node {node} ended without passing them on"
-                ),
-            ),
-            LossCause::GivenUp => (
-                WritesPossiblyLost,
-                format!(
-                    "the last writes may be lost, because node {node} went on without the replicas that may have had them"
-                ),
-            ),
-            LossCause::Rejected => (
-                WritesPossiblyLost,
-                format!(
-                    "the keys of one command may be wrong, because the store of node {node} rejected it, and the leader failed before their repair"
-                ),
-            ),
-            LossCause::Other => (
-                WritesPossiblyLost,
-                format!("node {node} reports lost writes: see its engine's log"),
-            ),
-        };
+        let (reason, message) = explain_loss(loss, &node, level)?;
         Some(Self {
             id: format!("{:016x}", loss.id),
             at: Time(Timestamp::from_millisecond(loss.at.try_into().ok()?).ok()?),
             node,
             reason,
-            writes,
-            message: what,
+            writes: loss.writes,
+            message,
         })
     }
-}
-
-/// The kind of a loss.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum LossReason {
-    /// Another write of the same key has won.
-    WritesConflicted,
-    /// The only data with the writes was given up.
-    WritesDropped,
-    /// The loss is possible, but not certain.
-    WritesPossiblyLost,
 }

@@ -39,6 +39,7 @@ mod text_formats;
 mod time_formats;
 mod volume;
 
+pub use crate::contract::LossReason;
 pub use access::{
     AccessSpec, AccessStatus, BindingStatus, ClientCertificatesSpec, ClientTlsMode,
     DEFAULT_OVERLAP_SECONDS, IssuerKeyType, IssuerRef, NetflixSpec, NetworkPolicySettings,
@@ -68,7 +69,7 @@ pub use dynomite_cluster::{
 pub use gateway::GatewaySpec;
 pub use headline::{Headline, Health, NodeHints};
 pub use home::{HomeSpec, HomeStatus, LocalWritesStatus, RemoteLagStatus, UndeliveredStatus};
-pub use lost_writes::{LossReason, LossStatus, LostWritesStatus};
+pub use lost_writes::{LossStatus, LostWritesStatus};
 pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
 pub use modules::ModuleSpec;

@@ -1,11 +1,13 @@
 //! The crate table: which crate may use which, so that the crates without IO stay so.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Result;
 use serde::Deserialize;
 
 use super::Findings;
+use super::rust_source::Source;
 use crate::process;
 
 /// The allowed dependencies of a crate, development dependencies aside.
@@ -251,12 +253,13 @@ struct Dependency {
 }
 
 /// Every dependency that the table does not allow, here and further down the tree.
-pub(crate) fn check() -> Result<Findings> {
+pub(crate) fn check(sources: &[Source]) -> Result<Findings> {
     let text =
         process::read(process::cargo().args(["metadata", "--no-deps", "--format-version", "1"]))?;
     let metadata: Metadata = serde_json::from_str(&text)?;
     let mut findings: Findings = metadata.packages.iter().flat_map(direct).collect();
     for package in metadata.packages {
+        findings.extend(missing_feature(&package, sources));
         if is_pure(&package.name) {
             let tree = process::read(
                 process::cargo()
@@ -289,6 +292,24 @@ fn direct(package: &Package) -> Findings {
         .filter(|dependency| dependency.kind.as_deref() != Some("dev"))
         .filter_map(|dependency| refuse(allowed, dependency))
         .map(|why| format!("{name}: {why}"))
+        .collect()
+}
+
+/// A build of the workspace joins the features of all crates, so it hides that a crate does not build alone.
+fn missing_feature(package: &Package, sources: &[Source]) -> Findings {
+    let has_feature = |it: &Dependency| {
+        it.name == "dynomite-api" && it.kind.is_none() && it.features.iter().any(|it| it == "crd")
+    };
+    let folder = Path::new("crates").join(&package.name).join("src");
+    if package.dependencies.iter().any(has_feature) || package.name == "xtask" {
+        return Findings::new();
+    }
+    let own = sources.iter().filter(|it| it.path.starts_with(&folder));
+    own.filter(|it| it.text.contains("dynomite_api::crd"))
+        .map(|it| {
+            let path = it.path.display();
+            format!("{path} uses the custom resources, but its crate lacks the feature `crd`")
+        })
         .collect()
 }
 
@@ -366,6 +387,18 @@ mod tests {
         Dependency {
             path: Some("crates".to_owned()),
             ..other(name, None, &[])
+        }
+    }
+
+    #[test]
+    fn the_custom_resources_need_their_feature() {
+        let sources = [Source::new(
+            "crates/a/src/lib.rs".into(),
+            "use dynomite_api::crd::LossStatus;",
+        )];
+        for (features, findings) in [(&[][..], 1), (&["crd"], 0)] {
+            let package = package("a", vec![other("dynomite-api", None, features)]);
+            assert_eq!(missing_feature(&package, &sources).len(), findings);
         }
     }
 

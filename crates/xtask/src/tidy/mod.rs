@@ -44,7 +44,9 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let root = workspace::root();
     let sources = rust_source::read_all(&root)?;
     let checks = [
-        stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
+        stages.run("tidy: dependencies", |_| {
+            report(&dependencies::check(&sources)?)
+        }),
         stages.run("tidy: purity", |_| report(&purity::check(&sources))),
         stages.run("tidy: leftovers", |_| report(&leftovers::check(&sources))),
         stages.run("tidy: quoted bytes", |_| report(&quotes::check(&sources))),

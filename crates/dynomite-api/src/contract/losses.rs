@@ -1,0 +1,74 @@
+//! What an engine's record of lost writes means to a person.
+
+use dynomite_protocol::order::{Loss, LossCause};
+use serde::{Deserialize, Serialize};
+
+use super::ConsistencyLevel;
+
+/// The kind of a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
+pub enum LossReason {
+    /// Another write of the same key has won.
+    WritesConflicted,
+    /// The only data with the writes was given up.
+    WritesDropped,
+    /// The loss is possible, but not certain.
+    WritesPossiblyLost,
+}
+
+/// The reason and the message of an engine's record about `node`, in a ring that writes at this level. `None` if that
+/// level prevents the loss.
+pub fn explain_loss(
+    loss: &Loss,
+    node: &str,
+    level: ConsistencyLevel,
+) -> Option<(LossReason, String)> {
+    use LossReason::{WritesConflicted, WritesDropped, WritesPossiblyLost};
+    let writes = loss.writes;
+    Some(match loss.cause {
+        LossCause::Conflict => (
+            WritesConflicted,
+            format!(
+                "{writes} writes at DC_ONE are lost, because both sides of a partition wrote their keys, and the values of node {node} stayed"
+            ),
+        ),
+        LossCause::Unmerged => (
+            WritesDropped,
+            format!(
+                "up to {writes} writes at DC_ONE are lost, because only node {node} had them, and no leader could merge them"
+            ),
+        ),
+        LossCause::Unshared => (
+            WritesPossiblyLost,
+            format!(
+                "up to {writes} writes at DC_ONE may be lost, because node {node} stopped or lost its store before another replica was known to have them"
+            ),
+        ),
+        LossCause::Ended if level != ConsistencyLevel::DcOne => {
+            return None;
+        }
+        LossCause::Ended => (
+            WritesPossiblyLost,
+            format!(
+                "the last writes at DC_ONE may be lost, because node {node} ended without passing them on"
+            ),
+        ),
+        LossCause::GivenUp => (
+            WritesPossiblyLost,
+            format!(
+                "the last writes may be lost, because node {node} went on without the replicas that may have had them"
+            ),
+        ),
+        LossCause::Rejected => (
+            WritesPossiblyLost,
+            format!(
+                "the keys of one command may be wrong, because the store of node {node} rejected it, and the leader failed before their repair"
+            ),
+        ),
+        LossCause::Other => (
+            WritesPossiblyLost,
+            format!("node {node} reports lost writes: see its engine's log"),
+        ),
+    })
+}
