@@ -154,8 +154,8 @@ impl Ledger {
     fn give_up_where(&mut self, token: Token, is_gone: impl Fn(&Write) -> bool) {
         let owed = self.owed.entry(token).or_default();
         for Owed { write, .. } in owed.extract_if(.., |it| is_gone(&it.write)) {
-            let standing = Standing::GivenUp;
-            self.tentative.push(Tentative { write, standing });
+            self.tentative
+                .push(Tentative::new(write, Standing::GivenUp));
             self.given_up += 1;
         }
     }
@@ -175,7 +175,7 @@ impl World {
             (false, false) => Some(Standing::Ordered),
         };
         match standing {
-            Some(standing) => ledger.tentative.push(Tentative { write, standing }),
+            Some(standing) => ledger.tentative.push(Tentative::new(write, standing)),
             None => ledger.owe(token, write, self.now),
         }
     }
@@ -235,6 +235,13 @@ impl World {
             let is_gone =
                 |write: &Write| ![keys].into_iter().chain(helpers).any(|it| write.is_in(it));
             self.oracle.ledger.give_up_where(it.token, is_gone);
+            // A replica that had such a write has restarted, and the others that have it are missing.
+            for tentative in &mut self.oracle.ledger.tentative {
+                let write = &tentative.write;
+                tentative.is_taken_over |= self.ring.group_of(&write.key) == Some(it.token)
+                    && is_gone(write)
+                    && write.failures(&self.ring).next().is_some();
+            }
         }
         if !takeovers.is_empty() {
             // The replies of this step may be those of the new leader.

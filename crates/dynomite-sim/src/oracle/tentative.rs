@@ -36,6 +36,18 @@ pub(super) enum Standing {
 pub(super) struct Tentative {
     pub(super) write: Write,
     pub(super) standing: Standing,
+    /// A leader has gone on without it, and has recorded that.
+    pub(super) is_taken_over: bool,
+}
+
+impl Tentative {
+    pub(super) fn new(write: Write, standing: Standing) -> Self {
+        Self {
+            write,
+            standing,
+            is_taken_over: false,
+        }
+    }
 }
 
 impl World {
@@ -55,7 +67,7 @@ impl World {
                 replicas.clone().filter(|node| node.has_pod()),
                 |node: &&Node| it.write.is_in(node.keys()),
             );
-            let mut serving = pods.clone().filter(|node| node.holds_data());
+            let serving = pods.clone().filter(|node| node.holds_data());
             // Replicas that return with their own files may win an election, or a comparison, without the write.
             let needs_all = match it.standing {
                 Standing::Minority => self.config.misses_writes,
@@ -71,8 +83,11 @@ impl World {
                 ledger.owe(token, it.write, self.now);
                 continue;
             }
+            // Racks that leave are no majority by themselves.
+            let mut holders = serving.filter(has_it);
             if it.standing == Standing::Minority
-                && 2 * serving.by_ref().filter(has_it).count() > members.count()
+                && 2 * holders.clone().count() > members.count()
+                && holders.any(|node| declared.contains(&node.name))
             {
                 it.standing = Standing::Majority;
             }
@@ -122,6 +137,9 @@ impl World {
             last.is_some_and(|it| !self.declared().contains(&it.node))
         };
         match it.standing {
+            Standing::Ordered | Standing::Rerouted if it.is_taken_over => {
+                vec![Excuse::recorded(write.sent)]
+            }
             Standing::Ordered | Standing::Rerouted
                 if is_switched
                     || is_removed()
