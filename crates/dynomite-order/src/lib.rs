@@ -124,7 +124,7 @@ pub use local::{
 };
 pub use log::{Cursor, LogReader, ReadError};
 pub use message::Message;
-pub use output::{Output, VolumeCondition, VolumeEvent, VolumeJob};
+pub use output::{Ending, Output, VolumeCondition, VolumeEvent, VolumeJob};
 pub use replica::Replica;
 pub use request::{Ancestry, Holding, TermStart};
 pub use store::{

@@ -25,10 +25,18 @@ pub enum Output {
     Reply(Waiter, Reply),
     /// The outcome of [`request_cut`](crate::Replica::request_cut); `None` if it has failed.
     Cut(CutId, Option<StoreCut>),
-    /// The order has ended here, at this position.
-    Ended(OrderPosition),
+    /// The order has ended here.
+    Ended(Ending),
     /// Only a replica with a [volume](crate::Replica::open_volume) asks for this.
     Volume(VolumeJob),
+}
+
+/// Where a replica has left an order that ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ending {
+    pub position: OrderPosition,
+    /// The store has the last entry of an elected leader, and so every committed write.
+    pub is_complete: bool,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -277,8 +277,8 @@ impl Received {
     pub fn lacks_end_of_order(&self, other: &Self) -> bool {
         let mut all = other.sources.iter();
         all.any(|(name, it)| {
-            let has_entries = it.last > 0 && it.missing.is_empty();
-            name.starts_with(Self::ENDED_ORDER) && has_entries && !self.is_past(name, it.last)
+            let own = self.sources.get(name).cloned().unwrap_or_default();
+            name.starts_with(Self::ENDED_ORDER) && own.lacks_of(it) != (0, 0)
         })
     }
 

@@ -193,6 +193,13 @@ impl Jobs {
         Some(part)
     }
 
+    /// This vote, and not that of the own rack, decides if the replies differ.
+    pub(crate) fn prefer(&mut self, leg: Leg) {
+        if let Some(part) = self.part_mut(leg.part()) {
+            part.question.own = leg.vote as usize;
+        }
+    }
+
     pub(crate) fn ask_for_effects(&mut self, id: PartId) {
         if let Some(part) = self.part_mut(id) {
             part.needs_effects = true;

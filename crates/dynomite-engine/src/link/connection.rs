@@ -78,8 +78,18 @@ pub struct LinkReport {
     pub counters: LinkCounters,
 }
 
+/// What a peer's last answers say about it, from the best to the worst.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Service {
+    #[default]
+    Serves,
+    /// Its store gives errors, or it has refused a request.
+    Refuses,
+    /// Its run state has refused the last probe.
+    StandsBy,
+}
+
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Link {
     /// The peer; `None` for the store.
     pub(super) peer: Option<Seed>,
@@ -105,10 +115,7 @@ pub(crate) struct Link {
     pub(super) last_sent: Duration,
     /// When the node was last known to wait for a store that works on a slow request.
     pub(super) worked_at: Option<Duration>,
-    /// Whether the peer last reported that it serves.
-    pub(super) serving: bool,
-    /// Whether its run state has refused the last probe. An error of its store does not count.
-    pub(super) stands_by: bool,
+    pub(super) service: Service,
     /// An answer is overdue.
     pub(super) suspect: bool,
     pub(super) speaks: Speaks,
@@ -167,8 +174,6 @@ impl Link {
             endpoint,
             same_dc,
             backoff: PEER_RETRY_MIN,
-            serving: true,
-            stands_by: false,
             away_since: Some(Duration::ZERO),
             ..Self::default()
         }
@@ -214,11 +219,11 @@ impl Link {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.serving
+        self.service == Service::Serves
     }
 
     pub(crate) fn stands_by(&self) -> bool {
-        self.stands_by && !self.serving
+        self.service == Service::StandsBy
     }
 
     pub(crate) fn is_suspect(&self) -> bool {
@@ -261,7 +266,7 @@ impl Link {
 
     /// Whether it makes sense to expect an answer soon.
     pub(crate) fn is_trusted(&self) -> bool {
-        self.takes_requests() && self.serving && !self.suspect
+        self.takes_requests() && self.is_serving() && !self.suspect
     }
 
     pub(crate) fn takes_order_messages(&self) -> bool {
@@ -413,7 +418,9 @@ impl Link {
                         let former = self.offered_order.replace(state);
                         // Writes turn to this replica now. Reads that stayed away until the next
                         // probe could miss the writes of their own connection.
-                        self.serving |= state == OrderState::Serving && former != Some(state);
+                        if state == OrderState::Serving && former != Some(state) {
+                            self.service = Service::Serves;
+                        }
                         if self.highest_sent.is_some() {
                             self.order = Some(state);
                             return Ok(Some(Heard::OrderState));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::resp::reply;
 
 use super::connection::Link;
+use super::connection::Service;
 use super::message::{InFlight, Leg, Message, Purpose};
 use super::{LinkEvent, Links};
 use crate::answer::is_refusal;
@@ -99,15 +100,16 @@ impl Link {
         if self.peer.is_none() {
             return;
         }
-        match message.purpose {
-            Purpose::Probe => {
-                (self.serving, self.stands_by) =
-                    (!reply::is_error(answer), answer == error_text::STATE);
+        self.service = match message.purpose {
+            Purpose::Probe if answer == error_text::STATE => Service::StandsBy,
+            Purpose::Probe if reply::is_error(answer) => Service::Refuses,
+            Purpose::Probe => Service::Serves,
+            _ if is_refusal(answer) && answer != error_text::PAST => {
+                self.service.max(Service::Refuses)
             }
-            _ if is_refusal(answer) && answer != error_text::PAST => self.serving = false,
             // A node that is catching up takes writes already; only a read shows that it serves.
-            _ if !message.write => self.serving = true,
-            _ => {}
-        }
+            _ if !message.write => Service::Serves,
+            _ => self.service,
+        };
     }
 }

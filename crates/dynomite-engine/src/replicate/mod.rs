@@ -248,7 +248,7 @@ impl Replication {
                     self.take_reply(cx, LinkId::STORE, reply, holding.as_ref());
                 }
                 OrderEvent::Cut(id, cut) => self.classical.finish_ordered_cut(cx.now, id, cut),
-                OrderEvent::Ended(position) => self.classical.note_end_of_order(cx.now, &position),
+                OrderEvent::Ended(ending) => self.classical.note_end_of_order(cx.now, &ending),
             }
         }
         self.take_own_progress();
@@ -540,8 +540,10 @@ impl Replication {
 fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> bool {
     let answers = |id: &LinkId| match *id {
         LinkId::STORE => is_own_serving,
-        _ => (links.get(*id))
-            .is_some_and(|it| it.takes_requests() && !it.stands_by() && !it.is_suspect()),
+        _ => links.get(*id).is_some_and(|it| {
+            let serves = !it.stands_by() && it.order_state() != Some(OrderState::Unavailable);
+            serves && it.takes_requests() && !it.is_suspect()
+        }),
     };
     let topology = ring.topology();
     let mut segments = (0..topology.segments()).map(|it| topology.segment(it));

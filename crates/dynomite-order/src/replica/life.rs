@@ -7,7 +7,7 @@ use crate::extension::{Event, Extension};
 use crate::interface::{Beginning, Config, identify};
 use crate::limits::ALONE;
 use crate::log::Log;
-use crate::output::Output;
+use crate::output::{Ending, Output};
 use crate::remote::Channel;
 use crate::rules::merging;
 use crate::state::{Admission, Life, Resume, Source};
@@ -223,7 +223,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.pending.give_up_doubtful::<S::Dialect>();
         let log = self.drop_log();
         let position = log.as_ref().map(Log::position).unwrap_or_default();
-        self.out.push(Output::Ended(position));
+        let is_complete = position.term.is_elected() && log.as_ref().is_some_and(Log::has_ended);
+        self.out.push(Output::Ended(Ending {
+            position,
+            is_complete,
+        }));
         self.life = log.map_or(Life::Off, |log| Life::Ended(log, self.now.since_start));
         self.admission = Admission::Awaited;
         self.set_data_id(0);

@@ -20,10 +20,9 @@ mod numbers;
 mod staleness;
 
 use bytes::Bytes;
-use dynomite_order::identify;
+use dynomite_order::{Ending, identify};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::{Introduction, Kind};
-use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::received::{Received, Source};
 use dynomite_protocol::token::Token;
 
@@ -93,7 +92,16 @@ impl Classical {
         let one_by_one = part.question.access == Access::Read
             && part.question.rule == Rule::Level(Consistency::DcOne);
         let legs = (0..part.racks_asked()).map(|vote| Leg::new(id, vote));
-        match part.numbering {
+        let numbering = part.numbering;
+        // If only two replicas answer a quorum read, the stale one must not win.
+        if part.question.access == Access::Read
+            && part.needs_quorum()
+            && self.lacks_writes()
+            && let Some(vote) = self.best_unasked(cx.links, replica, part)
+        {
+            cx.jobs.prefer(Leg::new(id, vote));
+        }
+        match numbering {
             _ if one_by_one => {}
             Numbering::None => {
                 for leg in legs {
@@ -331,16 +339,21 @@ impl Classical {
 
     /// Puts the order's entries into the account of received writes, as a coordinator that is gone.
     /// A replica that has left the order elsewhere then counts as behind.
-    pub(super) fn note_end_of_order(&mut self, now: Now, position: &OrderPosition) {
+    pub(super) fn note_end_of_order(&mut self, now: Now, ending: &Ending) {
+        let position = &ending.position;
         let name = format!(
             "{}{:x}",
             Received::ENDED_ORDER,
             identify(&[position.base, position.term.counter, position.term.leader])
         );
-        let source = Source {
+        let mut source = Source {
             last: position.last.0,
             ..Source::default()
         };
+        // No coordinator will tell it which writes it lacks. With one missed write, reads prefer the other replicas.
+        if !ending.is_complete {
+            source.lost(source.last + 1);
+        }
         self.numbers.restart_account(now.since_start, &name, source);
         self.has_distributed = true;
     }

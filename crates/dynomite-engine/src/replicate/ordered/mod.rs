@@ -32,7 +32,7 @@ mod view;
 use std::collections::VecDeque;
 
 use dynomite_order::{
-    Holding, Message, Operation, Output as Action, Reply, StoreCut, Waiter, identify_bytes,
+    Ending, Holding, Message, Operation, Output as Action, Reply, StoreCut, Waiter, identify_bytes,
 };
 use dynomite_protocol::dnode::{OrderState, Tag};
 use dynomite_protocol::order::{DesiredOrder, OrderFacts, OrderPosition, OrderRole};
@@ -70,7 +70,7 @@ pub(super) enum OrderEvent {
     Reply(Reply),
     /// `None` if the cut has failed.
     Cut(CutId, Option<StoreCut>),
-    Ended(OrderPosition),
+    Ended(Ending),
 }
 
 #[derive(Debug)]
@@ -198,7 +198,7 @@ impl Ordered {
                 Action::HangUp(id) => self.hang_up(id.into()),
                 Action::Volume(job) => self.outputs.push_back(Output::Volume(job)),
                 Action::Cut(id, cut) => return Some(OrderEvent::Cut(id, cut)),
-                Action::Ended(position) => return Some(OrderEvent::Ended(position)),
+                Action::Ended(ending) => return Some(OrderEvent::Ended(ending)),
             }
         }
         self.commit_reports.update(cx, &self.replica);
