@@ -27,12 +27,17 @@ pub(crate) const SLOW_VOTE: u32 = 10 * SECOND;
 pub(crate) const NEW_SERIAL: u32 = 5 * SECOND;
 /// Ticks for which a peer may read its backlog.
 pub(crate) const FETCH: u32 = 5 * SECOND;
+/// Ticks for which a node that resumes with the best files leaves the election to the other replicas.
+pub(crate) const NO_MAJORITY: u32 = 5 * SECOND;
 /// Ticks without progress after which a node that resumes copies instead.
 pub(crate) const RESUME: u32 = 15 * SECOND;
 /// Ticks for which a replica waits for a leader that can merge its writes.
 pub(crate) const MERGE: u32 = 60 * SECOND;
 /// Ticks for which a copy of an unelected leader waits for that leader, before it may lead itself.
 pub(crate) const EARLIER_ENTRIES: u32 = 5 * SECOND;
+
+/// The elections that a takeover skips, so that it outranks any term of a voter that it has given up.
+pub(crate) const TAKEOVER: u64 = 256;
 
 /// Ticks between two heartbeats to another datacenter.
 pub(crate) const BEACON: u32 = 5;

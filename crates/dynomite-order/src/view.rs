@@ -256,8 +256,9 @@ impl View<'_> {
 
     pub(crate) fn is_followed_by_majority(&self) -> bool {
         self.role.elected_leader().is_some_and(|leader| {
-            self.group
-                .is_majority(|peer| peer.follows(leader.term()) && peer.counts(self.history()))
+            self.group.is_majority(|peer| {
+                peer.follows(leader.term()) && peer.counts(self.history()) && !peer.hangs()
+            })
         })
     }
 

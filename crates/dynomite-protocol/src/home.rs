@@ -100,6 +100,16 @@ impl Term {
         }
     }
 
+    /// A term of the same epoch, after so many more elections.
+    #[must_use]
+    pub fn later_by(self, elections: u64) -> Self {
+        let next = |term: Self, _| Self {
+            counter: term.next_counter(term.epoch(), None),
+            ..term
+        };
+        (0..elections).fold(self, next)
+    }
+
     /// The counter of the next election, which is in this term's epoch or in a later one.
     pub fn next_counter(self, epoch: Epoch, heir: Option<DatacenterId>) -> u64 {
         if !epoch.is_named() {

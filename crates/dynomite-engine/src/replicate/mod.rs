@@ -556,7 +556,7 @@ fn reaches_quorum(View { ring, links, .. }: View<'_>, segment: usize) -> bool {
     let owners = voters.arrange(&ring.topology().segment(segment).local);
     let reached = owners[..voters.count].iter().filter(|id| {
         let link = links.get(**id);
-        link.is_some_and(|it| it.takes_requests() && !it.is_suspect())
+        link.is_some_and(|it| it.takes_requests() && !it.stands_by() && !it.is_suspect())
     });
     reached.count() >= voters.needed
 }

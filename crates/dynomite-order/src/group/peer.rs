@@ -33,7 +33,7 @@ pub(crate) struct Peer {
     /// Ticks since its last bytes, and after how many it is not heard any more.
     silent: u32,
     patience: u32,
-    /// Ticks for which it has not been heard, or has been saving one hard state.
+    /// Ticks for which it has not been heard, has been saving one hard state, or has had a store that hangs.
     missing: u32,
     skew: Option<Skew>,
     round_trips: RoundTrips,
@@ -151,7 +151,9 @@ impl Peer {
             self.patience = patience;
         }
         self.silent = self.silent.saturating_add(1);
-        let is_missing = self.heard().is_none_or(|it| it.state.volume.saving);
+        let is_missing = self
+            .heard()
+            .is_none_or(|it| it.state.volume.saving || it.state.store.hangs);
         self.missing = streak(self.missing, is_missing);
     }
 
@@ -173,7 +175,7 @@ impl Peer {
         is_gone || self.heard().is_some_and(|status| status.state.is_away())
     }
 
-    /// Present while it cannot vote: it is not heard, or its volume has not saved a hard state for a long time.
+    /// Present while it is of no use: it is not heard, or its volume or its store has been silent for a long time.
     pub(crate) fn missing_ticks(&self) -> Option<u32> {
         let is_missing = self.heard().is_none() || self.missing >= SLOW_VOTE;
         is_missing.then_some(self.missing.max(self.silent))
@@ -191,6 +193,10 @@ impl Peer {
         let is_admitted =
             |it: &Status| it.state.admitted && it.position.is_some_and(|at| at.history == history);
         self.votes && self.status().is_some_and(is_admitted)
+    }
+
+    pub(crate) fn hangs(&self) -> bool {
+        self.status().is_some_and(|it| it.state.store.hangs)
     }
 
     pub(crate) fn follows(&self, term: Term) -> bool {

@@ -45,7 +45,7 @@ pub(crate) struct Leader {
     grace: u32,
     /// The term's first entry. Earlier entries commit only together with it.
     start: LogIndex,
-    /// The incarnations that were there at the first election: they have no votes to forget.
+    /// See [`founders`](crate::rules::election::founders).
     founders: Vec<NodeId>,
     followers: Vec<Progress>,
     queue: VecDeque<Queued>,

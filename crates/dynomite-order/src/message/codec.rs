@@ -116,7 +116,8 @@ impl Field for Status {
             .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
             .field(&(state.wanted_leader, self.gives_read_index))
-            .field(&(self.merges_entries, self.misses_recipient));
+            .field(&(self.merges_entries, self.misses_recipient))
+            .field(&store.hangs);
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -162,6 +163,7 @@ impl Field for Status {
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
         (state.wanted_leader, status.gives_read_index) = (later(from), later(from));
         (status.merges_entries, status.misses_recipient) = (later(from), later(from));
+        store.hangs = later(from);
         Some(status)
     }
 }

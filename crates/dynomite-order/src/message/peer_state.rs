@@ -127,6 +127,7 @@ impl Majority {
 
 /// Independent observations of a replica's store. They decide who should lead, never what commits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct StoreState {
     /// The store answers and accepts writes, and the replica knows which requests the store has executed.
     pub fit: bool,
@@ -135,6 +136,8 @@ pub(crate) struct StoreState {
     /// The store has failed with open requests. Its heavy requests must not be sent again, because one of
     /// them may be the cause.
     pub overrun: bool,
+    /// The store has been silent for a request's timeout, so the replica confirms nothing.
+    pub hangs: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -15,6 +15,7 @@ use crate::log::Entry;
 use crate::merge::Repetition;
 use crate::remote::Channel;
 use crate::request::{Situation, Submission, answers};
+use crate::rules::admission::Verdict;
 use crate::rules::{admission, durability, epoch, handover, rack_reads, receipts};
 use crate::state::Role;
 use crate::store::{Dialect as _, Failure, Requester, Store, StorePhase};
@@ -424,15 +425,23 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Some(Application::None) => self.write_empty_entry(),
             Some(Application::Awaits(number)) => number,
         };
-        let admits = |leader| admission::admits(&self.view(), leader, &self.group[index], number);
-        let application = if self.role.leader().is_some_and(admits) {
-            self.group[index].owe_status();
-            Application::Granted
-        } else {
-            Application::Awaits(number)
+        let verdict = |it| admission::verdict(&self.view(), it, &self.group[index], number);
+        let (Some(verdict), Role::Leader(leader)) =
+            (self.role.leader().map(verdict), &mut self.role)
+        else {
+            return;
         };
-        if let Role::Leader(leader) = &mut self.role {
-            leader.set_application(self.group[index].id(), application);
+        let peer = &mut self.group[index];
+        match verdict {
+            Verdict::Admit => {
+                peer.owe_status();
+                leader.set_application(peer.id(), Application::Granted);
+            }
+            Verdict::Elect if !leader.is_resigning() => {
+                tracing::info!("this leader resigns, to go on without a replica that is given up");
+                leader.resign();
+            }
+            _ => leader.set_application(peer.id(), Application::Awaits(number)),
         }
     }
 

@@ -114,10 +114,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             tracing::warn!("this replica is elected without replicas that may have later writes");
             self.note_loss(LossCause::GivenUp, 0);
         }
-        let (term, mut founders) = (self.election.promised(), Vec::new());
+        let (term, founders) = (self.election.promised(), election::founders(&self.view()));
         if let Some(log) = self.life.log_mut().filter(|log| log.history() == 0) {
             log.set_history(identify(&[term.counter, term.leader]));
-            founders.extend(self.group.states().map(|state| state.id));
         }
         self.election.end_candidacy();
         self.lag.note_elected_leader();

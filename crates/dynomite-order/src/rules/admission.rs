@@ -8,8 +8,8 @@
 //! | nothing | enough other replicas confirm a new entry |
 //!
 //! The first two rows also need the same history, and a trusted hard state if there is a volume. A new vote turns
-//! the first row into the second. Three more replicas are admitted: the winner of an election, a founder of the
-//! history that confirms a new entry, and a reader that has had nothing to forget.
+//! the first row into the second. Three more replicas are admitted: the winner of an election, a founder of its
+//! term that confirms a new entry, and a reader that has had nothing to forget.
 //!
 //! A replica that remembers nothing may have voted for a leader that the others do not know:
 //!
@@ -27,6 +27,7 @@ use super::durability;
 use crate::group::Peer;
 use crate::interface::Protection;
 use crate::leader::Leader;
+use crate::limits::ALONE;
 use crate::message::Status;
 use crate::state::Admission;
 use crate::view::View;
@@ -57,9 +58,16 @@ pub(crate) fn has_recovered_entries(view: &View) -> bool {
         && view.volume.is_none_or(|it| it.hard_state().is_trusted())
 }
 
+pub(crate) enum Verdict {
+    Wait,
+    Admit,
+    /// The leader resigns, because only a [takeover](needs_takeover) can admit the applicant.
+    Elect,
+}
+
 /// Whether the leader admits `applicant`. The leader has written the entry `number` after the applicant joined,
 /// so a confirmation of that entry is later than any vote that the applicant has forgotten.
-pub(crate) fn admits(view: &View, leader: &Leader, applicant: &Peer, number: LogIndex) -> bool {
+pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: LogIndex) -> Verdict {
     let has = |peer: &Peer| leader.progress(peer.id()).is_some_and(|it| it.has(number));
     // The majority shows that no later leader has admitted a start that this leader never heard.
     let counts = |peer: &Peer| peer.id() == applicant.id() || peer.counts(view.history());
@@ -74,10 +82,33 @@ pub(crate) fn admits(view: &View, leader: &Leader, applicant: &Peer, number: Log
             && peer.heard().is_some_and(is_loyal)
             && view.group.has_spoken_since_last_loss(peer)
     };
-    has(applicant)
-        && (leader.is_founder(applicant)
-            || restarted_cleanly
-            || are_enough(view, |it| has(it) || vouches(it)))
+    let agrees = |peer: &Peer| has(peer) || vouches(peer);
+    let is_known = leader.is_founder(applicant) || restarted_cleanly;
+    if !has(applicant) || !is_known && !are_enough(view, agrees) {
+        Verdict::Wait
+    } else if is_known
+        || remember_enough(view, agrees)
+        || !applicant.votes()
+        || !needs_takeover(view, agrees)
+    {
+        Verdict::Admit
+    // The founders of a new leader may not have said yet that they are admitted.
+    } else if leader.age() >= ALONE && view.group.is_majority(has) {
+        Verdict::Elect
+    } else {
+        Verdict::Wait
+    }
+}
+
+/// Whether this replica and those that agree can go on only without a voter that is given up. That voter may lead a
+/// later term, and would undo their commits when it returns. So they hold an election, which outranks that term.
+///
+/// For example, A leads term 1 and is cut off. B and C elect C in term 2. B restarts and copies A, and C stays away.
+pub(crate) fn needs_takeover(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
+    let is_given_up = |peer: &Peer| peer.is_given_up(view.config);
+    view.history() != 0
+        && view.group.voters().any(is_given_up)
+        && !remember_enough(view, |it| agrees(it) && !is_given_up(it))
 }
 
 /// Quorum intersection: whether this replica and those for which `agrees` holds know of every acknowledged

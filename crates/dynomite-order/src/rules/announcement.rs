@@ -5,6 +5,7 @@ use dynomite_protocol::order::Term;
 use super::{epoch, merging, resume};
 use crate::interface::NodeId;
 use crate::leader::Leader;
+use crate::limits::TICK;
 use crate::message::{
     Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
@@ -41,6 +42,7 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             fit: view.is_fit(),
             busy: view.is_busy(),
             overrun: matches!(view.life, Life::Lost { overrun: true }) || view.health.is_endless,
+            hangs: view.health.is_stuck && TICK * view.health.silent_ticks >= view.config.timeout,
         },
         volume: VolumeState {
             serial: view.volume.map_or(0, |it| it.hard_state().serial()),

@@ -33,7 +33,7 @@ use super::{admission, announcement, durability, epoch, merging};
 use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
-use crate::limits::{ALONE, MERGE, OLD_HEARTBEATS, SILENT, SLOW_VOTE};
+use crate::limits::{ALONE, MERGE, OLD_HEARTBEATS, SILENT, SLOW_VOTE, TAKEOVER};
 use crate::log::Log;
 use crate::message::{Majority, PeerState};
 use crate::state::{Role, Source};
@@ -118,6 +118,18 @@ fn has_voted(view: &View, peer: &Peer) -> bool {
         .is_some_and(|(it, _)| it.promised == view.election.promised())
 }
 
+/// The replicas that the winner admits as soon as they follow. After a first election they have no votes to forget.
+/// After a [takeover](admission::needs_takeover), no forgotten vote can elect a later leader.
+pub(crate) fn founders(view: &View) -> Vec<NodeId> {
+    let (is_first, has_voted) = (view.history() == 0, |it: &Peer| has_voted(view, it));
+    let takes_over = admission::needs_takeover(view, has_voted);
+    let peers = view.group.peers();
+    let founders = peers.filter(|it| is_first || takes_over && has_voted(it));
+    founders
+        .filter_map(|it| Some(it.heard()?.state.id))
+        .collect()
+}
+
 /// Whether the winner may lack committed writes, because the replicas that had them are given up, or have lost
 /// their data. If all replicas were down, the host has chosen the data, and knows more.
 pub(crate) fn wins_with_loss(view: &View) -> bool {
@@ -179,7 +191,10 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
         return None;
     }
     let promises = view.group.states().map(|state| state.promised);
-    let highest = promises.fold(election.promised(), Term::max);
+    let mut highest = promises.fold(election.promised(), Term::max);
+    if admission::needs_takeover(view, |it| it.heard().is_some()) {
+        highest = highest.max(view.life.log()?.last_elected().term.later_by(TAKEOVER));
+    }
     let wait = if !is_best(view, Peer::votes) {
         SILENT
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
@@ -214,7 +229,9 @@ fn could_win(view: &View) -> bool {
     });
     would_elect(view, |peer| {
         peer.with_log().is_some_and(|(state, at)| {
-            let helps = state.is_active() && state.leads().is_none_or(|it| !it.is_elected());
+            let helps = state.is_active()
+                && !state.store.hangs
+                && state.leads().is_none_or(|it| !it.is_elected());
             state.majority == Majority::Missing
                 && may_vote(view, at, &own)
                 && (helps || !has_leader)

@@ -4,7 +4,7 @@
 //! log of a replica that has restarted since does not. So the replica with the writes names a follower whose log
 //! does, and the leader hands over to that follower.
 
-use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause};
+use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause, OrderPosition};
 
 use super::following;
 use crate::follower::Follower;
@@ -167,6 +167,12 @@ fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
     match shared_with(log, peer, LogIndex::ZERO) {
         Some(shared) => Some(shared) < end,
         // The peer may have missed the first election.
-        None => ends_unelected(peer) && end > Some(LogIndex::ZERO),
+        // Or it has led, and the own log no longer reaches back to its last commit.
+        None => {
+            let has_led_alone =
+                |at: OrderPosition| at.term.leader == peer.state.id.0 && at.last > at.committed;
+            (ends_unelected(peer) || peer.position.is_some_and(has_led_alone))
+                && end > Some(LogIndex::ZERO)
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! From which replica of the home a reader takes its entries, and when the reader needs a copy.
 
-use dynomite_protocol::order::{EntryId, LogIndex, Term};
+use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
 use super::epoch;
 use crate::interface::CallerId;
@@ -88,11 +88,17 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
         return false;
     };
+    // A takeover may have given up the replica from which this log has its last commits.
+    let latest = leader(view).map(|(_, term)| term);
+    let is_left_behind =
+        |at: OrderPosition| at.committed <= log.committed() && Some(at.elected.term) < latest;
+    let continues =
+        |it: &Channel| reader.can_continue(it, log) && !it.position().is_some_and(is_left_behind);
     // An heir with the seal has every write, even if the former home has lost its data since.
     epoch::inheritance(view).is_none()
         && sources(view)
             .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
-        && (!sources(view).any(|it| reader.can_continue(it, log))
+        && (!sources(view).any(continues)
             || sources(view)
                 .filter_map(Channel::position)
                 .all(|it| it.base != log.base()))

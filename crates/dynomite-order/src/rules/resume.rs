@@ -8,7 +8,7 @@
 use dynomite_protocol::order::{Resumption, Term};
 
 use super::{admission, epoch, following};
-use crate::limits::{ALONE, RESUME, TICK};
+use crate::limits::{ALONE, NO_MAJORITY, RESUME, TICK};
 use crate::message::PeerState;
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
@@ -56,7 +56,10 @@ fn has_caught_up(view: &View) -> bool {
                 .group
                 .voters()
                 .filter(|it| it.heard().is_some() && it.counts(own.history));
-            others.count() < view.group.majority()
+            // But they may not hear each other.
+            let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY
+                && !view.group.states().any(PeerState::has_majority);
+            (others.count() < view.group.majority() || is_needed)
                 && leaders.peek().is_some()
                 && leaders.all(|(_, at)| at.history == own.history && at.elected < own.elected)
                 && view.phase == StorePhase::Following

@@ -15,6 +15,7 @@ use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::Timestamp;
 
 use super::Node;
+use super::comparisons::{basis, found_all_equal, last_round};
 use crate::gate::{self, Hold, Replica, Writes};
 use crate::helpers::digest;
 use crate::observed::pod_status::may_run;
@@ -147,6 +148,9 @@ impl Holdings {
         if candidates.iter().any(|x| !nodes[*x].is_partial()) {
             candidates.retain(|x| !nodes[*x].is_partial());
         }
+        if candidates.iter().any(|x| !self.lacks_repairs(nodes, *x)) {
+            candidates.retain(|x| !self.lacks_repairs(nodes, *x));
+        }
         // Of two replicas with equal numbers, only the voter has the repairs of a comparison.
         candidates.sort_by_key(|x| (!self.replicas[*x].votes, &nodes[*x].rack.name));
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());
@@ -163,6 +167,15 @@ impl Holdings {
                 it.closed_seconds.is_none() && !coordinators.live.contains_key(name)
             })
         });
+    }
+
+    /// Whether a comparison has repaired the voters without this replica. No number shows those repairs.
+    pub(super) fn lacks_repairs(&self, nodes: &[&Node<'_>], x: usize) -> bool {
+        let rounds = nodes.iter().filter_map(|it| last_round(it));
+        let repairs = rounds.filter(|it| found_all_equal(it) && basis(it).is_some());
+        let repaired_at = repairs.filter_map(|it| it.finished_at).max();
+        let since = nodes[x].heard().and_then(|it| it.proof.since);
+        !self.replicas[x].votes && nodes[x].has_proof() && since < repaired_at
     }
 
     /// The proofs of the approximate replicas, if they alone may have writes of a quorum.

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
 
-use super::comparisons::{basis, found_all_equal, last_round};
 use super::holdings::{Coordinators, Holdings};
 use super::standing::{self, Judged, Standing};
 use super::{Node, rejection};
@@ -276,9 +275,6 @@ impl SyncState {
         let Some(reference) = holdings.reference else {
             return;
         };
-        let rounds = nodes.iter().filter_map(|it| last_round(it));
-        let repairs = rounds.filter(|it| found_all_equal(it) && basis(it).is_some());
-        let repaired_at = repairs.filter_map(|it| it.finished_at).max();
         for (x, node) in nodes.iter().enumerate() {
             let may_lack = |y: &usize| {
                 !self.cut_off.contains_key(&node.name)
@@ -290,12 +286,8 @@ impl SyncState {
             let lacks = holdings.sum(|it| it[x] == Hold::Missed);
             let drops = holdings.sum(|it| it[x] == Hold::Has && it[reference] == Hold::Missed);
             let gains = holdings.sum(|it| it[x] == Hold::Missed && it[reference].gets());
-            // Its numbers are those of the reference, but that comparison has repaired only the voters.
-            let since = node.heard().and_then(|it| it.proof.since);
-            let lacks_repairs = !holdings.replicas[x].votes
-                && holdings.replicas[x].is_declared
-                && node.has_proof()
-                && since < repaired_at;
+            let lacks_repairs =
+                holdings.replicas[x].is_declared && holdings.lacks_repairs(nodes, x);
             let may_differ = lacks_repairs || node.is_approximate() && !node.terminating();
             if x != reference && (drops > 0 || gains > 0 || may_differ) {
                 let behind = Behind {

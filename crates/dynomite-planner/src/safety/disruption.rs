@@ -125,7 +125,7 @@ fn can_spare_for_copy(
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
-    if is_needed_for_majority(cluster, ring, node) {
+    if is_needed_for_majority(ring, node) {
         // That replica copies the leader by itself, and two copies at once would leave the writes on one volume.
         let is_opening = |peer: &Node<'_>| !peer.ready() && peer.heard().is_some_and(|it| it.ready);
         let may_copy = |peer: &&Node<'_>| {
@@ -169,18 +169,15 @@ fn can_spare_for_copy(
 
 /// Whether a copy to this node gives its token a majority again. For example, a leader is elected with a log that
 /// this node cannot join, and the third replica is cut off for good. That leader has every committed write.
-fn is_needed_for_majority(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
+fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let position = |it: &Node<'_>| it.order()?.position;
     let is_ahead = |it: &Node<'_>| {
         let both = position(it).zip(position(node));
         both.is_some_and(|(its, own)| its.history == own.history && its.elected > own.elected)
     };
     let holders = || ring.holders(node.token);
-    // A follower whose store hangs still counts for its leader's majority, but confirms nothing.
-    let has_majority = holders().any(|it| it.order().is_some_and(|it| it.majority))
-        && has_headroom(cluster, ring, node).is_ok();
     node.order().is_some_and(|it| it.needs_copy || it.apart)
-        && !has_majority
+        && !holders().any(|it| it.order().is_some_and(|it| it.majority))
         && holders().any(|it| it.ready() && leads(it) && is_ahead(it))
 }
 
@@ -198,7 +195,8 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
     let finds_no_donor = node.awaits_donor_since().is_some_and(is_long);
     let starts =
         node.address().is_none() || node.report.is_ok() && !node.has_proof() && !finds_no_donor;
-    is_recent && node.is_on_its_way() && (node.terminating() || starts)
+    let is_frozen = node.report.is_err() && node.unready_since().is_some_and(is_long);
+    is_recent && node.is_on_its_way() && (node.terminating() && !is_frozen || starts)
 }
 
 /// Whether a silent node may just have been told to renew its data. Such a node leaves the endpoints at once.

@@ -116,19 +116,26 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
     names.filter_map(of_node).collect()
 }
 
-/// The overwrites and deletions that the comparison of a token may undo, because a voter has lost its data.
+/// The writes that the comparison of a token may undo, because a voter has lost its data, or its last second.
 pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     let of_node = |node: &Node<'_>| GivenUp {
         node: node.name.clone(),
         reason: LossReason::WritesPossiblyLost,
         writes: 0,
-        message: format!(
-            "node {} has lost its data while its replicas differed: their comparison keeps every key, but may undo overwrites and deletions",
-            node.name
-        ),
+        message: if node.is_partial() {
+            format!(
+                "node {} has lost its data while its replicas differed: their comparison keeps every key, but may undo overwrites and deletions",
+                node.name
+            )
+        } else {
+            format!(
+                "node {} has crashed while its replicas differed: if its machine has lost the last writes, their comparison may undo those",
+                node.name
+            )
+        },
     };
-    let partial = ring.ready_voters(token).filter(|it| it.is_partial());
-    partial.map(of_node).collect()
+    let unsure = ring.ready_voters(token).filter(|it| it.is_approximate());
+    unsure.map(of_node).collect()
 }
 
 /// The writes at `DC_ONE` that end with a terminating pod of a classical ring without persistence. A drain or a
@@ -314,7 +321,9 @@ impl Question<'_, '_> {
             // After a long partition, a node shows its writes before its pod is ready again.
             let is_back = node.has_proof() && !node.terminating();
             let is_awaited = self.holdings.replicas[*x].votes && (is_back || self.is_awaited(node));
-            !node.ready() && (is_reference || is_awaited)
+            // A node leaves the endpoints for its own renewal, which must not withdraw that order.
+            let is_leaving = self.change == Change::Renewal(&node.name) && node.is_to_renew();
+            !node.ready() && !is_leaving && (is_reference || is_awaited)
         };
         match (0..self.nodes.len()).find(is_needed) {
             Some(x) => Err(refusal::node_unknown(self.nodes[x])),

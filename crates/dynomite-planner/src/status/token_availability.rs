@@ -1,6 +1,7 @@
 //! Whether each token can be served: its headroom, and full or busy stores that keep it from taking writes.
 
 use dynomite_api::Token;
+use dynomite_api::contract::OrderRole;
 use dynomite_api::contract::REASON_SLOW_REQUEST;
 use dynomite_api::crd::TokenStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -66,7 +67,21 @@ impl StatusInput<'_> {
         if counted.ready >= counted.required {
             return counted;
         }
-        if !self.has_majority(token) {
+        // A classical node that is left out still answers the engines that reach it.
+        let reaches_quorum = |it: &Node<'_>| {
+            let is_classical =
+                write_order::facts(it).is_some_and(|it| it.role == OrderRole::Classical);
+            is_classical && self.runs(it) && !it.refuses_quorum()
+        };
+        let answers = |it: &Node<'_>| {
+            let is_left_out = self.is_cut_from_quorum(it) && it.has_proof() && !it.terminating();
+            serves(it).map(|serves| serves || is_left_out)
+        };
+        if self.ring.holders(token).any(reaches_quorum) {
+            counted = self
+                .ring
+                .headroom_where(self.cluster, token, None, &answers);
+        } else if !self.has_majority(token) {
             // Voters without a leader serve nobody, but fewer replicas have to come back.
             let voters = self.voters(token).count();
             counted.ready = counted.ready.max(voters.min(counted.required - 1));

@@ -52,6 +52,11 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if others.any(|it| (it.has_pod() || declared.contains(&it.name)) && !it.is_ready()) {
         return Ok(());
     }
+    // At `DC_ONE`, replicas also serve while they wait for an admission. The returning replica may then have the
+    // better log, and they must copy it.
+    if waits_for_replica(all) {
+        return Ok(());
+    }
     let first = all.ring.operations.len();
     actor.heal_except(&[]);
     let all = &mut actor.all;

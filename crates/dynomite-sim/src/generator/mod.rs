@@ -89,6 +89,10 @@ fn play(actor: &mut Actor, schedule: &Schedule) -> Result<(), String> {
 /// When nothing is written any more, the replicas are equal. They stay so while clients write.
 fn ends_in_sync(actor: &mut Actor) -> Result<(), String> {
     actor.all.set_load(0);
+    // A classical ring does not notice a wrong clock, so no person may have set it yet.
+    for node in &mut actor.all.ring.nodes {
+        node.clock_ms = 0;
+    }
     actor.settle()?;
     if actor.all.config(0).misses_writes {
         // The last writes of a dead coordinator count only some seconds later.

@@ -276,7 +276,12 @@ impl World {
             let mut racks = counted.into_iter().flat_map(|it| &it.quorum_racks);
             racks.any(|it| other.contains(it.as_str()))
         };
-        let down = others.find(|other| self.node(other).map_or(counts(other), |it| !it.is_ready()));
+        // So it does while the old pods of a returning rack end.
+        let is_down = |other: &str| match self.node(other) {
+            Some(node) if !node.is_removed() || node.terminating.is_none() => !node.is_ready(),
+            _ => counts(other),
+        };
+        let down = others.find(|other| is_down(other));
         let down = down.map(|other| format!("{name} is taken out while {other} is down"));
         declared.retain(|other| self.node(other).is_some() || counts(other));
         if let Some(what) = down {

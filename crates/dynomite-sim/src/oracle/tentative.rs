@@ -14,6 +14,8 @@ use crate::world::World;
 
 /// The pause between two searches for the writes during a partition, milliseconds.
 const SEARCH_MS: u64 = 500;
+/// A store syncs its files within this time.
+const SYNC: Duration = Duration::from_secs(1);
 /// A killed engine is back and connected within this time.
 const RESTART: Duration = Duration::from_secs(4);
 
@@ -117,6 +119,8 @@ impl World {
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
+        // A replica that had it has crashed before its files were synced.
+        let was_unsynced = || write.failures(ring).any(|it| it.at < write.sent + SYNC);
         // An engine that has just started takes writes before it is connected to all replicas.
         let follows_restart = || {
             let mut failures = ring.evidence.failures().iter();
@@ -157,6 +161,9 @@ impl World {
             // such a ring does not record what a crash costs.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
+            Standing::Majority if self.config.misses_writes && was_unsynced() => {
+                vec![Excuse::recorded(write.sent)]
+            }
             Standing::Minority if self.config.misses_writes || follows_restart() => {
                 vec![Excuse::recorded(write.sent)]
             }

@@ -83,7 +83,7 @@ impl Node {
     }
 
     /// Whether its rack has stopped counting.
-    pub(super) fn is_removed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         let desired = self.disk.desired.as_ref();
         desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack))
     }

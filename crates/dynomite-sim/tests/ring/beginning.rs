@@ -83,7 +83,9 @@ fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
         (1..3).for_each(|node| world.tell_desired(node));
         world.heal_network();
         world.expect(ms(15_000), "the copies end", |it| {
-            it.copies > 0 && it.all().all(|node| it.keeps_data(node))
+            let history = |node| it.facts(node).position.map(|at| at.history);
+            let has_copied = |node| it.keeps_data(node) && history(node) == history(0);
+            it.copies > 0 && it.all().all(has_copied)
         });
         world.settle(ms(2000));
     }

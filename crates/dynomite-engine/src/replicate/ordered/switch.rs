@@ -196,7 +196,11 @@ impl Switch {
         let is_idle = |link: &Link| link.is_up() && !has_open_write(link);
         // An engine that is cut off from the first replica agrees only when it sees this one begin.
         let follows_first = now >= self.said_at + 2 * PATIENCE && has_begun_elsewhere(cx.links);
+        // The replicas that it does not hear may still distribute writes, and a first leader would undo those.
+        let may_lead =
+            !store.has_distributed || has_begun_elsewhere(cx.links) || self.hears_half(cx);
         let begins = self.agreed
+            && may_lead
             && store.held_writes == 0
             && cx.links.get(LinkId::STORE).is_some_and(is_idle)
             && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first);
@@ -267,11 +271,22 @@ impl Switch {
 
     /// Names an engine of the datacenter that has no connection to this one.
     pub(super) fn absent_peer(&self, links: &Links) -> Option<String> {
-        let has_spoken = |link: &&Link| {
-            link.peer()
-                .is_some_and(|seed| self.session_of(&seed.rack, seed.token).is_some())
-        };
-        links.local_peers().find(|it| !has_spoken(it)).map(name)
+        links
+            .local_peers()
+            .find(|it| !self.has_spoken(it))
+            .map(name)
+    }
+
+    fn has_spoken(&self, link: &Link) -> bool {
+        link.peer()
+            .is_some_and(|seed| self.session_of(&seed.rack, seed.token).is_some())
+    }
+
+    /// Whether this engine and the connected engines of its token are at least half of that token's replicas.
+    fn hears_half(&self, cx: &Context<'_>) -> bool {
+        let is_replica = |it: &&Link| it.peer().is_some_and(|it| it.token == cx.settings.token);
+        let replicas = || cx.links.local_peers().filter(is_replica);
+        2 * (1 + replicas().filter(|it| self.has_spoken(it)).count()) > replicas().count()
     }
 
     /// An engine that has connected and then fallen silent would keep the order from beginning, or let it begin

@@ -100,12 +100,20 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     }
     let behind = pass.ring.sync.behind(&node.name)?;
     verdict(pass, node).ok()?;
-    let is_counted =
-        !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0 && !node.is_approximate();
+    let is_counted = !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0;
+    // The gate does not count on approximate numbers, but the node compares its donor with them.
+    let drops = if node.is_approximate() {
+        let reference = pass.ring.all().find(|it| it.name == behind.reference);
+        let theirs = reference.and_then(|it| it.engine()?.received.as_ref());
+        let own = node.engine().and_then(|it| it.received.as_ref());
+        theirs.zip(own).map(|(theirs, own)| theirs.lacks(own))
+    } else {
+        Some(behind.drops)
+    };
     Some(Distrust {
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since?,
-        drops: is_counted.then_some(behind.drops),
+        drops: drops.filter(|_| is_counted),
         why: if behind.is_routine() || behind.outvoted || behind.rejection.is_some() {
             behind.describe(&node.name)
         } else {
