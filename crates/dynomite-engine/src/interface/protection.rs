@@ -10,12 +10,16 @@ pub enum Protection {
     CopiedNumbers,
     /// Held writes must follow the copy without a gap.
     Coverage,
+    /// A copy does not wait for the writes of a coordinator that is silent, or has long been absent.
+    AbsentCoordinator,
     /// A peer learns the numbers of the writes that could not be sent to it.
     Given,
     /// A write that the store did not execute counts as missing.
     LostWrites,
     /// The same, when a cut waits for the store's answer.
     LossesInCuts,
+    /// A coordinator sends nothing to a leader whose replicas have ended the order.
+    EndedOrder,
     /// During a handover, coordinators start no request for the range.
     Hold,
     /// They finish their open requests before they say so.

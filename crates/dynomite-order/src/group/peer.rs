@@ -8,7 +8,8 @@ use super::clock::Skew;
 use super::round_trips::RoundTrips;
 use super::starts::Starts;
 use crate::interface::{
-    CallerId, Config, Member, NodeId, Now, PeerId, Uptime, WallTime, identify_bytes, streak,
+    CallerId, Config, Member, NodeId, Now, PeerId, Protection, Protections, Uptime, WallTime,
+    identify_bytes, streak,
 };
 use crate::limits::{RECENTLY_HEARD, SILENT, SLOW_VOTE, TICK};
 use crate::log::Log;
@@ -145,15 +146,15 @@ impl Peer {
         self.status_at
     }
 
-    pub(crate) fn tick(&mut self, patience: u32) {
+    pub(crate) fn tick(&mut self, patience: u32, protections: Protections) {
         // More patience must not revive the old status of a replica that was given up.
         if self.silent < self.patience {
             self.patience = patience;
         }
         self.silent = self.silent.saturating_add(1);
-        let is_missing = self
-            .heard()
-            .is_none_or(|it| it.state.volume.saving || it.state.store.hangs);
+        let is_useless = |it: &Status| it.state.volume.saving || it.state.store.hangs;
+        let is_missing = (self.heard())
+            .is_none_or(|it| is_useless(it) && protections.has(Protection::UselessVoter));
         self.missing = streak(self.missing, is_missing);
     }
 

@@ -49,6 +49,8 @@ pub enum Protection {
     ReadConflict,
     /// The reads behind such a read are repeated with it.
     ReadOrder,
+    /// A replica that is heard but cannot vote or confirm counts as missing.
+    UselessVoter,
     /// A replica of the heir campaigns only if it has the former home's last entry.
     Seal,
     /// Every leader after a seal names the same heir.

@@ -5,7 +5,7 @@ use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
 use super::stream::Stream;
 use crate::group::Peer;
-use crate::interface::{Attempt, CallerId, NodeId, Now};
+use crate::interface::{Attempt, CallerId, NodeId, Now, Protections};
 use crate::limits::{BEACON, DEAD_CHANNEL, MESSAGE_BYTES, SILENT_CHANNEL};
 use crate::log::{Log, Run};
 use crate::message::{Beacon, Body, LayoutNote, PeerState, Status, Subscribe};
@@ -89,7 +89,7 @@ impl Channel {
     }
 
     pub(crate) fn tick(&mut self, ticks: u32) {
-        self.peer.tick(SILENT_CHANNEL);
+        self.peer.tick(SILENT_CHANNEL, Protections::default());
         self.stream.iter_mut().for_each(Stream::tick);
         if ticks.is_multiple_of(BEACON) {
             self.peer.owe_status();

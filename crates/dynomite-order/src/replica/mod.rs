@@ -483,7 +483,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let is_beat = self.role.leader().is_some() || self.ticks.is_multiple_of(2);
         let patience = self.view().patience();
         for peer in self.group.peers_mut() {
-            peer.tick(patience);
+            peer.tick(patience, self.protections);
             if beats && is_beat {
                 peer.owe_status();
             }

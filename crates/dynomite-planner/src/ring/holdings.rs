@@ -59,10 +59,9 @@ impl<'a> Numbered<'a> {
         (!node.terminating()).then_some(Self { report, received })
     }
 
-    /// Whether a node that had heard this coordinator would still remember it. Engines forget
-    /// coordinators that are long gone, and the age of an entry that was copied from a donor is
-    /// unknown.
-    fn expects_others_to_know(&self, source: &Source) -> bool {
+    /// Whether this node's data is older than the end of a coordinator that engines still remember. A later copy may
+    /// have that coordinator's writes without knowing of it.
+    fn has_outlived(&self, source: &Source) -> bool {
         let Some(closed) = source.closed_seconds else {
             return true;
         };
@@ -117,8 +116,7 @@ impl Holdings {
                 let holders: Vec<_> = sources.iter().filter(|(_, it)| has(it, first)).collect();
                 let hold = |it: &Option<Numbered<'_>>| {
                     it.map_or(Hold::Unknown, |it| {
-                        let own = it.received.sources().get(incarnation);
-                        coordinators.hold(incarnation, first, own, &holders)
+                        coordinators.hold(incarnation, first, &it, &holders)
                     })
                 };
                 let holds: Vec<Hold> = all.iter().map(hold).collect();
@@ -275,17 +273,20 @@ impl Coordinators {
         }
     }
 
-    /// Whether the replica with the source `own` has a write of these holders.
+    /// Whether a replica has a write of these holders.
     fn hold(
         &self,
         incarnation: &str,
         number: u64,
-        own: Option<&Source>,
+        replica: &Numbered<'_>,
         holders: &[&(&Numbered<'_>, Source)],
     ) -> Hold {
+        let own = replica.received.sources().get(incarnation);
         let mut witnesses = holders
             .iter()
-            .filter(|(holder, source)| own.is_some() || holder.expects_others_to_know(source))
+            .filter(|(holder, source)| {
+                own.is_some() || holder.has_outlived(source) || replica.has_outlived(source)
+            })
             .peekable();
         match own {
             Some(own) if has(own, number) => Hold::Has,

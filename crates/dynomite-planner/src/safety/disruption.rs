@@ -173,7 +173,10 @@ fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let position = |it: &Node<'_>| it.order()?.position;
     let is_ahead = |it: &Node<'_>| {
         let both = position(it).zip(position(node));
-        both.is_some_and(|(its, own)| its.history == own.history && its.elected > own.elected)
+        // A node that has missed the first election has no history yet.
+        both.is_some_and(|(its, own)| {
+            [its.history, 0].contains(&own.history) && its.elected > own.elected
+        })
     };
     let holders = || ring.holders(node.token);
     node.order().is_some_and(|it| it.needs_copy || it.apart)

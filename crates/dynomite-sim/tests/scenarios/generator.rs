@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use dynomite_engine::Protection;
+use dynomite_order::Protection as Rule;
 use dynomite_sim::generator::{Schedule, run};
 use dynomite_sim::mutation::Without;
 use serde_json::{Value, json};
@@ -65,6 +67,43 @@ fn schedules_that_found_faults() {
         })
     };
     expect_none_fails(saved.into_iter().flat_map(timings));
+}
+
+/// Searches the generator's seeds for an outage that only the missing protection causes. Only seeds whose schedule
+/// has all these words can show it, so the others are skipped.
+fn expect_outage(without: Protection, words: &[&str]) {
+    let Some(()) = test_tier::only_long() else {
+        return;
+    };
+    let shows = |seed: &u64| {
+        let schedule = Schedule::of_seed(*seed);
+        let text = schedule.to_string();
+        // Both complaints of the liveness phase have that word.
+        let is_outage = |it: String| it.contains(" majority");
+        words.iter().all(|it| text.contains(it))
+            && (run(&schedule, Without::Engine(without)).failure).is_some_and(is_outage)
+            && run(&schedule, Without::Nothing).failure.is_none()
+    };
+    let seed = (0..20_000).find(shows).expect("a seed shows the outage");
+    println!("Seed {seed} shows an outage without {without:?}.");
+}
+
+#[test]
+fn it_finds_a_majority_that_waits_for_a_failing_volume_in_long_runs() {
+    expect_outage(
+        Protection::Order(Rule::UselessVoter),
+        &["FailVolume", "Kill"],
+    );
+}
+
+#[test]
+fn it_finds_a_leader_that_has_missed_the_end_of_the_order_in_long_runs() {
+    expect_outage(Protection::EndedOrder, &["SwitchOrder"]);
+}
+
+#[test]
+fn it_finds_a_classical_copy_that_waits_for_a_silent_rack_in_long_runs() {
+    expect_outage(Protection::AbsentCoordinator, &["\"is_classical\":true"]);
 }
 
 #[test]

@@ -179,7 +179,9 @@ impl Classical {
     pub(crate) fn covers(&self, now: Duration, donor: &Received) -> bool {
         let mut first = self.numbers.captured_from();
         for name in donor.sources().keys() {
-            if self.numbers.absence(now, name) >= RECONNECTS {
+            if self.numbers.absence(now, name) >= RECONNECTS
+                && self.protections.has(Protection::AbsentCoordinator)
+            {
                 first.insert(name.clone(), 0);
             }
         }

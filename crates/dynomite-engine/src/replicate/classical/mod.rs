@@ -377,6 +377,7 @@ impl Classical {
         let unpaused = sessions.iter().filter(|(_, it)| !it.is_paused());
         for (id, peer) in unpaused.filter_map(|(id, it)| Some((id, it.peer()?))) {
             if let PeerSpeaks::Source(source) = peer.speaks()
+                && self.protections.has(Protection::AbsentCoordinator)
                 && sessions.takes_input(id)
                 && peer.silence(now) >= PROBE_INTERVAL + SILENCE_MIN
             {

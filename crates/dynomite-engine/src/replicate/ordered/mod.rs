@@ -45,9 +45,8 @@ use self::membership::membership;
 use self::routes::{Routes, replicas_of};
 use self::switch::{Switch, own_obstacle};
 use super::context::{Context, View};
-#[cfg(any(test, feature = "mutations"))]
-use crate::interface::Protection;
 use crate::interface::{CutId, CutRefused, LinkId, Now, Output, SessionId, Settings};
+use crate::interface::{Protection, Protections};
 use crate::limits::MAX_CUTS;
 use crate::link::{CommitProgress, Hello, Link, Links, OrderMessage, PartId};
 use crate::ring::Ring;
@@ -88,6 +87,7 @@ pub(super) struct Ordered {
     /// The racks that counted before a change that has not settled.
     former_racks: Vec<String>,
     outputs: VecDeque<Output>,
+    protections: Protections,
 }
 
 impl Ordered {
@@ -113,6 +113,7 @@ impl Ordered {
             said_state: OrderState::default(),
             former_racks: Vec::new(),
             outputs: VecDeque::new(),
+            protections: Protections::default(),
         }
     }
 
@@ -429,7 +430,7 @@ impl Ordered {
             Protection::Order(rule) => self.replica.take_out(rule),
             Protection::LeadersMisses => self.replica.store_mut().trust_misses(),
             Protection::MoveFence => self.replica.store_mut().moves_mut().ignore_stamps(),
-            _ => {}
+            _ => self.protections.without = Some(protection),
         }
     }
 
@@ -486,7 +487,9 @@ impl Ordered {
         // A leader that returns after the order has ended cannot commit anything, so nobody waits for it.
         let has_ended = || {
             let classical = states().filter(|it| *it == OrderState::Off).count();
-            !self.switch.is_wanted() && classical > ring.topology().racks().len() / 2
+            !self.switch.is_wanted()
+                && classical > ring.topology().racks().len() / 2
+                && self.protections.has(Protection::EndedOrder)
         };
         states().any(|it| it != OrderState::Off) && !has_ended()
     }
