@@ -33,7 +33,8 @@ impl<'a> StatusInput<'a> {
             .order()
             .is_some_and(|it| !it.needs_copy && !it.refuses_quorum);
         let elects = only_waits && self.overlooks(Lapse::NoVote, node);
-        Some(self.runs(node) && (node.takes_part(self.cluster) || elects))
+        // A reader whose data may differ from the home's serves until its copy begins.
+        Some(self.runs(node) && (node.takes_part(self.cluster) || elects || node.reaches_home()))
     }
 
     /// Whether a classical engine reaches too few replicas for the ring's consistency.

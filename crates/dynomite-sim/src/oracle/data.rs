@@ -358,6 +358,10 @@ impl World {
                 && it.last_failure(ring).is_none()
         };
         self.oracle.ledger.give_up_unspread(is_gone);
+        for it in &mut self.oracle.ledger.tentative {
+            let is_own = ring.group_of(&it.write.key) == Some(token);
+            it.is_taken_over |= recovers && is_own && !it.write.is_in(node.keys());
+        }
         if !self.config.in_order {
             self.begin_history();
         }

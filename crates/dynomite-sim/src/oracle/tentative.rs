@@ -38,7 +38,7 @@ pub(super) enum Standing {
 pub(super) struct Tentative {
     pub(super) write: Write,
     pub(super) standing: Standing,
-    /// A leader has gone on without it, and has recorded that.
+    /// A takeover or a recovery has gone on without it, and has recorded that.
     pub(super) is_taken_over: bool,
 }
 
