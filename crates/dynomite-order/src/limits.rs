@@ -61,6 +61,8 @@ pub(crate) const STAMP_PAUSE: Duration = Duration::from_secs(1);
 /// Clocks that differ by less count as equal, so that replicas store the same expiry times.
 pub(crate) const CLOCK_TOLERANCE_MS: u64 = 1000;
 
+/// A log keeps its beginning while it has fewer entries, and none has an effect.
+pub(crate) const FIRST_ENTRIES: u64 = 32;
 /// Bytes of entries that are kept for a replica that is away, beside the largest entry.
 pub(crate) const LOG_BYTES: u64 = 64 << 20;
 /// Bytes of entries that are kept although all replicas have them.

@@ -37,6 +37,8 @@ pub struct Ending {
     pub position: OrderPosition,
     /// The store has the last entry of an elected leader, and so every committed write.
     pub is_complete: bool,
+    /// How many entries with effects it has beyond its last known commit.
+    pub uncommitted: u64,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -273,13 +273,13 @@ impl Received {
         source.is_some_and(|source| number <= source.last)
     }
 
-    /// Whether the other node has entries of an ended order that this node lacks.
-    pub fn lacks_end_of_order(&self, other: &Self) -> bool {
-        let mut all = other.sources.iter();
-        all.any(|(name, it)| {
-            let own = self.sources.get(name).cloned().unwrap_or_default();
-            name.starts_with(Self::ENDED_ORDER) && own.lacks_of(it) != (0, 0)
-        })
+    /// If the other node has commits of an ended order that this node lacks: the seconds since that end.
+    pub fn lacks_end_of_order(&self, other: &Self) -> Option<u64> {
+        let lacked = other.sources.iter().filter(|(name, it)| {
+            let own = self.sources.get(*name).cloned().unwrap_or_default();
+            name.starts_with(Self::ENDED_ORDER) && !it.is_old() && own.lacks_of(it) != (0, 0)
+        });
+        lacked.filter_map(|(_, it)| it.closed_seconds).min()
     }
 
     /// Checks that a capture continues this state without a gap. `first` has the first captured

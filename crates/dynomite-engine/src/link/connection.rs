@@ -83,10 +83,10 @@ pub struct LinkReport {
 pub(super) enum Service {
     #[default]
     Serves,
-    /// Its store gives errors, or it has refused a request.
+    /// Its store has answered the last probe with an error, as when its volume is full. Or it has refused a request.
+    Complains,
+    /// Its engine has refused the last probe: it is on standby, or has no store that answers.
     Refuses,
-    /// Its run state has refused the last probe.
-    StandsBy,
 }
 
 #[derive(Debug, Default)]
@@ -222,8 +222,8 @@ impl Link {
         self.service == Service::Serves
     }
 
-    pub(crate) fn stands_by(&self) -> bool {
-        self.service == Service::StandsBy
+    pub(crate) fn refuses(&self) -> bool {
+        self.service == Service::Refuses
     }
 
     pub(crate) fn is_suspect(&self) -> bool {

@@ -101,11 +101,11 @@ impl Link {
             return;
         }
         self.service = match message.purpose {
-            Purpose::Probe if answer == error_text::STATE => Service::StandsBy,
-            Purpose::Probe if reply::is_error(answer) => Service::Refuses,
+            Purpose::Probe if is_refusal(answer) => Service::Refuses,
+            Purpose::Probe if reply::is_error(answer) => Service::Complains,
             Purpose::Probe => Service::Serves,
             _ if is_refusal(answer) && answer != error_text::PAST => {
-                self.service.max(Service::Refuses)
+                self.service.max(Service::Complains)
             }
             // A node that is catching up takes writes already; only a read shows that it serves.
             _ if !message.write => Service::Serves,

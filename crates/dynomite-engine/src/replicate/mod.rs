@@ -50,7 +50,7 @@ use crate::error_text;
 use crate::interface::Protection;
 use crate::interface::{LinkId, Now, Output, RunState, SessionId, Settings};
 use crate::job::{JobPart, JobPlan, Vote};
-use crate::link::{LinkEvent, Links, OrderMessage, PartId};
+use crate::link::{Link, LinkEvent, Links, OrderMessage, PartId};
 use crate::ring::Ring;
 use crate::session::Mode;
 use crate::store::ChangedKeys;
@@ -541,7 +541,7 @@ fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> boo
     let answers = |id: &LinkId| match *id {
         LinkId::STORE => is_own_serving,
         _ => links.get(*id).is_some_and(|it| {
-            let serves = !it.stands_by() && it.order_state() != Some(OrderState::Unavailable);
+            let serves = !it.refuses() && it.order_state() != Some(OrderState::Unavailable);
             serves && it.takes_requests() && !it.is_suspect()
         }),
     };
@@ -554,9 +554,8 @@ fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> boo
 fn reaches_quorum(View { ring, links, .. }: View<'_>, segment: usize) -> bool {
     let voters = ring.voters();
     let owners = voters.arrange(&ring.topology().segment(segment).local);
-    let reached = owners[..voters.count].iter().filter(|id| {
-        let link = links.get(**id);
-        link.is_some_and(|it| it.takes_requests() && !it.stands_by() && !it.is_suspect())
-    });
+    let answers = |it: &Link| it.takes_requests() && !it.refuses() && !it.is_suspect();
+    let is_reached = |id: &&LinkId| links.get(**id).is_some_and(answers);
+    let reached = owners[..voters.count].iter().filter(is_reached);
     reached.count() >= voters.needed
 }

@@ -40,7 +40,7 @@ use self::input::Turns;
 use self::limits::EnforcedLimits;
 use crate::budget::Budget;
 use crate::command::Catalog;
-use crate::interface::{Conn, Counters, Output, SessionId, Settings};
+use crate::interface::{Conn, Counters, Now, Output, SessionId, Settings};
 use crate::limits::{
     MAX_ALL_OUTPUT_BYTES, MAX_KEPT_BYTES, MAX_MONITOR_BYTES, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES,
     MAX_PEER_SESSIONS,
@@ -460,6 +460,20 @@ impl Sessions {
             if !std::mem::replace(&mut session.closed, true) || holds {
                 self.outputs.push_back(Output::Abort(id));
             }
+        }
+    }
+
+    /// Ends the connections of the engines that have been silent for so long. None of their writes can then arrive
+    /// late, and they count as any other engine that is away.
+    pub(crate) fn abort_silent_peers(&mut self, now: Now, limit: Duration) {
+        let is_silent = |(id, peer): &(SessionId, &Peer)| {
+            matches!(peer.speaks(), PeerSpeaks::Numbers | PeerSpeaks::Source(_))
+                && self.takes_input(*id)
+                && peer.silence(now) >= limit
+        };
+        let silent: Vec<_> = self.peers().filter(is_silent).map(|it| it.0).collect();
+        for id in silent {
+            self.abort(id);
         }
     }
 

@@ -120,7 +120,7 @@ impl WarmUps {
         };
         cx.inform(reason, message);
         Some(WarmUp {
-            own_account: account_to_protect(cx, prover).map(Box::new),
+            own_account: account_to_protect(cx, prover, self.order.as_deref()).map(Box::new),
             order: self.order.clone().filter(|it| it.names(&donor)),
             donor,
             attempt: self.failed.saturating_add(1),

@@ -48,6 +48,8 @@ pub(super) struct RenewalOrder {
     received: Received,
     /// [`Distrust::drops`]. The operator's reports are older than its order.
     drops: Option<u64>,
+    /// The node's writes when it gave up its proof. Its account may be a second older.
+    last: Option<Received>,
 }
 
 impl RenewalOrder {
@@ -57,7 +59,12 @@ impl RenewalOrder {
             donors: donors.map(|it| it.name.clone()).collect(),
             received: cx.engine.last()?.facts.received.clone()?,
             drops: distrust.drops,
+            last: None,
         })
+    }
+
+    pub(super) fn note_last_writes(&mut self, cx: &Context) {
+        self.last = cx.engine.last().and_then(|it| it.facts.received.clone());
     }
 
     pub(super) fn names(&self, donor: &Donor) -> bool {
@@ -160,11 +167,19 @@ impl WarmUp {
 }
 
 /// The account of the data that a copy would replace, if that data is classical and the ring serves.
-pub(super) fn account_to_protect(cx: &Context, prover: &Prover) -> Option<Account> {
+pub(super) fn account_to_protect(
+    cx: &Context,
+    prover: &Prover,
+    order: Option<&RenewalOrder>,
+) -> Option<Account> {
     let applies = serves(cx.desired.get()?);
     let account = prover.account_of_store(cx).filter(|_| applies)?;
-    let is_numbered = account.received.as_ref()?.position.is_none();
-    is_numbered.then(|| account.clone())
+    let last = order.and_then(|it| it.last.as_ref());
+    let received = last.or(account.received.as_ref())?;
+    received.position.is_none().then(|| Account {
+        received: Some(received.clone()),
+        ..account.clone()
+    })
 }
 
 fn serves(desired: &NodeDesired) -> bool {

@@ -137,6 +137,9 @@ impl Renewal {
         if gives_up {
             // The donor that answered is the first to be copied.
             warm_ups.failed = self.refusals;
+            if let Some(order) = &mut warm_ups.order {
+                order.note_last_writes(cx);
+            }
             return Some(give_up_proof(cx, &why));
         }
         self.why = Some(why);

@@ -224,9 +224,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let log = self.drop_log();
         let position = log.as_ref().map(Log::position).unwrap_or_default();
         let is_complete = position.term.is_elected() && log.as_ref().is_some_and(Log::has_ended);
+        let suffix = log
+            .iter()
+            .flat_map(|it| it.after(it.committed().max(it.first())));
         self.out.push(Output::Ended(Ending {
             position,
             is_complete,
+            uncommitted: suffix.filter(|it| !it.effects.is_empty()).count() as u64,
         }));
         self.life = log.map_or(Life::Off, |log| Life::Ended(log, self.now.since_start));
         self.admission = Admission::Awaited;

@@ -11,6 +11,7 @@ use crate::follower::Follower;
 use crate::group::Peer;
 use crate::interface::{Operation, Waiter};
 use crate::leader::{Application, Leader};
+use crate::limits::FIRST_ENTRIES;
 use crate::log::Entry;
 use crate::merge::Repetition;
 use crate::remote::Channel;
@@ -474,6 +475,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
         if let Some(log) = self.life.log_mut() {
             self.ancestry.learn_from(log);
+            // A replica that is replaced before the first write begins with an empty store, and joins at the start.
+            let is_unused = log.last().0 < FIRST_ENTRIES && !log.has_effects_after(log.first());
+            let spread = if is_unused && log.first() == LogIndex::ZERO {
+                LogIndex::ZERO
+            } else {
+                spread
+            };
             log.compact(self.now.since_start, needed, spread, capacity);
         }
     }

@@ -142,13 +142,21 @@ impl Holdings {
             .map(|(holds, count)| Writes { count, holds })
             .collect();
         let mut candidates: Vec<usize> = (0..all.len()).filter(|x| all[*x].is_some()).collect();
+        let mut prefer = |is_good: &dyn Fn(usize) -> bool| {
+            if candidates.iter().any(|x| is_good(*x)) {
+                candidates.retain(|x| is_good(*x));
+            }
+        };
         // A comparison adds no key to a partial copy.
-        if candidates.iter().any(|x| !nodes[*x].is_partial()) {
-            candidates.retain(|x| !nodes[*x].is_partial());
-        }
-        if candidates.iter().any(|x| !self.lacks_repairs(nodes, *x)) {
-            candidates.retain(|x| !self.lacks_repairs(nodes, *x));
-        }
+        prefer(&|x| !nodes[x].is_partial());
+        prefer(&|x| !self.lacks_repairs(nodes, x));
+        // One replica may be the only one that knows of a commit, although a quorum has acknowledged it.
+        prefer(&|x| {
+            let lacks = |own: Numbered<'_>| {
+                known().any(|it| own.received.lacks_end_of_order(it.received).is_some())
+            };
+            !all[x].is_some_and(lacks)
+        });
         // Of two replicas with equal numbers, only the voter has the repairs of a comparison.
         candidates.sort_by_key(|x| (!self.replicas[*x].votes, &nodes[*x].rack.name));
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());

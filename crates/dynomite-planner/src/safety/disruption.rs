@@ -196,8 +196,8 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
     });
     let is_long = |since| now.duration_since(since) >= LEAVING;
     let finds_no_donor = node.awaits_donor_since().is_some_and(is_long);
-    let starts =
-        node.address().is_none() || node.report.is_ok() && !node.has_proof() && !finds_no_donor;
+    let starts = node.address().is_none()
+        || node.report.is_ok() && !node.has_proof() && !finds_no_donor && !node.store_is_stuck();
     let is_frozen = node.report.is_err() && node.unready_since().is_some_and(is_long);
     is_recent && node.is_on_its_way() && (node.terminating() && !is_frozen || starts)
 }

@@ -141,9 +141,11 @@ impl World {
             last.is_some_and(|it| !self.declared().contains(&it.node))
         };
         match it.standing {
-            Standing::Ordered | Standing::Rerouted if it.is_taken_over => {
-                vec![Excuse::recorded(write.sent)]
-            }
+            Standing::Ordered | Standing::Rerouted if it.is_taken_over => [
+                vec![Excuse::recorded(write.sent)],
+                write.excuses(ring, keys),
+            ]
+            .concat(),
             Standing::Ordered | Standing::Rerouted
                 if is_switched
                     || is_removed()

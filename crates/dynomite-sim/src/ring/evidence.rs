@@ -89,6 +89,7 @@ impl Ring {
             it.store.persistence == Persistence::None && (it.order.is_classical() || is_last)
         });
         match pod.terminating.filter(|_| is_loss) {
+            _ if pod.leaves_after_crash() => self.note_failure(node),
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
             Some(since) => self.note_loss_since(node, since.saturating_sub(NOTICED)),
             None => {}
@@ -102,8 +103,14 @@ impl Ring {
         let is_recent = |at: Duration| self.now < at + APART;
         let mut failures = evidence.failures.iter();
         let has_restarted = |it: &Node| it.server.as_ref().map(|it| it.started) > pod.parted_at;
+        let reached = || {
+            let all = self.all().filter(|it| self.are_connected(node, *it));
+            let names: Vec<_> = all.map(|it| &self.nodes[it].name).collect();
+            let others = self.other_holders(node);
+            others.filter(move |it| it.freeze != Freeze::Pod && names.contains(&&it.name))
+        };
         let has_cause = failures.any(|it| it.token == pod.token() && is_recent(it.at))
-            || pod.parted_at.is_some() && self.other_holders(node).all(has_restarted)
+            || pod.parted_at.is_some() && reached().count() > 0 && reached().all(has_restarted)
             || evidence.flushed_at.is_some_and(is_recent)
             || self.log_bytes.is_some()
             // See "With a home" in `docs/reference/datacenters.md`.

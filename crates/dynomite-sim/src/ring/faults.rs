@@ -107,7 +107,7 @@ impl Ring {
     pub fn freeze(&mut self, node: usize, what: Freeze) {
         let pod = &mut self.nodes[node];
         if pod.has_pod() && pod.freeze < what {
-            pod.freeze = what;
+            (pod.freeze, pod.parted_at) = (what, Some(self.now));
             self.say(format!("{} is frozen: {what:?}", self.nodes[node].name));
         }
     }

@@ -53,7 +53,7 @@ pub struct Node {
     pub(super) apart_at: Option<Duration>,
     /// Since when some way to it is cut.
     pub(super) cut_at: Option<Duration>,
-    /// When the last cut began.
+    /// When the last cut or freeze began.
     pub(super) parted_at: Option<Duration>,
     /// The last time at which it was cut off.
     pub(super) cut_until: Duration,
@@ -86,6 +86,11 @@ impl Node {
     pub(crate) fn is_removed(&self) -> bool {
         let desired = self.disk.desired.as_ref();
         desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack))
+    }
+
+    /// Whether its sidecar has restarted while the pod was leaving. The new sidecar waits for no merge.
+    pub(super) fn leaves_after_crash(&self) -> bool {
+        self.terminating.is_some_and(|it| it < self.sidecar_at)
     }
 
     pub fn has_pod(&self) -> bool {

@@ -30,7 +30,7 @@ use self::cuts::Cuts;
 use self::held_reads::HeldReads;
 use self::held_writes::HeldWrites;
 use self::late_writes::RecentWrites;
-use self::numbers::Numbers;
+use self::numbers::{Numbers, RECONNECTS};
 use self::staleness::Staleness;
 use super::context::Context;
 use super::ordered::{Replica, StoreUse};
@@ -279,6 +279,10 @@ impl Classical {
 
     pub(super) fn tick(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         self.numbers.prune(cx.now.since_start);
+        // A comparison may soon repair the keys of their writes, which would then take effect twice.
+        if !replica.holds_store() {
+            cx.sessions.abort_silent_peers(cx.now, RECONNECTS);
+        }
         if cx.links.is_idle() {
             return;
         }
@@ -337,24 +341,40 @@ impl Classical {
         self.has_distributed = false;
     }
 
-    /// Puts the order's entries into the account of received writes, as a coordinator that is gone.
-    /// A replica that has left the order elsewhere then counts as behind.
+    /// Puts the order's entries into the account of received writes, as coordinators that are gone. A replica that
+    /// has left the order elsewhere then counts as behind.
     pub(super) fn note_end_of_order(&mut self, now: Now, ending: &Ending) {
-        let position = &ending.position;
-        let name = format!(
-            "{}{:x}",
-            Received::ENDED_ORDER,
-            identify(&[position.base, position.term.counter, position.term.leader])
-        );
-        let mut source = Source {
-            last: position.last.0,
-            ..Source::default()
+        let at = &ending.position;
+        let mut note = |prefix: &str, id: &[u64], last: u64, may_lack_more: bool| {
+            let mut source = Source {
+                last,
+                ..Source::default()
+            };
+            // No coordinator will tell it which writes it lacks. With one missed write, reads prefer other replicas.
+            if may_lack_more {
+                source.lost(last + 1);
+            }
+            let name = format!("{prefix}{:x}", identify(id));
+            self.numbers.restart_account(now.since_start, &name, source);
         };
-        // No coordinator will tell it which writes it lacks. With one missed write, reads prefer the other replicas.
-        if !ending.is_complete {
-            source.lost(source.last + 1);
+        let (order, term) = (
+            [at.base, at.history],
+            [at.base, at.term.counter, at.term.leader],
+        );
+        if ending.is_complete {
+            note(Received::ENDED_ORDER, &order, at.last.0, false);
+            // Release 0.5 has only this source.
+            note(Received::ENDED_ORDER, &term, at.last.0, false);
+        } else {
+            // Only commits have the same numbers at all replicas.
+            note(
+                Received::ENDED_ORDER,
+                &order,
+                at.committed.0,
+                at.history != 0,
+            );
+            note("uncommitted-", &term, ending.uncommitted, false);
         }
-        self.numbers.restart_account(now.since_start, &name, source);
         self.has_distributed = true;
     }
 

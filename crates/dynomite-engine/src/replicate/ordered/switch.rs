@@ -25,7 +25,7 @@ use crate::interface::{LinkId, SessionId};
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
 use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
-use crate::session::{Peer, PeerSpeaks, Sessions};
+use crate::session::{PeerSpeaks, Sessions};
 
 /// How long an engine that has agreed waits for one that still distributes.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -189,8 +189,10 @@ impl Switch {
         if !serves || replica.holds_store() {
             return false;
         }
+        // A silent engine would keep the order from beginning, or let it begin with an outdated hello.
         if desired.is_some() {
-            Self::drop_silent_peers(cx);
+            cx.sessions
+                .abort_silent_peers(cx.now, PROBE_INTERVAL + SILENCE_MIN);
         }
         let has_open_write = |link: &Link| link.in_flight().iter().any(|it| it.write);
         let is_idle = |link: &Link| link.is_up() && !has_open_write(link);
@@ -287,21 +289,6 @@ impl Switch {
         let is_replica = |it: &&Link| it.peer().is_some_and(|it| it.token == cx.settings.token);
         let replicas = || cx.links.local_peers().filter(is_replica);
         2 * (1 + replicas().filter(|it| self.has_spoken(it)).count()) > replicas().count()
-    }
-
-    /// An engine that has connected and then fallen silent would keep the order from beginning, or let it begin
-    /// with an outdated hello. Without its connection, none of its writes can arrive late, and it counts as any other
-    /// engine that is away.
-    fn drop_silent_peers(cx: &mut Context<'_>) {
-        let is_silent = |(id, peer): &(SessionId, &Peer)| {
-            matches!(peer.speaks(), PeerSpeaks::Numbers | PeerSpeaks::Source(_))
-                && cx.sessions.takes_input(*id)
-                && peer.silence(cx.now) >= PROBE_INTERVAL + SILENCE_MIN
-        };
-        let silent: Vec<_> = (cx.sessions.peers().filter(is_silent).map(|it| it.0)).collect();
-        for id in silent {
-            cx.sessions.abort(id);
-        }
     }
 }
 

@@ -372,7 +372,9 @@ impl<'r, 'a> Candidates<'r, 'a> {
             best,
             witnesses: witnesses.count(),
             others: others.collect(),
+            // A replica without files may have served last, and have lost a copy that it had not yet written.
             in_order: !volumes.is_empty()
+                && volumes.len() == reports.len()
                 && volumes.iter().all(|volume| volume.complete)
                 && own.is_none_or(|it| !it.is_flawed),
             missing,
