@@ -122,12 +122,19 @@ fn has_voted(view: &View, peer: &Peer) -> bool {
 /// After a [takeover](admission::needs_takeover), no forgotten vote can elect a later leader.
 pub(crate) fn founders(view: &View) -> Vec<NodeId> {
     let (is_first, has_voted) = (view.history() == 0, |it: &Peer| has_voted(view, it));
-    let takes_over = admission::needs_takeover(view, has_voted);
+    // A voter may have been given up only after the candidacy began.
+    let takes_over = admission::needs_takeover(view, has_voted)
+        && takeover_floor(view).is_some_and(|it| view.election.promised() > it);
     let peers = view.group.peers();
     let founders = peers.filter(|it| is_first || takes_over && has_voted(it));
     founders
         .filter_map(|it| Some(it.heard()?.state.id))
         .collect()
+}
+
+/// A takeover's term is above this one. The floor does not grow with each candidacy that fails.
+fn takeover_floor(view: &View) -> Option<Term> {
+    Some(view.life.log()?.last_elected().term.later_by(TAKEOVER))
 }
 
 /// Whether the winner may lack committed writes, because the replicas that had them are given up, or have lost
@@ -193,7 +200,7 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     let promises = view.group.states().map(|state| state.promised);
     let mut highest = promises.fold(election.promised(), Term::max);
     if admission::needs_takeover(view, |it| it.heard().is_some()) {
-        highest = highest.max(view.life.log()?.last_elected().term.later_by(TAKEOVER));
+        highest = highest.max(takeover_floor(view)?);
     }
     let wait = if !is_best(view, Peer::votes) {
         SILENT

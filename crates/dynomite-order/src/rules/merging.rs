@@ -164,15 +164,10 @@ pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
 /// merge takes their writes.
 fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
     let end = peer.position.map(|it| it.last.min(log.committed()));
-    match shared_with(log, peer, LogIndex::ZERO) {
-        Some(shared) => Some(shared) < end,
-        // The peer may have missed the first election.
-        // Or it has led, and the own log no longer reaches back to its last commit.
-        None => {
-            let has_led_alone =
-                |at: OrderPosition| at.term.leader == peer.state.id.0 && at.last > at.committed;
-            (ends_unelected(peer) || peer.position.is_some_and(has_led_alone))
-                && end > Some(LogIndex::ZERO)
-        }
+    if let Some(shared) = shared_with(log, peer, LogIndex::ZERO) {
+        return Some(shared) < end;
     }
+    // The peer may have missed the first election. Or it has led, and the own log no longer has its last commit.
+    let has_led = |at: OrderPosition| at.term.leader == peer.state.id.0 && at.last > at.committed;
+    (ends_unelected(peer) || peer.position.is_some_and(has_led)) && end > Some(LogIndex::ZERO)
 }

@@ -135,7 +135,11 @@ pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
         },
     };
     let unsure = ring.ready_voters(token).filter(|it| it.is_approximate());
-    unsure.map(of_node).collect()
+    let (mut named, crashed): (Vec<_>, Vec<_>) = unsure.partition(|it| it.is_partial());
+    if named.is_empty() {
+        named.extend(crashed.first());
+    }
+    named.into_iter().map(of_node).collect()
 }
 
 /// The writes at `DC_ONE` that end with a terminating pod of a classical ring without persistence. A drain or a

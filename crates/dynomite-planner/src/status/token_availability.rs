@@ -1,8 +1,7 @@
 //! Whether each token can be served: its headroom, and full or busy stores that keep it from taking writes.
 
 use dynomite_api::Token;
-use dynomite_api::contract::OrderRole;
-use dynomite_api::contract::REASON_SLOW_REQUEST;
+use dynomite_api::contract::{OrderRole, REASON_SLOW_REQUEST};
 use dynomite_api::crd::TokenStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
