@@ -1,7 +1,7 @@
 //! Whether each token can be served: its headroom, and full or busy stores that keep it from taking writes.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{OrderRole, REASON_SLOW_REQUEST};
+use dynomite_api::contract::{OrderFacts, OrderRole, REASON_SLOW_REQUEST};
 use dynomite_api::crd::TokenStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -67,16 +67,18 @@ impl StatusInput<'_> {
             return counted;
         }
         // A classical node that is left out still answers the engines that reach it.
-        let reaches_quorum = |it: &Node<'_>| {
-            let is_classical =
-                write_order::facts(it).is_some_and(|it| it.role == OrderRole::Classical);
-            is_classical && self.runs(it) && !it.refuses_quorum()
+        let reaches_quorum = |node: &Node<'_>| {
+            let reaches = |it: &OrderFacts| {
+                let is_classical = it.role == OrderRole::Classical;
+                is_classical && !it.refuses_quorum && (node.token == token || !it.misses_token)
+            };
+            self.runs(node) && write_order::facts(node).is_some_and(reaches)
         };
         let answers = |it: &Node<'_>| {
             let is_left_out = self.is_cut_from_quorum(it) && it.has_proof() && !it.terminating();
             serves(it).map(|serves| serves || is_left_out)
         };
-        if self.ring.holders(token).any(reaches_quorum) {
+        if self.ring.all().any(reaches_quorum) {
             counted = self
                 .ring
                 .headroom_where(self.cluster, token, None, &answers);
