@@ -103,11 +103,14 @@ impl Term {
     /// A term of the same epoch, after so many more elections.
     #[must_use]
     pub fn later_by(self, elections: u64) -> Self {
-        let next = |term: Self, _| Self {
-            counter: term.next_counter(term.epoch(), None),
-            ..term
+        let epoch = self.epoch();
+        let counter = if epoch.is_named() {
+            let election = (self.election() + elections).min((1 << ELECTION_BITS) - 1);
+            epoch.start().counter | election << ID_BITS
+        } else {
+            self.counter.saturating_add(elections)
         };
-        (0..elections).fold(self, next)
+        Self { counter, ..self }
     }
 
     /// The counter of the next election, which is in this term's epoch or in a later one.

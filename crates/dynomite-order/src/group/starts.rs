@@ -12,6 +12,7 @@ pub(crate) struct Starts {
     last: PeerState,
     earlier_serial: u64,
     inherited: Option<Term>,
+    has_forgotten: bool,
 }
 
 impl Starts {
@@ -37,6 +38,7 @@ impl Starts {
 
     pub(super) fn note(&mut self, state: PeerState) {
         let before = std::mem::replace(&mut self.last, state);
+        self.has_forgotten &= !state.admitted;
         if before.id == state.id {
             return;
         }
@@ -49,6 +51,15 @@ impl Starts {
             .max(self.earlier_serial.saturating_add(has_outdated.into()));
         self.inherited =
             (before.voting == Voting::ShutDown && before.admitted).then_some(before.promised);
+        let lacks_votes =
+            state.volume == VolumeState::default() || state.promised < before.promised;
+        self.has_forgotten |=
+            before.id != NodeId::NONE && lacks_votes && !state.admitted && self.inherited.is_none();
+    }
+
+    /// Whether a start has ended with votes that nobody may know, and no later start has been admitted.
+    pub(crate) fn has_forgotten(&self) -> bool {
+        self.has_forgotten
     }
 
     /// The serial that the hard state of the present start must have had; 0 if none was ever heard.

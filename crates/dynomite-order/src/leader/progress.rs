@@ -103,7 +103,7 @@ impl Progress {
         self.application = application;
     }
 
-    pub(super) fn awaits_repair(&self) -> bool {
+    pub(crate) fn awaits_repair(&self) -> bool {
         self.sent.is_none()
     }
 

@@ -434,9 +434,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
         let peer = &mut self.group[index];
         match verdict {
-            Verdict::Admit => {
+            Verdict::Admit | Verdict::AdmitWithLoss => {
                 peer.owe_status();
                 leader.set_application(peer.id(), Application::Granted);
+                if matches!(verdict, Verdict::AdmitWithLoss) {
+                    self.note_takeover();
+                }
             }
             Verdict::Elect if !leader.is_resigning() => {
                 tracing::info!("this leader resigns, to go on without a replica that is given up");

@@ -109,10 +109,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
+    pub(super) fn note_takeover(&mut self) {
+        tracing::warn!("this replica leads without replicas that may have later writes");
+        self.note_loss(LossCause::GivenUp, 0);
+    }
+
     fn win(&mut self) {
         if election::wins_with_loss(&self.view()) {
-            tracing::warn!("this replica is elected without replicas that may have later writes");
-            self.note_loss(LossCause::GivenUp, 0);
+            self.note_takeover();
         }
         let (term, founders) = (self.election.promised(), election::founders(&self.view()));
         if let Some(log) = self.life.log_mut().filter(|log| log.history() == 0) {

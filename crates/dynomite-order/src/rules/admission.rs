@@ -61,6 +61,8 @@ pub(crate) fn has_recovered_entries(view: &View) -> bool {
 pub(crate) enum Verdict {
     Wait,
     Admit,
+    /// A majority has forgotten its votes. It may have elected another leader, whose commits no replica has now.
+    AdmitWithLoss,
     /// The leader resigns, because only a [takeover](needs_takeover) can admit the applicant.
     Elect,
 }
@@ -84,14 +86,17 @@ pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: Lo
     };
     let agrees = |peer: &Peer| has(peer) || vouches(peer);
     let is_known = leader.is_founder(applicant) || restarted_cleanly;
+    let forgetful = view.group.voters().filter(|it| it.starts().has_forgotten());
     if !has(applicant) || !is_known && !are_enough(view, agrees) {
         Verdict::Wait
-    } else if is_known
-        || remember_enough(view, agrees)
-        || !applicant.votes()
-        || !needs_takeover(view, agrees)
-    {
+    } else if is_known || !applicant.votes() || remember_enough(view, agrees) {
         Verdict::Admit
+    } else if !needs_takeover(view, agrees) {
+        if forgetful.count() >= view.group.majority() {
+            Verdict::AdmitWithLoss
+        } else {
+            Verdict::Admit
+        }
     // The founders of a new leader may not have said yet that they are admitted.
     } else if leader.age() >= ALONE && view.group.is_majority(has) {
         Verdict::Elect

@@ -197,11 +197,6 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     if is_running || !election.may_campaign() || !could_win(view) {
         return None;
     }
-    let promises = view.group.states().map(|state| state.promised);
-    let mut highest = promises.fold(election.promised(), Term::max);
-    if admission::needs_takeover(view, |it| it.heard().is_some()) {
-        highest = highest.max(takeover_floor(view)?);
-    }
     let wait = if !is_best(view, Peer::votes) {
         SILENT
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
@@ -210,7 +205,15 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
         // A process that was stopped reads old heartbeats first. Their election may have a winner by now.
         OLD_HEARTBEATS
     };
-    (election.ticks_electable() >= wait).then_some(Term {
+    if election.ticks_electable() < wait {
+        return None;
+    }
+    let promises = view.group.states().map(|state| state.promised);
+    let mut highest = promises.fold(election.promised(), Term::max);
+    if admission::needs_takeover(view, |it| it.heard().is_some()) {
+        highest = highest.max(takeover_floor(view)?);
+    }
+    Some(Term {
         counter: epoch::next_counter(view, highest)?,
         leader: view.id.0,
     })

@@ -54,7 +54,7 @@ pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, 
         }
     }
     // A leader of a later term may need this replica for its majority.
-    let is_current = |term: &Term| too_far.is_none_or(|it| term.is_elected() && term.counter >= it);
+    let is_current = |term: &Term| too_far.is_none_or(|it| term.counter >= it);
     let best = best.filter(|(term, ..)| view.may_follow() && is_current(term));
     // Beside a majority, only the other side needs a copy.
     let apart = apart && !view.has_quorum();

@@ -5,7 +5,7 @@ use dynomite_protocol::limits::ENDLESS_SCRIPT;
 use super::{epoch, slowness};
 use crate::group::Peer;
 use crate::interface::{Bottleneck, NodeId};
-use crate::leader::Leader;
+use crate::leader::{Leader, Progress};
 use crate::limits::{ALONE, HAND_BACK, TICK};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -81,6 +81,21 @@ fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
     view.group.peers().filter(counts).count() >= view.group.majority()
 }
 
+/// Whether another replica could lead in place of a leader whose store is stuck. That need not be a
+/// [successor](best_successor): a leader takes no follower before its store leads, and an unfit store is better than
+/// one that hangs. A store that has stalled together with the own store says so within a second of it.
+fn has_working_replica(view: &View, leader: &Leader) -> bool {
+    let hangs = TICK * view.health.silent_ticks >= view.config.timeout + TICK * ALONE;
+    view.group.voters().any(|peer| {
+        let is_damaged = (leader.progress(peer.id())).is_some_and(Progress::awaits_repair);
+        peer.with_log().is_some_and(|(it, _)| {
+            it.is_active()
+                && (it.admitted || !leader.term().is_elected())
+                && (it.store.fit || hangs && !it.store.hangs && !is_damaged)
+        })
+    })
+}
+
 /// Whether the leader stops executing requests now.
 pub(crate) fn is_due(view: &View) -> bool {
     let Some(leader) = view.role.leader().filter(|it| !it.is_resigning()) else {
@@ -98,16 +113,12 @@ pub(crate) fn is_due(view: &View) -> bool {
         !view.is_fit() && (had_time && !is_needed || !view.health.is_stuck) || !view.group.votes();
     let yields = best_successor(view, leader)
         .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
-    // A leader takes no follower before its store leads, so it has no successor to name.
-    let never_began = is_unfit
-        && view.health.is_stuck
-        && view.phase != StorePhase::Leading
-        && (view.group.voters().filter_map(Peer::with_log)).any(|(it, _)| it.can_lead());
+    let is_useless = is_unfit && view.health.is_stuck && has_working_replica(view, leader);
     // Nobody would merge its writes.
     let is_left_behind =
         view.group.is_dismissed() && (!leader.term().is_elected() || view.refuses_quorum());
     yields
-        || never_began
+        || is_useless
         || is_left_behind
         || epoch::needs_new_term(view)
         || !view.config.serves

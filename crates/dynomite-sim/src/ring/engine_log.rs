@@ -13,7 +13,7 @@ use super::Ring;
 const LEADS: &str = "this replica leads";
 /// A replica records that the ring goes on without writes that it may have committed.
 const TAKEOVERS: [&str; 2] = [
-    "this replica is elected without replicas that may have later writes",
+    "this replica leads without replicas that may have later writes",
     "no other replica has data: the order begins again with this store",
 ];
 
