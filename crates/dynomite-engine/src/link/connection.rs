@@ -230,6 +230,11 @@ impl Link {
         self.suspect
     }
 
+    /// Whether a request on it can be expected to get an answer.
+    pub(crate) fn answers(&self) -> bool {
+        self.takes_requests() && !self.refuses() && !self.suspect
+    }
+
     /// Whether the peer is known not to number its writes.
     pub(crate) fn is_plain(&self) -> bool {
         self.speaks == Speaks::Plain

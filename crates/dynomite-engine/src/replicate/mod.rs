@@ -540,10 +540,8 @@ impl Replication {
 fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> bool {
     let answers = |id: &LinkId| match *id {
         LinkId::STORE => is_own_serving,
-        _ => links.get(*id).is_some_and(|it| {
-            let serves = !it.refuses() && it.order_state() != Some(OrderState::Unavailable);
-            serves && it.takes_requests() && !it.is_suspect()
-        }),
+        _ => (links.get(*id))
+            .is_some_and(|it| it.answers() && it.order_state() != Some(OrderState::Unavailable)),
     };
     let topology = ring.topology();
     let mut segments = (0..topology.segments()).map(|it| topology.segment(it));
@@ -554,8 +552,7 @@ fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> boo
 fn reaches_quorum(View { ring, links, .. }: View<'_>, segment: usize) -> bool {
     let voters = ring.voters();
     let owners = voters.arrange(&ring.topology().segment(segment).local);
-    let answers = |it: &Link| it.takes_requests() && !it.refuses() && !it.is_suspect();
-    let is_reached = |id: &&LinkId| links.get(**id).is_some_and(answers);
+    let is_reached = |id: &&LinkId| links.get(**id).is_some_and(Link::answers);
     let reached = owners[..voters.count].iter().filter(is_reached);
     reached.count() >= voters.needed
 }

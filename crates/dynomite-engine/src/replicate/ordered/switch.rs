@@ -210,10 +210,13 @@ impl Switch {
             let has_late_writes = std::mem::take(&mut self.has_withdrawn)
                 && cx.settings.write_consistency == Consistency::DcOne
                 && cx.links.local_peers().any(has_open_write);
+            // Only a hello that agrees shows that all writes of its engine have arrived.
+            let has_agreed = |it: &Link| self.last_hello(it).is_some_and(|it| it.agreed);
+            let lacks_peer = has_late_writes || !cx.links.local_peers().all(has_agreed);
             replica.begin(Beginning {
                 may_differ: store.has_distributed,
                 has_missed_writes: store.missing_writes > 0,
-                lacks_peer: has_late_writes || self.absent_peer(cx.links).is_some(),
+                lacks_peer,
                 is_late_copy: std::mem::take(&mut self.is_late_copy),
             });
         } else if replica.store().is_left_attached() {
@@ -279,9 +282,13 @@ impl Switch {
             .map(name)
     }
 
+    fn last_hello(&self, link: &Link) -> Option<&Hello> {
+        let seed = link.peer()?;
+        self.hello_of(self.session_of(&seed.rack, seed.token)?)
+    }
+
     fn has_spoken(&self, link: &Link) -> bool {
-        link.peer()
-            .is_some_and(|seed| self.session_of(&seed.rack, seed.token).is_some())
+        self.last_hello(link).is_some()
     }
 
     /// Whether this engine and the connected engines of its token are at least half of that token's replicas.
