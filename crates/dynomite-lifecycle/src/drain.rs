@@ -13,6 +13,7 @@ use crate::event::ProcessName;
 use crate::proof::{Next, breach, last_account};
 use crate::reason;
 use crate::record::ProofRecord;
+use crate::state::State;
 use crate::time::elapsed;
 
 /// After this long without a new or open request, the clients have gone.
@@ -57,6 +58,8 @@ pub(crate) struct Drain {
 enum DrainStep {
     /// Clients go elsewhere and open requests finish, under this proof.
     Quiet(ClientDrain, ProofRecord),
+    /// The sidecar has restarted, and has no proof. Its engine may still serve, and await a merge.
+    Resumed,
     /// The engine is ordered to standby.
     Standby {
         since: Timestamp,
@@ -75,10 +78,16 @@ enum DrainStep {
 
 impl Drain {
     /// Starts the shutdown. Only an open node has clients to wait for.
-    pub(crate) fn begin(cx: &mut Context, proof: Option<&ProofRecord>, is_open: bool) -> Self {
+    pub(crate) fn begin(cx: &mut Context, state: &State) -> Self {
+        let proof = state.numbered_proof();
+        // A running sidecar fences the store as soon as it is unproven.
+        let was_serving = matches!(state, State::Unproven) && cx.outbox.is_exposed();
         let (step, account) = match proof {
-            Some(proof) if is_open => (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None),
+            Some(proof) if state.is_open() => {
+                (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None)
+            }
             Some(proof) => (DrainStep::Engine, last_account(cx, proof.since)),
+            None if was_serving => (DrainStep::Resumed, None),
             None => (DrainStep::Engine, None),
         };
         cx.outbox.abandon();
@@ -138,6 +147,23 @@ impl Drain {
                     return None;
                 }
                 DrainStep::Standby { since: cx.now }
+            }
+            DrainStep::Resumed => {
+                let may_run = !cx.engine_process.is_down();
+                let is_unknown = cx.engine.last().is_none() || !cx.engine_process.is_known();
+                let facts = cx.engine.last().map(|it| &it.facts);
+                let serves = facts.is_some_and(|it| it.state == EngineState::Normal);
+                if may_run && is_unknown && elapsed(cx.now, self.begun) < QUIET_LIMIT
+                    || serves && may_merge && awaits_merge(cx)
+                {
+                    return None;
+                }
+                // A store that was catching up has no proof, and must not serve for a merge.
+                if cx.order_facts().is_none_or(|it| it.resumption.is_some()) {
+                    DrainStep::Engine
+                } else {
+                    DrainStep::Standby { since: cx.now }
+                }
             }
             DrainStep::Standby { since } if lone.is_some() && cx.stands_by() => {
                 if elapsed(cx.now, *since) < HANDOVER || !lone?.hears_taker {

@@ -167,8 +167,7 @@ impl Lifecycle {
     pub(super) fn shut_down(&mut self, exit: bool) {
         if !self.state.is_draining() {
             self.renewal.cancel();
-            let proof = self.state.numbered_proof();
-            let drain = Drain::begin(&mut self.cx, proof, self.state.is_open());
+            let drain = Drain::begin(&mut self.cx, &self.state);
             self.state = State::Draining(Box::new(drain));
         }
         if let State::Draining(drain) = &mut self.state {

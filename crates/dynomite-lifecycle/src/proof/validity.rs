@@ -31,7 +31,13 @@ pub(crate) enum Remembered {
 /// Checks the proof on disk. It holds only for the same pod and the same run of the store.
 pub(crate) fn remembered(cx: &Context, store: &StoreInfo) -> Remembered {
     let Some(proof) = &cx.record.proof else {
-        return Remembered::Nothing;
+        // A node that leaves has ended its proof, and still serves. Only a launcher knows that it leaves.
+        let may_leave = cx.outbox.is_exposed() && !cx.store_process.is_known();
+        return if may_leave {
+            Remembered::WaitForProcesses
+        } else {
+            Remembered::Nothing
+        };
     };
     let same_store = proof.run_id == store.facts.run_id
         && proof.pod_uid == cx.desired.pod_uid()

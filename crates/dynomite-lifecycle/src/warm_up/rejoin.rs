@@ -188,7 +188,8 @@ fn serves(desired: &NodeDesired) -> bool {
 
 /// Waits until store and engine can open with the node's own data.
 pub(super) fn advance_rejoin(cx: &mut Context, rejoin: Box<Rejoin>) -> Outcome {
-    if is_replica(cx) {
+    // A store that started as a replica of its engine takes no writes, and has no stream that a log could continue.
+    if is_replica(cx) || cx.store.fresh().is_some_and(|it| it.is_fed) {
         return ask(cx, Command::Detach);
     }
     if cx.store.fresh().is_none() || cx.engine_state() != Some(EngineState::Standby) {

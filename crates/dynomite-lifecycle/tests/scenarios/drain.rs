@@ -94,6 +94,35 @@ fn the_engine_outlasts_a_new_record_of_lost_writes_until_the_operator_can_have_r
 }
 
 #[test]
+fn a_sidecar_that_restarts_while_its_pod_leaves_still_waits_for_the_merge() {
+    let mut document = desired();
+    document.consistency.write = ConsistencyLevel::DcOne;
+    let mut world = World::new(document);
+    world.until_ready();
+    world.order_facts = Some(OrderFacts {
+        awaits_writes: true,
+        ..OrderFacts::default()
+    });
+    let terminate = |world: &mut World| {
+        for name in [ProcessName::Store, ProcessName::Engine] {
+            world.send(Event::Process(name, ProcessEvent::Terminating));
+        }
+    };
+    terminate(&mut world);
+    world.steps(20);
+    world.sidecar_restarts();
+    terminate(&mut world);
+    let log = world.log.len();
+    world.steps((10_000 / crate::world::STEP_MS).cast_unsigned());
+    assert!(world.engine.is_some() && world.exposed);
+    assert!(!world.log[log..].iter().any(|it| it.contains("Standby")));
+    world.order_facts = Some(OrderFacts::default());
+    world.until("both are gone", |world| {
+        world.engine.is_none() && world.store.is_none()
+    });
+}
+
+#[test]
 fn a_container_that_ends_alone_takes_the_node_down_and_up_again() {
     let mut world = World::new(desired());
     world.until_ready();
