@@ -177,11 +177,19 @@ impl Holdings {
 
     /// Whether a comparison has repaired the voters without this replica. No number shows those repairs.
     pub(super) fn lacks_repairs(&self, nodes: &[&Node<'_>], x: usize) -> bool {
-        let rounds = nodes.iter().filter_map(|it| last_round(it));
-        let repairs = rounds.filter(|it| found_all_equal(it) && basis(it).is_some());
-        let repaired_at = repairs.filter_map(|it| it.finished_at).max();
-        let since = nodes[x].heard().and_then(|it| it.proof.since);
-        !self.replicas[x].votes && nodes[x].has_proof() && since < repaired_at
+        if self.replicas[x].votes || !nodes[x].has_proof() {
+            return false;
+        }
+        // Each node has its own clock, so only ages can be compared.
+        let age = |node: &Node<'_>, time: Option<Timestamp>| {
+            u64::try_from(node.heard()?.at.duration_since(time?).as_secs()).ok()
+        };
+        let proven = age(nodes[x], nodes[x].heard().and_then(|it| it.proof.since));
+        let mut repaired = nodes.iter().filter_map(|node| {
+            let round = last_round(node).filter(|it| found_all_equal(it) && basis(it).is_some())?;
+            age(node, round.finished_at)
+        });
+        repaired.any(|repaired| proven.is_none_or(|it| it + SLACK_SECONDS > repaired))
     }
 
     /// The proofs of the approximate replicas, if they alone may have writes of a quorum.

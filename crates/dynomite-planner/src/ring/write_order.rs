@@ -61,19 +61,30 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     let lacking = sync.all_behind().map(|(node, _)| node);
     let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node));
     let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
-    let mut lacking = lacking.chain(early.map(|it| &it.name));
+    let unnoticed = early.chain(ring.all().filter(|it| lacks_files(ring, it)));
+    let mut lacking = lacking.chain(unnoticed.map(|it| &it.name));
     let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
     Some(Unwanted::Behind(node))
 }
 
+fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
+    let received = node.engine()?.received.as_ref();
+    received.filter(|_| node.has_proof())
+}
+
+/// Whether a node lacks distributed writes that a restarted replica has in its files. Only in a classical ring does
+/// that replica keep them.
+fn lacks_files(ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    let accounts = ring.peers_of(node).filter_map(|it| {
+        let account = it.heard()?.unproven.as_ref()?.account.as_ref()?;
+        account.received.as_ref()
+    });
+    let mut classical = accounts.filter(|it| it.position.is_none());
+    received(node).is_some_and(|own| classical.any(|it| own.lacks(it) > 0))
+}
+
 /// Whether a node has left the last order without some of its entries. It counts as behind only seconds later.
 fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
-        node.engine()?
-            .received
-            .as_ref()
-            .filter(|_| node.has_proof())
-    }
     let mut others = ring.peers_of(node).filter(|it| !ring.is_leaving(it));
     let lacks = |own: &Received| {
         let age = |it| own.lacks_end_of_order(received(it)?);

@@ -66,6 +66,15 @@ impl StatusInput<'_> {
         if counted.ready >= counted.required {
             return counted;
         }
+        // One replica that reaches the home is enough. At `DC_ONE`, so is a classical one whose rack does not count.
+        let serves_alone = |it: &Node<'_>| {
+            let is_classical = it.order().is_none() && !self.cluster.needs_majority();
+            self.runs(it) && (is_classical || it.reaches_home())
+        };
+        if self.ring.holders(token).any(serves_alone) {
+            counted.ready = counted.required;
+            return counted;
+        }
         // A classical node that is left out still answers the engines that reach it.
         let reaches_quorum = |node: &Node<'_>| {
             let reaches = |it: &OrderFacts| {

@@ -2,7 +2,7 @@
 //!
 //! It starts no copy. `node_documents::desired` gives each node its donors and its turn, and the node begins.
 
-use dynomite_api::contract::NodePhase;
+use dynomite_api::contract::{NodePhase, OrderFacts};
 
 use super::node_documents;
 use crate::capabilities::warm_up::grants::remove_used_acceptances;
@@ -129,6 +129,14 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
         step.wait(Notice::waits(reason::SERVE_GATE, message));
         return;
     }
+    if let Some(node) = ring.nodes.iter().find(|it| misses_first_election(pass, it)) {
+        let message = format!(
+            "the ring begins to serve when node {} has an elected leader: if this lasts, check the network between the peer ports of its replicas",
+            node.name
+        );
+        step.wait(Notice::waits(reason::SERVE_GATE, message));
+        return;
+    }
     let tag = ring.tokens.hash_tag.as_deref();
     let record = objects::token_record(pass.cluster, pass.observed, ring, Some(pass.now), tag);
     step.apply(
@@ -142,6 +150,17 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     };
     let event = Action::normal(reason::RING_SERVES, message);
     step.act(event, "the ring begins to serve");
+}
+
+/// Whether a node has no history, although all its replicas have begun the order. If those crashed later, they would
+/// take its empty store for the result of a recovery, and copy it.
+fn misses_first_election(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+    let has_begun = |it: &Node<'_>| it.waits_for_gate() && it.order().is_some();
+    let lacks_history =
+        |it: &OrderFacts| !it.majority && it.position.is_some_and(|at| at.history == 0);
+    pass.ring.home.desired().is_none()
+        && node.order().is_some_and(lacks_history)
+        && pass.ring.replicas(node.token).all(has_begun)
 }
 
 /// Whether a node may still hold a bootstrap grant. A pod without an address never got a document,
