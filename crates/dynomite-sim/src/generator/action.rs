@@ -35,6 +35,8 @@ pub(super) enum Victim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Action {
     Kill(Who, Victim),
+    /// All other replicas of the token fail together.
+    KillAllBut(Who, Victim),
     KillSidecar(Who),
     /// A person deletes the pod gracefully.
     Delete(Who),
@@ -107,7 +109,7 @@ fn racks(random: &mut Random) -> u8 {
 }
 
 /// Each line is switched on or off for a whole run, so that rare pairs meet often in some runs.
-pub(super) const KINDS: [Draw; 26] = [
+pub(super) const KINDS: [Draw; 27] = [
     |it| Action::Kill(who(it), it.choose(&[Victim::Store, Victim::StoreContainer])),
     |it| {
         Action::Kill(
@@ -121,6 +123,10 @@ pub(super) const KINDS: [Draw; 26] = [
             who(it),
             it.choose(&[Victim::Zone, Victim::Zone, Victim::Volume]),
         )
+    },
+    |it| {
+        let what = it.choose(&[Victim::Store, Victim::Engine, Victim::Pod]);
+        Action::KillAllBut(who(it), what)
     },
     |it| Action::KillSidecar(who(it)),
     |it| Action::Delete(who(it)),
@@ -174,6 +180,7 @@ impl Action {
         let (is_linked, has_replicas) = (shape.datacenters > 1, shape.racks > 1);
         match self {
             Self::CutDatacenter | Self::Switchover => is_linked,
+            Self::KillAllBut(..) => shape.is_reckless && shape.racks > 2,
             Self::Flush => shape.has_databases,
             Self::Reject => !shape.is_classical,
             Self::FailVolume(_) => !shape.is_in_memory,
@@ -202,6 +209,7 @@ impl Action {
         !matches!(
             self,
             Self::Kill(..)
+                | Self::KillAllBut(..)
                 | Self::KillSidecar(_)
                 | Self::Delete(_)
                 | Self::Blackout

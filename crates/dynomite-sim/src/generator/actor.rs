@@ -1,5 +1,7 @@
 //! Carries out the steps of a schedule, and plays the person who follows the status.
 
+use std::time::Duration;
+
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::WriteOrder;
@@ -82,6 +84,17 @@ impl Actor {
                 Some(node) => self.kill(datacenter, node, what).map(Some)?,
                 None => None,
             },
+            Action::KillAllBut(who, what) => {
+                let victims = self.all.at(datacenter, |world| {
+                    let (spared, mut all) = (world.find(who, ordinal), world.replicas_at(ordinal));
+                    all.retain(|it| Some(*it) != spared);
+                    all
+                });
+                for node in &victims {
+                    self.kill(datacenter, *node, what)?;
+                }
+                victims.first().map(drop)
+            }
             Action::Delete(who) => victim(&mut self.all, who).map(|node| {
                 let name = self.all.ring.nodes[node].name.clone();
                 self.all.at(datacenter, |it| it.begin_deletion(&name));
@@ -206,7 +219,10 @@ impl Actor {
             all.all().all(|it| all.is_settled(it))
         })?;
         if has_its_mode(&mut self.all) {
-            self.all.at(0, World::resume_races);
+            self.all.at(0, |world| {
+                world.resume_races();
+                world.oracle.switched_until = world.oracle.switched_until.min(world.ring.now);
+            });
         }
         Ok(())
     }
@@ -381,7 +397,7 @@ impl World {
 
     fn switch_order(&mut self) {
         self.config.classical ^= true;
-        self.oracle.has_switched = true;
+        self.oracle.switched_until = Duration::MAX;
         let order = if self.config.classical {
             WriteOrder::Classical
         } else {

@@ -45,7 +45,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if !serves_again(all, limit, &broken)? || broken.is_empty() {
         return Ok(());
     }
-    // Beside a broken minority, a roll may cost the majority for a moment.
+    // Beside a broken minority, a roll may cost the majority for a moment: "A restart while a zone is down" in
+    // `docs/reference/restarts.md`.
     let declared = all.at(home, |it| it.declared());
     let others = all.ring.all().filter(|it| !broken.contains(it));
     let mut others = others.map(|it| &all.ring.nodes[it]);
@@ -54,7 +55,7 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     }
     // At `DC_ONE`, replicas also serve while they wait for an admission. The returning replica may then have the
     // better log, and they must copy it.
-    if waits_for_replica(all) {
+    if awaits_admission(all) {
         return Ok(());
     }
     let first = all.ring.operations.len();
@@ -168,16 +169,20 @@ fn lacks_endpoint(all: &mut Federation) -> Option<String> {
     empty.map(|_| "a Service has no endpoint".to_owned())
 }
 
+/// At `DC_ONE`, the status does not name the wait for an admission.
+fn awaits_admission(all: &mut Federation) -> bool {
+    let is_at_one = !all.config(0).quorum;
+    let mut facts = all.nodes(all.home()).map(Node::facts);
+    is_at_one && facts.any(|it| it.role == OrderRole::Follower && !it.admitted)
+}
+
 /// After all replicas were down, the status names the wait only when that has lasted.
 fn waits_for_replica(all: &mut Federation) -> bool {
-    let (is_at_one, all) = (!all.config(0).quorum, &*all);
+    let (awaits_admission, all) = (awaits_admission(all), &*all);
     let nodes = || all.nodes(all.home());
     let is_proven = |node: &Node| nodes().any(|it| it.token() == node.token() && it.is_proven());
-    // At `DC_ONE`, the status does not name the wait for an admission.
-    let awaits_admission =
-        |it: &Node| it.facts().role == OrderRole::Follower && !it.facts().admitted;
     !nodes().filter(|it| it.token().is_some()).all(is_proven)
-        || is_at_one && nodes().any(awaits_admission)
+        || awaits_admission
         || all.status(all.home()).is_some_and(|status| {
             let conditions = status.conditions.iter().map(|it| &it.reason);
             let mut reasons = conditions.chain(status.plan.iter().map(|it| &it.reason));

@@ -94,7 +94,8 @@ fn ends_in_sync(actor: &mut Actor) -> Result<(), String> {
         node.clock_ms = 0;
     }
     actor.settle()?;
-    if actor.all.config(0).misses_writes {
+    let is_misaddressed = actor.all.at(0, |it| it.oracle.misaddressed_at.is_some());
+    if actor.all.config(0).misses_writes || is_misaddressed {
         // The last writes of a dead coordinator count only some seconds later.
         actor.all.steps(8000)?;
         actor.settle()?;

@@ -10,6 +10,7 @@
 //! If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{OrderRole, ProofKind};
@@ -30,6 +31,8 @@ pub(crate) const ARRIVES_MS: u64 = 400;
 const STALE_MS: u64 = 3000;
 /// After one lost packet, a coordinator may doubt a replica that was silent before, milliseconds.
 const TURNS_AWAY_MS: u64 = 200;
+/// An engine connects to a new address within this time after its sidecar has that address, milliseconds.
+const ADDRESS_MS: u64 = 2000;
 /// How often the stores of serving nodes are searched for the owed writes, milliseconds.
 const SEARCH_MS: u64 = 2000;
 
@@ -163,19 +166,23 @@ impl Ledger {
 
 impl World {
     pub(crate) fn note_acknowledged(&mut self, token: Token, write: Write, promise: Promise) {
+        let may_be_missed = self.config.misses_writes || self.is_misaddressed(write.sent);
         let ledger = &mut self.oracle.ledger;
         let is_rerouted = self.ring.network.lost_at >= Some(write.sent)
             && self.ring.now >= write.sent + ms(TURNS_AWAY_MS);
         let standing = match (promise.is_quorum, promise.is_classical) {
             _ if self.config.calm || self.config.in_order => None,
-            (true, true) if self.config.misses_writes => Some(Standing::Majority),
+            (true, true) if may_be_missed => Some(Standing::Majority),
             (true, _) => None,
             (false, true) => Some(Standing::Minority),
             (false, false) if is_rerouted => Some(Standing::Rerouted),
             (false, false) => Some(Standing::Ordered),
         };
         match standing {
-            Some(standing) => ledger.tentative.push(Tentative::new(write, standing)),
+            Some(standing) => ledger.tentative.push(Tentative {
+                may_be_missed,
+                ..Tentative::new(write, standing)
+            }),
             None => ledger.owe(token, write, self.now),
         }
     }
@@ -282,12 +289,20 @@ impl World {
     }
 
     pub(super) fn check_data(&mut self) {
-        self.config.misses_writes = self.config.misses_writes || self.has_stale_address();
+        if self.has_stale_address() {
+            self.oracle.misaddressed_at = Some(self.ring.now);
+        }
         self.follow_tentative_writes();
         for node in self.own() {
             self.check_acceptance(node);
             self.check_reader(node);
         }
+    }
+
+    /// Whether a write of this time may have gone to a stale address: "In a classical ring" in
+    /// `docs/reference/recovery.md`.
+    fn is_misaddressed(&self, sent: Duration) -> bool {
+        (self.oracle.misaddressed_at).is_some_and(|it| sent < it + ms(ADDRESS_MS))
     }
 
     /// Whether a node serves while another has not learned its new address, which parts the two as a partition does.
@@ -360,7 +375,9 @@ impl World {
         self.oracle.ledger.give_up_unspread(is_gone);
         for it in &mut self.oracle.ledger.tentative {
             let is_own = ring.group_of(&it.write.key) == Some(token);
-            it.is_taken_over |= recovers && is_own && !it.write.is_in(node.keys());
+            // A clean shutdown loses nothing, unless the replicas were apart.
+            let has_cause = it.may_be_missed || it.write.failures(ring).next().is_some();
+            it.is_taken_over |= recovers && is_own && has_cause && !it.write.is_in(node.keys());
         }
         if !self.config.in_order {
             self.begin_history();

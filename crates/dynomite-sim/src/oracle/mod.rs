@@ -13,6 +13,7 @@ mod status;
 mod tentative;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_REPLACE, ANNOTATION_SERVED_SINCE};
@@ -51,8 +52,10 @@ pub(crate) struct Oracle {
     pub permitted: BTreeSet<String>,
     /// The most nodes in each rack that the spec has had since the last change of size ended.
     pub largest_size: u32,
-    /// Whether the ring has changed between leaders and the classical mode.
-    pub has_switched: bool,
+    /// When the ring came to rest after its last change between leaders and the classical mode.
+    pub switched_until: Duration,
+    /// The last time at which a classical node did not know the address of a node that served.
+    pub misaddressed_at: Option<Duration>,
     /// The keys of racing requests that were open at such a change. A classical ring may leave them different.
     pub raced_keys: BTreeSet<String>,
     /// Whether a person has deleted the token record of the serving ring.
@@ -273,8 +276,8 @@ impl World {
         // The ring does without a rack that has no data and no place, once that rack has stopped counting.
         let counted = self.node(name).and_then(|it| it.disk.desired.as_ref());
         let counts = |other: &str| {
-            let mut racks = counted.into_iter().flat_map(|it| &it.quorum_racks);
-            racks.any(|it| other.contains(it.as_str()))
+            let racks = counted.map_or(&[][..], |it| &it.quorum_racks);
+            racks.is_empty() || racks.iter().any(|it| other.contains(it.as_str()))
         };
         // So it does while the old pods of a returning rack end.
         let is_down = |other: &str| match self.node(other) {

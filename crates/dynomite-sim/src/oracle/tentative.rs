@@ -14,8 +14,6 @@ use crate::world::World;
 
 /// The pause between two searches for the writes during a partition, milliseconds.
 const SEARCH_MS: u64 = 500;
-/// A store syncs its files within this time.
-const SYNC: Duration = Duration::from_secs(1);
 /// A killed engine is back and connected within this time.
 const RESTART: Duration = Duration::from_secs(4);
 
@@ -38,6 +36,8 @@ pub(super) enum Standing {
 pub(super) struct Tentative {
     pub(super) write: Write,
     pub(super) standing: Standing,
+    /// A replica that serves may not have got it.
+    pub(super) may_be_missed: bool,
     /// A takeover or a recovery has gone on without it, and has recorded that.
     pub(super) is_taken_over: bool,
 }
@@ -47,6 +47,7 @@ impl Tentative {
         Self {
             write,
             standing,
+            may_be_missed: false,
             is_taken_over: false,
         }
     }
@@ -72,7 +73,7 @@ impl World {
             let serving = pods.clone().filter(|node| node.holds_data());
             // Replicas that return with their own files may win an election, or a comparison, without the write.
             let needs_all = match it.standing {
-                Standing::Minority => self.config.misses_writes,
+                Standing::Minority => it.may_be_missed,
                 standing => standing != Standing::Majority,
             };
             let members = replicas.filter(|node| node.has_pod() || declared.contains(&node.name));
@@ -119,18 +120,23 @@ impl World {
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
-        // A replica that had it has crashed before its files were synced.
-        let was_unsynced = || write.failures(ring).any(|it| it.at < write.sent + SYNC);
+        // A power cut has taken it from a replica's files.
+        let was_unsynced = || {
+            let mut synced = write.failures(ring).filter_map(|it| it.synced.as_ref());
+            synced.any(|keys| !write.is_in(keys))
+        };
         // An engine that has just started takes writes before it is connected to all replicas.
         let follows_restart = || {
             let mut failures = ring.evidence.failures().iter();
             failures.any(|it| (it.at..it.at + RESTART).contains(&write.sent))
         };
         // "Switching between the modes" in `docs/reference/consistency.md`.
-        let is_switched = self.oracle.has_switched && self.config.misses_writes;
+        let is_switched = self.config.misses_writes && write.sent < self.oracle.switched_until;
         // The record of a conflict ends with the last engine that has it: "Risk" in `docs/runbooks/lost-writes.md`.
         let have_all_failed = || {
+            let token = ring.group_of(&write.key);
             let later = ring.evidence.failures().iter();
+            let later = later.filter(|it| it.token == token);
             let later = later.filter(|it| (write.sent..write.sent + RESTART).contains(&it.at));
             let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
             failed.len() >= self.server.resource.spec.racks.len()
@@ -163,10 +169,10 @@ impl World {
             // such a ring does not record what a crash costs.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
-            Standing::Majority if self.config.misses_writes && was_unsynced() => {
+            Standing::Majority if it.may_be_missed && was_unsynced() => {
                 vec![Excuse::recorded(write.sent)]
             }
-            Standing::Minority if self.config.misses_writes || follows_restart() => {
+            Standing::Minority if it.may_be_missed || follows_restart() => {
                 vec![Excuse::recorded(write.sent)]
             }
             Standing::Majority | Standing::Minority => Vec::new(),

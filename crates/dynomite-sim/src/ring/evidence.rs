@@ -17,7 +17,7 @@ const APART: Duration = ms(90_000);
 
 /// A node has ended against its will, or has lost its data.
 pub(crate) struct NodeFailure {
-    token: Option<Token>,
+    pub(crate) token: Option<Token>,
     pub(crate) node: String,
     pub(crate) at: Duration,
     /// It explains no write that was sent before this time.
@@ -25,6 +25,8 @@ pub(crate) struct NodeFailure {
     /// Whether it has been without a majority ever since its ring was created.
     pub(crate) was_always_alone: bool,
     pub(crate) keys: Keys,
+    /// The keys that a power cut has left in its files.
+    pub(crate) synced: Option<Keys>,
     /// The keys of each replica that goes on.
     pub(crate) survivors: Vec<Keys>,
 }
@@ -51,6 +53,8 @@ pub(crate) struct Evidence {
     takeovers: Vec<Takeover>,
     /// When a client last sent a flush.
     flushed_at: Option<Duration>,
+    /// When a replica of each token last gave up a branch that could not be merged.
+    unmerged_at: BTreeMap<Option<Token>, Duration>,
 }
 
 impl Evidence {
@@ -64,6 +68,13 @@ impl Evidence {
 
     pub(crate) fn note_flush(&mut self, now: Duration) {
         self.flushed_at = Some(now);
+    }
+
+    /// The failures since the one with this number were a power cut, which has left these keys.
+    pub(super) fn note_power_cut(&mut self, first: usize, synced: &Keys) {
+        for failure in &mut self.failures[first..] {
+            failure.synced = Some(synced.clone());
+        }
     }
 
     pub(crate) fn appends(&self, key: &str) -> &[Append] {
@@ -89,7 +100,6 @@ impl Ring {
             it.store.persistence == Persistence::None && (it.order.is_classical() || is_last)
         });
         match pod.terminating.filter(|_| is_loss) {
-            _ if pod.leaves_after_crash() => self.note_failure(node),
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
             Some(since) => self.note_loss_since(node, since.saturating_sub(NOTICED)),
             None => {}
@@ -101,7 +111,6 @@ impl Ring {
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
         let (pod, evidence) = (&self.nodes[node], &self.evidence);
         let is_recent = |at: Duration| self.now < at + APART;
-        let mut failures = evidence.failures.iter();
         let has_restarted = |it: &Node| it.server.as_ref().map(|it| it.started) > pod.parted_at;
         let reached = || {
             let all = self.all().filter(|it| self.are_connected(node, *it));
@@ -109,8 +118,9 @@ impl Ring {
             let others = self.other_holders(node);
             others.filter(move |it| it.freeze != Freeze::Pod && names.contains(&&it.name))
         };
-        let has_cause = failures.any(|it| it.token == pod.token() && is_recent(it.at))
-            || pod.parted_at.is_some() && reached().count() > 0 && reached().all(has_restarted)
+        let has_cause = pod.parted_at.is_some() && reached().count() > 0 && reached().all(has_restarted)
+            // The other replicas of that side follow.
+            || evidence.unmerged_at.get(&pod.token()).copied().is_some_and(is_recent)
             || evidence.flushed_at.is_some_and(is_recent)
             || self.log_bytes.is_some()
             // See "With a home" in `docs/reference/datacenters.md`.
@@ -121,6 +131,7 @@ impl Ring {
         let others = self.other_holders(node).map(|it| it.apart_at);
         let apart_at = pod.apart_at.max(others.min().flatten());
         if has_cause && apart_at.is_some_and(|it| decided < it + NOTICED) {
+            self.evidence.unmerged_at.insert(pod.token(), self.now);
             self.note_failure(node);
         }
     }
@@ -152,6 +163,7 @@ impl Ring {
             was_always_alone: is_first_run && !has_committed,
             at: self.now,
             keys: self.keys(node).clone(),
+            synced: None,
             survivors: (self.other_holders(node).map(|it| it.keys().clone())).collect(),
         };
         self.evidence.failures.push(failure);

@@ -85,12 +85,9 @@ impl Node {
     /// Whether its rack has stopped counting.
     pub(crate) fn is_removed(&self) -> bool {
         let desired = self.disk.desired.as_ref();
-        desired.is_some_and(|it| !it.quorum_racks.contains(&it.node.rack))
-    }
-
-    /// Whether its sidecar has restarted while the pod was leaving. The new sidecar waits for no merge.
-    pub(super) fn leaves_after_crash(&self) -> bool {
-        self.terminating.is_some_and(|it| it < self.sidecar_at)
+        desired.is_some_and(|it| {
+            !it.quorum_racks.is_empty() && !it.quorum_racks.contains(&it.node.rack)
+        })
     }
 
     pub fn has_pod(&self) -> bool {

@@ -153,7 +153,7 @@ impl Ring {
         };
         if let Some(since) = since.filter(|it| is_removed && self.has_outlasted_wait(node, *it)) {
             self.note_removal(node, since);
-        } else if since.is_some_and(has_waited) || self.nodes[node].leaves_after_crash() {
+        } else if since.is_some_and(has_waited) {
             self.note_failure(node);
         } else {
             self.note_end_of_proof(node);

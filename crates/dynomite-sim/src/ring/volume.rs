@@ -112,7 +112,9 @@ impl Ring {
             .server
             .as_mut()
             .map(|it| std::mem::take(&mut it.volume_jobs));
+        let earlier = self.evidence.failures().len();
         self.remove_pod(node);
+        self.evidence.note_power_cut(earlier, &synced.keys);
         let (disk, random) = (&mut self.nodes[node].disk, &mut self.random);
         disk.files = synced;
         for job in jobs.unwrap_or_default() {
