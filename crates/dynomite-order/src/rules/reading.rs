@@ -92,8 +92,11 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     let latest = leader(view).map(|(_, term)| term);
     let is_left_behind =
         |at: OrderPosition| at.committed <= log.committed() && Some(at.elected.term) < latest;
-    let continues =
-        |it: &Channel| reader.can_continue(it, log) && !it.position().is_some_and(is_left_behind);
+    let continues = |it: &Channel| {
+        reader.can_continue(it, log)
+            && !it.position().is_some_and(is_left_behind)
+            && !it.peer().hangs()
+    };
     // An heir with the seal has every write, even if the former home has lost its data since.
     epoch::inheritance(view).is_none()
         && sources(view)

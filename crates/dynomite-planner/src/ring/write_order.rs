@@ -58,11 +58,13 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
         return Some(Unwanted::MayRemember(&node.name));
     }
     let sync = &ring.sync;
-    let lacking = sync.all_behind().map(|(node, _)| node);
-    let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node));
+    let lacking = sync.all_behind().map(|(node, _)| node.as_str());
+    let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node.as_str()));
+    // No engine knows that it lacks the last writes of a coordinator that has ended.
+    let lacking = lacking.chain(sync.in_doubt().map(|(node, _)| node));
     let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
     let unnoticed = early.chain(ring.all().filter(|it| lacks_files(ring, it)));
-    let mut lacking = lacking.chain(unnoticed.map(|it| &it.name));
+    let mut lacking = lacking.chain(unnoticed.map(|it| it.name.as_str()));
     let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
     Some(Unwanted::Behind(node))
 }

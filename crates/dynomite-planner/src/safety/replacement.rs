@@ -67,8 +67,12 @@ fn can_do_without(
     cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
 ) -> Result<(), LeaveRefusal> {
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
+    // The pod of such a claim may go at any moment. If a person has deleted all claims, one node must begin.
+    let loses_volume =
+        |it: &Node<'_>| (it.claim).is_some_and(|it| it.metadata.deletion_timestamp.is_some());
     let whole = |peer: &Node<'_>| {
         peer.ready()
+            && (!loses_volume(peer) || loses_volume(node))
             && ring.sync.behind(&peer.name).is_none()
             && !peer.order().is_some_and(|it| it.needs_copy)
     };

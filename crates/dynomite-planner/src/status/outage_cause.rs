@@ -109,9 +109,11 @@ impl<'a> StatusInput<'a> {
         })
     }
 
-    /// The replicas with an engine that does not run, or that the operator does not hear.
+    /// The replicas with an engine that does not run or a store that has not started, or that the operator does not hear.
     fn missing(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
-        self.counted(token).filter(|node| node.engine().is_none())
+        let is_missing =
+            |it: &&Node<'_>| it.engine().is_none() || it.store().is_none() && !it.has_proof();
+        self.counted(token).filter(is_missing)
     }
 
     fn lacks_only_majority(&self, token: Token) -> bool {

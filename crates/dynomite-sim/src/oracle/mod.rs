@@ -239,6 +239,14 @@ impl World {
                 uid,
                 ..
             } => self.check_retirement(name, uid),
+            Action::Delete {
+                kind: ObjectKind::PersistentVolumeClaim,
+                name,
+                ..
+            } => {
+                let pod = name.trim_start_matches("data-");
+                self.node_mut(pod).loses_volume = self.node(pod).is_some();
+            }
             _ => {}
         }
     }

@@ -53,8 +53,6 @@ pub(crate) struct Evidence {
     takeovers: Vec<Takeover>,
     /// When a client last sent a flush.
     flushed_at: Option<Duration>,
-    /// When a replica of each token last gave up a branch that could not be merged.
-    unmerged_at: BTreeMap<Option<Token>, Duration>,
 }
 
 impl Evidence {
@@ -97,7 +95,9 @@ impl Ring {
         let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
             let is_alone = it.peers.iter().all(|peer| peer.token != it.node.token);
             let is_last = is_alone || self.other_holders(node).next().is_none();
-            it.store.persistence == Persistence::None && (it.order.is_classical() || is_last)
+            let is_classical = it.order.is_classical();
+            it.store.persistence == Persistence::None && (is_classical || is_last)
+                || pod.loses_volume && is_classical
         });
         match pod.terminating.filter(|_| is_loss) {
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
@@ -111,16 +111,10 @@ impl Ring {
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
         let (pod, evidence) = (&self.nodes[node], &self.evidence);
         let is_recent = |at: Duration| self.now < at + APART;
-        let has_restarted = |it: &Node| it.server.as_ref().map(|it| it.started) > pod.parted_at;
-        let reached = || {
-            let all = self.all().filter(|it| self.are_connected(node, *it));
-            let names: Vec<_> = all.map(|it| &self.nodes[it].name).collect();
-            let others = self.other_holders(node);
-            others.filter(move |it| it.freeze != Freeze::Pod && names.contains(&&it.name))
-        };
-        let has_cause = pod.parted_at.is_some() && reached().count() > 0 && reached().all(has_restarted)
-            // The other replicas of that side follow.
-            || evidence.unmerged_at.get(&pod.token()).copied().is_some_and(is_recent)
+        let mut replicas = self
+            .all()
+            .filter(|it| self.nodes[*it].token() == pod.token());
+        let has_cause = replicas.any(|it| self.reaches_only_restarted(it))
             || evidence.flushed_at.is_some_and(is_recent)
             || self.log_bytes.is_some()
             // See "With a home" in `docs/reference/datacenters.md`.
@@ -131,9 +125,28 @@ impl Ring {
         let others = self.other_holders(node).map(|it| it.apart_at);
         let apart_at = pod.apart_at.max(others.min().flatten());
         if has_cause && apart_at.is_some_and(|it| decided < it + NOTICED) {
-            self.evidence.unmerged_at.insert(pod.token(), self.now);
             self.note_failure(node);
         }
+    }
+
+    /// Whether a node was cut off a short time ago, and the engine or the store of each replica that it reaches has
+    /// restarted since then.
+    fn reaches_only_restarted(&self, node: usize) -> bool {
+        let pod = &self.nodes[node];
+        let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + APART;
+        let Some(parted) = pod.parted_at.filter(is_recent) else {
+            return false;
+        };
+        let has_restarted = |other: &Node| {
+            let mut failures = self.evidence.failures.iter();
+            other.server.as_ref().is_some_and(|it| it.started > parted)
+                || failures.any(|it| it.node == other.name && it.at > parted)
+        };
+        let connected = self.all().filter(|it| self.are_connected(node, *it));
+        let names: Vec<_> = connected.map(|it| &self.nodes[it].name).collect();
+        let is_reached = |it: &&Node| it.freeze != Freeze::Pod && names.contains(&&it.name);
+        let mut reached = self.other_holders(node).filter(is_reached).peekable();
+        reached.peek().is_some() && reached.all(has_restarted)
     }
 
     /// A node ends against its will, or must give up its data.

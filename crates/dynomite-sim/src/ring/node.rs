@@ -49,6 +49,8 @@ pub struct Node {
     pub exited: bool,
     /// Whether the pod leaves without the operator's consent.
     pub(crate) is_deleted_by_person: bool,
+    /// Whether its volume claim is deleted, so that its files end with the pod.
+    pub(crate) loses_volume: bool,
     /// When its engine last said that it cannot join the log of another leader.
     pub(super) apart_at: Option<Duration>,
     /// Since when some way to it is cut.
