@@ -14,7 +14,7 @@ use dynomite_protocol::consistency::Consistency;
 use crate::history::regions::{Origin, Regions};
 use crate::history::{Mix, Sequences, Write, send_pipeline};
 use crate::oracle::Promise;
-use crate::ring::Reply;
+use crate::ring::{Node, Reply};
 use crate::world::{World, WorldConfig};
 
 pub(crate) struct Application {
@@ -187,6 +187,12 @@ impl World {
         let is_told = (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical());
         // While the order ends, a write may go either way. It gets the weaker of the two promises.
         let is_classical = is_told && (is_quorum || pod.facts().role == OrderRole::Classical);
+        // A ring that asks for leaders stays classical until its order can begin.
+        let has_no_order = |it: &Node| it.facts().role == OrderRole::Classical;
+        let is_classical = is_classical
+            || !is_quorum
+                && self.oracle.switched_until > self.ring.now
+                && self.nodes().all(has_no_order);
         let promise = Promise {
             is_quorum,
             is_classical,

@@ -46,8 +46,10 @@ impl Prover {
             Grant::Bootstrap { .. } => ProofKind::Bootstrap,
             Grant::AcceptLocal { .. } => ProofKind::AcceptedLocal,
         };
-        // With replicas, this grant counts only once: a donor repairs the next loss.
-        if kind == ProofKind::AcceptedLocal && cx.desired.has_replicas() {
+        // With replicas, this grant counts only once: a donor repairs the next loss. Without files, the operator
+        // must record that loss.
+        let counts_once = cx.desired.has_replicas() || cx.record.writes_no_files();
+        if kind == ProofKind::AcceptedLocal && counts_once {
             cx.record.spend_grant(cx.now, grant.clone());
         }
         let proof = new_proof(cx, kind, None)?;

@@ -24,6 +24,8 @@ pub(crate) struct WarmUp {
     pub(super) donor: Donor,
     /// Which attempt since the data was last proven, from 1.
     pub(super) attempt: u32,
+    /// How many of the earlier attempts gave a copy that differed from its donor.
+    pub(super) differing_copies: u32,
     pub(super) began: Timestamp,
     /// The donor's incarnation, once it has been read.
     pub(super) donor_run: String,

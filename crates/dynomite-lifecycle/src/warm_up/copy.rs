@@ -59,6 +59,10 @@ impl WarmUp {
             {
                 return outcome;
             }
+            if lacks_commits(cx, donor) && self.attempt <= cx.desired.donors_in_round() {
+                let why = "it has no leader, and lacks committed writes of this node".to_owned();
+                return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
+            }
             self.is_partial = self.may_miss_lost_writes(cx, donor);
             cx.record.inherit_acceptance(donor);
         }
@@ -307,6 +311,15 @@ fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
     }
     let total = u128::from(done) * u128::from(donor) / u128::from(own.min(donor).max(1));
     u64::try_from(total).ok()
+}
+
+/// Whether a donor may never get commits that this node's store still has. If the order ended after such a copy,
+/// most replicas would lack those writes, and would outvote them.
+fn lacks_commits(cx: &Context, donor: &DonorObservation) -> bool {
+    let own = cx.order_facts().and_then(|it| it.position);
+    let theirs = donor.order.as_ref().filter(|it| !it.majority);
+    let both = own.zip(theirs.and_then(|it| it.position));
+    both.is_some_and(|(own, theirs)| own.history == theirs.history && theirs.last < own.committed)
 }
 
 #[cfg(test)]

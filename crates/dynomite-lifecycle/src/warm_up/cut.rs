@@ -204,7 +204,8 @@ impl WarmUp {
             );
             return Outcome::Fail(reason::COPY_DIFFERS, why);
         }
-        if info.rejected_effects > self.rejected_effects && self.attempt <= REJECTED_COPIES {
+        if info.rejected_effects > self.rejected_effects && self.differing_copies < REJECTED_COPIES
+        {
             let why = "the store has rejected a write in its donor's stream".to_owned();
             return Outcome::Fail(reason::COPY_DIFFERS, why);
         }

@@ -84,6 +84,8 @@ pub(crate) enum Outcome {
 pub(crate) struct WarmUps {
     /// Attempts that failed since the data was last proven.
     failed: u32,
+    /// Those of them whose copy differed from its donor.
+    differing_copies: u32,
     /// Copies in a row that the store did not finish loading.
     not_taken: u32,
     /// Since when this former leader has waited for the election of its followers.
@@ -124,6 +126,7 @@ impl WarmUps {
             order: self.order.clone().filter(|it| it.names(&donor)),
             donor,
             attempt: self.failed.saturating_add(1),
+            differing_copies: self.differing_copies,
             began: cx.now,
             donor_run: String::new(),
             donor_history: String::new(),
@@ -253,6 +256,7 @@ impl WarmUps {
     ) -> Next {
         let message = format!("copying {}: {why}", attempt.donor.name);
         self.failed = self.failed.saturating_add(1);
+        self.differing_copies += u32::from(reason == reason::COPY_DIFFERS);
         let donors = cx.desired.donors_in_round();
         let grant = cx.store.last().and_then(|store| usable_grant(cx, store));
         let pause = if grant.is_some() {
@@ -300,7 +304,7 @@ impl WarmUps {
 
     /// The node has its data, so the next loss begins without a backoff.
     pub(crate) fn reset(&mut self, cx: &mut Context, prover: &mut Prover) {
-        self.failed = 0;
+        (self.failed, self.differing_copies) = (0, 0);
         (self.not_taken, self.awaits_election_since) = (0, None);
         prover.forget_failure();
         cx.record.forget_why_copy();

@@ -134,7 +134,12 @@ impl WarmUp {
             return false;
         }
         let may_have_more = |it: &NodeReport| {
-            it.proof.is_approximate || numbers_of(it).is_some_and(|it| theirs.lacks(it) > 0)
+            // No number shows the commits of a replica that has crashed before its order ended.
+            let account = it.unproven.as_ref().and_then(|it| it.account.as_ref());
+            let position = account.and_then(|it| it.received.as_ref()?.position);
+            it.proof.is_approximate
+                || position.is_some()
+                || numbers_of(it).is_some_and(|it| theirs.lacks(it) > 0)
         };
         donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more)
     }

@@ -20,6 +20,8 @@ const CALM_MS: u64 = 7000;
 const LEAVES_MS: u64 = 6000;
 /// After all replicas were down, their merge gets at least this time.
 const MERGE_MS: u64 = 30_000;
+/// After all replicas were down, a majority waits so long for a missing replica, also in a durable ring.
+const MAJORITY_MS: u64 = 30_000;
 /// A handover and a return to the preferred replica may fall into that time, for each token.
 const ELECTIONS: usize = 2;
 /// The reasons with which the status waits for a missing replica.
@@ -145,7 +147,7 @@ fn serves_again(
         }
         let has_merged = all.ring.reached.iter().any(|it| it == "MergingReplicas");
         let least = if has_merged { MERGE_MS } else { 0 };
-        let excused = waited.min(limit.map_or(0, |it| it.max(least)));
+        let excused = waited.min(limit.map_or(MAJORITY_MS, |it| it.max(least)));
         if failed_at > begun + SERVES_MS + excused {
             if limit.is_none() && waits_for_replica(all) || awaits_unreachable_replica(all, broken)
             {

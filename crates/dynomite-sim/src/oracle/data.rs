@@ -292,10 +292,27 @@ impl World {
         if self.has_stale_address() {
             self.oracle.misaddressed_at = Some(self.ring.now);
         }
+        self.follow_crashes_at_switch();
         self.follow_tentative_writes();
         for node in self.own() {
             self.check_acceptance(node);
             self.check_reader(node);
+        }
+    }
+
+    /// A ring that becomes classical has no election that would record the writes of crashed replicas: "Switching
+    /// between the modes" in `docs/reference/consistency.md`.
+    fn follow_crashes_at_switch(&mut self) {
+        let is_switching = self.config.classical && self.oracle.switched_until > self.ring.now;
+        if is_switching && self.now.is_multiple_of(SEARCH_MS) {
+            let (ring, ledger) = (&self.ring, &mut self.oracle.ledger);
+            let is_gone = |it: &Write| {
+                let mut holders = ring.nodes.iter().filter(|node| node.holds_data());
+                !holders.any(|node| it.is_in(node.keys())) && it.last_failure(ring).is_some()
+            };
+            for token in ledger.owed.keys().copied().collect::<Vec<_>>() {
+                ledger.give_up_where(token, is_gone);
+            }
         }
     }
 

@@ -13,8 +13,8 @@ use dynomite_api::contract::{Distrust, NodeReport};
 
 use crate::capabilities::warm_up::queue::is_to_copy;
 use crate::plan::{Action, Pass, Step};
-use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
+use crate::ring::{Node, write_order};
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
@@ -99,6 +99,10 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
         return None;
     }
     let behind = pass.ring.sync.behind(&node.name)?;
+    // The node would give up entries that it has confirmed, and an order that ends may never bring them back.
+    if behind.other_base && !write_order::is_wanted(pass.cluster, pass.ring) {
+        return None;
+    }
     verdict(pass, node).ok()?;
     let is_counted = !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0;
     // The gate does not count on approximate numbers, but the node compares its donor with them.
