@@ -43,11 +43,14 @@ const PAGE: &str = include_str!("../../../docs/runbooks/index.md");
 const PATIENCE: usize = 60;
 
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub(crate) struct FakeCluster {
     pub(crate) resource: DynomiteCluster,
     pub(crate) defaults: Defaults,
     pub(crate) observed: Observed,
     pub(crate) now: Timestamp,
+    /// Whether the reports age. Otherwise each is an hour younger than its node's proof.
+    pub(crate) has_running_clocks: bool,
     /// Nodes that do not answer.
     pub(crate) mute: Vec<String>,
     /// Nodes that answer while their store does not start.
@@ -195,6 +198,7 @@ impl FakeCluster {
             defaults: defaults(),
             observed: Observed::default(),
             now: "2026-01-01T00:01:00Z".parse().expect("a time"),
+            has_running_clocks: false,
             mute: Vec::new(),
             slow: Vec::new(),
             starting: Vec::new(),

@@ -7,7 +7,7 @@ use dynomite_api::contract::{
     FINDING_STORE_FULL, Finding, Grant, NodeDesired, NodePhase, NodeReport, Permission, ProofKind,
     RestoreGoal, RestoreState, StoreFacts, StoredPosition, Unproven,
 };
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodCondition;
 use serde_json::json;
 
@@ -174,7 +174,12 @@ impl FakeCluster {
         } else {
             life.order.knows_databases |= self.knows_databases || self.engines.is_some();
             life.order.knows_modules = true;
-            let mut said = says(name, &uid, life, ready);
+            let at = if self.has_running_clocks {
+                self.now
+            } else {
+                life.since
+            };
+            let mut said = says(name, &uid, life, ready, at);
             said.module_use = life.module_use;
             said.store = Some(StoreFacts {
                 keys: life.keys,
@@ -232,7 +237,7 @@ impl FakeCluster {
     }
 }
 
-fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
+fn says(name: &str, uid: &str, life: &Life, ready: bool, at: Timestamp) -> NodeReport {
     let held = life.desired.as_ref().is_some_and(|d| d.hold.is_some());
     let phase = match (life.proof.is_some(), life.warming) {
         (true, _) if held => NodePhase::Held,
@@ -264,7 +269,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
     // By its JSON form: a report may have more fields than matter here.
     let report = json!({
         "node": name, "podUid": uid, "version": "1",
-        "at": life.since + SignedDuration::from_hours(1),
+        "at": at + SignedDuration::from_hours(1),
         "desired": life.desired.as_ref().map(DesiredMark::of),
         "phase": phase, "since": "2026-01-01T00:02:00Z", "ready": ready,
         "proof": {

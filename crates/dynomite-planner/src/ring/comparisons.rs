@@ -85,7 +85,7 @@ pub(crate) fn attempt(last: Option<&CompareRound>) -> u32 {
 }
 
 /// Whether a round has seen all keys, and left none different.
-pub(super) fn found_all_equal(round: &CompareRound) -> bool {
+fn found_all_equal(round: &CompareRound) -> bool {
     let found = &round.found;
     round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
 }

@@ -15,7 +15,7 @@ use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::Timestamp;
 
 use super::Node;
-use super::comparisons::{basis, found_all_equal, last_round};
+use super::comparisons::{basis, last_round};
 use crate::gate::{self, Hold, Replica, Writes};
 use crate::helpers::digest;
 use crate::observed::pod_status::may_run;
@@ -186,8 +186,9 @@ impl Holdings {
         };
         let proven = age(nodes[x], nodes[x].heard().and_then(|it| it.proof.since));
         let mut repaired = nodes.iter().filter_map(|node| {
-            let round = last_round(node).filter(|it| found_all_equal(it) && basis(it).is_some())?;
-            age(node, round.finished_at)
+            // A round repairs keys from its start. Otherwise each new round would change the reference again.
+            let round = last_round(node).filter(|it| basis(it).is_some())?;
+            round.finished_at.map_or(Some(0), |it| age(node, Some(it)))
         });
         repaired.any(|repaired| proven.is_none_or(|it| it + SLACK_SECONDS > repaired))
     }

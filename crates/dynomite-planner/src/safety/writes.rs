@@ -445,7 +445,11 @@ impl Question<'_, '_> {
         match self.change {
             // The writes may be lone only because another replica needs its copy, or still counts.
             Change::Renewal(_) | Change::Upgrade(_) => self.takes(node),
-            Change::Dismissal(_) => false,
+            // A replica that stops counting cannot lead for a merge. But a majority may return only without it.
+            Change::Dismissal(_) => {
+                let has_majority = |it: &&Node<'_>| it.order().is_some_and(|it| it.majority);
+                !self.takes(node) && self.nodes.iter().any(has_majority)
+            }
             // A node that is not ready merges nothing, and its replicas may need it back for their majority.
             Change::Replacement(_) => self.nodes.iter().any(|it| self.takes(it) && it.ready()),
             _ => true,

@@ -269,6 +269,7 @@ fn racks_that_do_not_count_do_not_make_a_majority() {
 #[test]
 fn racks_that_do_not_count_outvote_no_key_and_copy_the_repaired_keys() {
     let mut world = comparing(with_gaps(&[(1, 1), (2, 2), (3, 3), (1, 1), (1, 1)]));
+    world.has_running_clocks = true;
     count_only_three(&mut world);
     assert!(!disrupts(&mut world, |_| ()));
     assert_eq!(compared(&world), [A, B, C]);

@@ -86,10 +86,11 @@ impl World {
                 ledger.owe(token, it.write, self.now);
                 continue;
             }
-            // Racks that leave are no majority by themselves.
-            let mut holders = serving.filter(has_it);
+            // Only the racks that count make a majority, and those that leave are none by themselves.
+            let counts = |node: &&Node| !node.is_removed();
+            let mut holders = serving.filter(has_it).filter(counts);
             if it.standing == Standing::Minority
-                && 2 * holders.clone().count() > members.count()
+                && 2 * holders.clone().count() > members.filter(counts).count()
                 && holders.any(|node| declared.contains(&node.name))
             {
                 it.standing = Standing::Majority;
