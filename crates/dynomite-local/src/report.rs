@@ -77,6 +77,7 @@ pub fn state(node: &NodeDir, report: Option<&NodeReport>) -> &'static str {
     match order(report) {
         _ if report.warm_up.as_ref().is_some_and(|it| it.bytes_done > 0) => "Copying a replica",
         _ if !report.ready => "Not ready",
+        Some(order) if order.role == OrderRole::Classical => "Serving, still without leaders",
         Some(order) if !order.majority => "Serving, without a majority",
         Some(order) if order.role == OrderRole::Leader => "Serving, leader",
         _ => "Serving",
@@ -101,6 +102,9 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
     let mut all = Vec::new();
     if !report.ready {
         all = own(&report.reason, &report.message);
+    } else if let Some(order) = order(report).filter(|it| it.role == OrderRole::Classical) {
+        let text = format!("its order has not begun, because {}", order.obstacle);
+        all.extend((!order.obstacle.is_empty()).then(|| ("Classical".to_owned(), text)));
     } else if order(report).is_some_and(|it| !it.majority) {
         all = own("NoMajority", NO_MAJORITY);
     }

@@ -1,7 +1,7 @@
 //! What a person must know of a token's writes, since no operator watches them: why a node must not stop, and
 //! which writes are missing or lost.
 
-use dynomite_api::contract::{NodeReport, OrderFacts, Received, explain_loss};
+use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole, Received, explain_loss};
 use jiff::Timestamp;
 
 use crate::recovery::Replicas;
@@ -55,6 +55,7 @@ impl Replicas {
             Some(format!("{at:.0} {reason:?}: {message}"))
         });
         self.missed_by(node.name())
+            .or_else(|| self.other_base_of(own?))
             .into_iter()
             .chain(losses)
             .collect()
@@ -65,16 +66,32 @@ impl Replicas {
         let lacks = |it: &NodeReport| classical_writes(it).map_or(0, |it| own.lacks(it));
         let fullest = self.reports().max_by_key(|it| lacks(it));
         let fullest = fullest.filter(|it| lacks(it) > 0)?;
-        let remedy = if self.covering(name).any(|it| lacks(it) > 0) {
+        // A node does not trust the numbers of a replica that has crashed with data that only it has.
+        let is_donor = |it: &NodeReport| lacks(it) > 0 && !it.proof.is_approximate;
+        let remedy = if self.covering(name).any(is_donor) {
             "Restart it, so that it copies a replica"
         } else {
-            "No replica has all of its own writes, so a restart does not help: see \"Repair a \
-             classical ring\" in the manual"
+            "No replica is known to have all of its own writes, so a restart does not help: see \
+             \"Repair a classical ring\" in the manual"
         };
         let (count, other) = (lacks(fullest), &fullest.node);
         Some(format!(
             "{name}: it lacks {count} writes that {other} has. {remedy}"
         ))
+    }
+
+    /// The operator would let such a follower copy its leader.
+    fn other_base_of(&self, own: &NodeReport) -> Option<String> {
+        let base = |it: &NodeReport| Some(report::order(it)?.position?.base);
+        let leads = |it: &OrderFacts| it.role == OrderRole::Leader && it.majority;
+        let leader = (self.reports()).find(|it| report::order(it).is_some_and(leads))?;
+        (base(own)? != base(leader)?).then(|| {
+            format!(
+                "{}: it has begun the order with its own data, which may differ from that of {}: \
+                 see \"Switch the mode\" in the manual",
+                own.node, leader.node
+            )
+        })
     }
 
     fn writes_of(&self, name: &str) -> Option<&Received> {

@@ -20,7 +20,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/desired/history", ALL),
     ("/desired/order", "kind waitSeconds"),
     ("/desired/log", "backlogBytes yields home localWrites isDurable firstGroup"),
-    ("/proof", "kind since exact before remembered servedUntil accepted isApproximate"),
+    ("/proof", "kind since exact before remembered servedUntil accepted isApproximate isPartial"),
     ("/unproven", "since permission account bookmark isFlawed"),
     ("/unproven/bookmark", ALL),
     ("/unproven/account", "since at complete written keys received"),
@@ -31,7 +31,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("/engine/order", "wanted obstacle role leader majority admitted refusesQuorum voters \
         unheardSeconds dropped position needsCopy cannotRepeat apart clockAheadMs conflicts \
         resumable resumption knowsHomes knowsDatabases knowsArchive home rescale lineage isDurable \
-        refusesGrowth volumeFailure"),
+        refusesGrowth volumeFailure loneWrites losses"),
+    ("/engine/order/losses", "id cause rack writes at"),
     ("/engine/order/resumption", "kind done left why"),
     ("/engine/order/home", "role epoch lastWriteAt hasOwnData missesDatacenter undelivered remotes \
         localWrites"),
@@ -149,6 +150,25 @@ mod tests {
         assert_eq!(open["desired"]["log"]["firstGroup"], 7);
         assert_eq!(open["store"]["otherKeys"], 3);
         assert_eq!(open["engine"]["order"]["knowsDatabases"], true);
+    }
+
+    /// Without an operator, `dynomite-local` and the other nodes read them here.
+    #[test]
+    fn the_writes_at_risk_and_the_losses_are_open() {
+        let mut report = released();
+        report["proof"]["isPartial"] = json!(true);
+        let order = &mut report["engine"]["order"];
+        order["loneWrites"] = json!({"count": 3, "hasTaker": true, "hearsTaker": false});
+        order["losses"] =
+            json!([{"id": 1, "cause": "Conflict", "rack": "a", "writes": 2, "at": 9}]);
+        let open = of(&serde_json::from_value(report.clone()).unwrap());
+        for path in [
+            "/proof/isPartial",
+            "/engine/order/loneWrites",
+            "/engine/order/losses",
+        ] {
+            assert_eq!(open.pointer(path), report.pointer(path), "{path}");
+        }
     }
 
     #[test]
