@@ -13,7 +13,6 @@ use crate::event::ProcessName;
 use crate::proof::{Next, breach, last_account};
 use crate::reason;
 use crate::record::ProofRecord;
-use crate::state::State;
 use crate::time::elapsed;
 
 /// After this long without a new or open request, the clients have gone.
@@ -77,17 +76,12 @@ enum DrainStep {
 }
 
 impl Drain {
-    /// Starts the shutdown. Only an open node has clients to wait for.
-    pub(crate) fn begin(cx: &mut Context, state: &State) -> Self {
-        let proof = state.numbered_proof();
-        // A running sidecar fences the store as soon as it is unproven.
-        let was_serving = matches!(state, State::Unproven) && cx.outbox.is_exposed();
+    /// Starts the shutdown. Only a node that serves has clients to wait for.
+    pub(crate) fn begin(cx: &mut Context, proof: Option<&ProofRecord>, serves: bool) -> Self {
         let (step, account) = match proof {
-            Some(proof) if state.is_open() => {
-                (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None)
-            }
+            Some(proof) if serves => (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None),
             Some(proof) => (DrainStep::Engine, last_account(cx, proof.since)),
-            None if was_serving => (DrainStep::Resumed, None),
+            None if serves => (DrainStep::Resumed, None),
             None => (DrainStep::Engine, None),
         };
         cx.outbox.abandon();

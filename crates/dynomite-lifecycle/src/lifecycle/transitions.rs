@@ -167,7 +167,10 @@ impl Lifecycle {
     pub(super) fn shut_down(&mut self, exit: bool) {
         if !self.state.is_draining() {
             self.renewal.cancel();
-            let drain = Drain::begin(&mut self.cx, &self.state);
+            // A running sidecar fences the store as soon as it is unproven, so this one has just restarted.
+            let is_unfenced = matches!(self.state, State::Unproven) && self.cx.outbox.is_exposed();
+            let serves = self.state.is_open() || is_unfenced;
+            let drain = Drain::begin(&mut self.cx, self.state.numbered_proof(), serves);
             self.state = State::Draining(Box::new(drain));
         }
         if let State::Draining(drain) = &mut self.state {
