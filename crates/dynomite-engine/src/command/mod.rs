@@ -106,8 +106,8 @@ pub enum Compare {
     ByElement,
     /// The hits of memcached; a key without a majority is a miss.
     ByHit,
-    /// The replies are random or change over time: any reply will do.
-    NotAtAll,
+    /// The replies are random or change over time: replicas must only agree on whether there is a value.
+    ByPresence,
 }
 
 /// How the replies of all nodes of a rack are merged.

@@ -61,7 +61,7 @@ const fn set(name: &'static str, arity: i16, class: Class) -> Command {
 /// A read that two equal stores answer differently.
 const fn varying(command: Command) -> Command {
     Command {
-        compare: Compare::NotAtAll,
+        compare: Compare::ByPresence,
         ..command
     }
 }

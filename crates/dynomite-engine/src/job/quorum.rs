@@ -222,7 +222,13 @@ fn majority_by_element(good: &[&Bytes], needed: usize, fallback: Option<&Bytes>)
 }
 
 fn same(a: &Bytes, b: &Bytes, compare: Compare) -> bool {
-    if a == b || compare == Compare::NotAtAll {
+    // No key, no TTL or no element is the same answer at any time.
+    let is_definite = |it: &Bytes| {
+        [&b":-"[..], b"$-1", b"*0"]
+            .iter()
+            .any(|start| it.starts_with(start))
+    };
+    if a == b || compare == Compare::ByPresence && !is_definite(a) && !is_definite(b) {
         return true;
     }
     if compare != Compare::AsSets || a.len() != b.len() {

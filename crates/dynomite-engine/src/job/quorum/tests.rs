@@ -82,6 +82,30 @@ fn a_write_at_one_is_answered_by_the_own_rack_as_long_as_it_can() {
 }
 
 #[test]
+fn a_replica_without_the_key_does_not_decide_a_varying_read() {
+    let question = Question {
+        rule: Rule::Level(DcQuorum),
+        access: Access::Read,
+        own: 0,
+        compare: Compare::ByPresence,
+        voters: 3,
+        needed: 2,
+    };
+    let good = |reply: &'static str| Vote::Good(Bytes::from(reply));
+    for [absent, one, other] in [
+        [":-2\r\n", ":886\r\n", ":885\r\n"],
+        ["$-1\r\n", "$1\r\na\r\n", "$1\r\nb\r\n"],
+    ] {
+        let early = [good(absent), good(one), Vote::Pending];
+        assert_eq!(verdict(&question, &early), Verdict::Wait);
+        let all = [good(absent), good(one), good(other)];
+        assert_eq!(verdict(&question, &all), Verdict::Done(one.into()));
+        let healthy = [good(one), good(other), Vote::Pending];
+        assert_eq!(verdict(&question, &healthy), Verdict::Done(one.into()));
+    }
+}
+
+#[test]
 fn a_quorum_is_more_than_half_of_all_racks() {
     for (letters, quorum, safe) in [
         ("A", "A", "A"),
