@@ -54,10 +54,10 @@ pub(crate) struct Oracle {
     pub largest_size: u32,
     /// When the ring came to rest after its last change between leaders and the classical mode.
     pub switched_until: Duration,
-    /// The last time at which a classical node did not know the address of a node that served.
-    pub misaddressed_at: Option<Duration>,
     /// The keys of racing requests that were open at such a change. A classical ring may leave them different.
     pub raced_keys: BTreeSet<String>,
+    /// The last time at which a classical node did not know the address of a node that served.
+    pub misaddressed_at: Option<Duration>,
     /// Whether a person has deleted the token record of the serving ring.
     pub record_was_deleted: bool,
 }

@@ -14,6 +14,8 @@ use crate::world::World;
 
 /// The pause between two searches for the writes during a partition, milliseconds.
 const SEARCH_MS: u64 = 500;
+/// A store syncs its files within this time.
+const SYNC: Duration = Duration::from_secs(1);
 /// A killed engine is back and connected within this time.
 const RESTART: Duration = Duration::from_secs(4);
 
@@ -121,9 +123,10 @@ impl World {
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
-        // A power cut has taken it from a replica's files.
+        // A power cut within a second has taken it from a replica's files.
         let was_unsynced = || {
-            let mut synced = write.failures(ring).filter_map(|it| it.synced.as_ref());
+            let early = write.failures(ring).filter(|it| it.at < write.sent + SYNC);
+            let mut synced = early.filter_map(|it| it.synced.as_ref());
             synced.any(|keys| !write.is_in(keys))
         };
         // An engine that has just started takes writes before it is connected to all replicas.
