@@ -55,7 +55,7 @@ pub(crate) const NOTABLE_DELAY: Duration = Duration::from_millis(10);
 /// How long entries stay that all replicas have: a request that is sent again finds its answer.
 pub(crate) const ENTRY_KEPT: Duration = Duration::from_secs(1);
 /// How long the last request id of a coordinator is remembered.
-pub const ORIGIN_KEPT: Duration = Duration::from_mins(10);
+pub(crate) const ORIGIN_KEPT: Duration = Duration::from_mins(10);
 /// After so long without a stamp, an entry without effects gets one.
 pub(crate) const STAMP_PAUSE: Duration = Duration::from_secs(1);
 /// Clocks that differ by less count as equal, so that replicas store the same expiry times.

@@ -36,6 +36,11 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.now
     }
 
+    /// The coordinators have given up the requests that they sent before this time.
+    pub fn timed_out_before(&self) -> Duration {
+        self.view().timed_out_before()
+    }
+
     /// The settings that it was last told.
     pub fn config(&self) -> Config {
         self.config

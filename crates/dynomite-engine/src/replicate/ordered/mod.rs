@@ -30,6 +30,7 @@ mod switch;
 mod view;
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use dynomite_order::{
     Ending, Holding, Message, Operation, Output as Action, Reply, StoreCut, Waiter, identify_bytes,
@@ -50,7 +51,7 @@ use crate::interface::{Protection, Protections};
 use crate::limits::MAX_CUTS;
 use crate::link::{CommitProgress, Hello, Link, Links, OrderMessage, PartId};
 use crate::ring::Ring;
-use crate::session::{Peer, Sessions};
+use crate::session::Sessions;
 use crate::store::{ChangedKeys, Fence, OwnStore, Stamp};
 
 pub(crate) use self::holders::{Reached, Uncounted};
@@ -84,6 +85,8 @@ pub(super) struct Ordered {
     is_due: bool,
     /// The state that the coordinators were last told.
     said_state: OrderState,
+    /// When the replica last entered the order.
+    ordered_at: Duration,
     /// The racks that counted before a change that has not settled.
     former_racks: Vec<String>,
     outputs: VecDeque<Output>,
@@ -111,6 +114,7 @@ impl Ordered {
             channels: Channels::default(),
             is_due: false,
             said_state: OrderState::default(),
+            ordered_at: Duration::ZERO,
             former_racks: Vec::new(),
             outputs: VecDeque::new(),
             protections: Protections::default(),
@@ -258,17 +262,19 @@ impl Ordered {
         operations: Vec<Operation>,
     ) {
         self.touch(cx.now);
-        let age = |peer: &Peer| cx.now.since_start.saturating_sub(peer.sent(cx.now));
-        // After a long stop of this process, their coordinator has given them up.
-        if cx
-            .sessions
-            .peer(id)
-            .is_none_or(|peer| age(peer) < dynomite_order::limits::ORIGIN_KEPT / 2)
-        {
+        let sent = cx.sessions.peer(id).map(|it| it.sent(cx.now));
+        if !sent.is_some_and(|it| self.is_outdated(it)) {
             for operation in operations {
                 self.replica.submit(Waiter::Caller(id.into()), operation);
             }
         }
+    }
+
+    /// Whether requests that were delayed since `sent` may have been executed through another replica, by a leader
+    /// whose request ids are gone. A copy guards against that only for the timeout, and a new order not at all.
+    fn is_outdated(&self, sent: Duration) -> bool {
+        let has_turned = self.replica.now().since_start >= sent + routes::PATIENCE;
+        sent < self.replica.timed_out_before() || has_turned && sent < self.ordered_at
     }
 
     pub(super) fn note_classical_write(&mut self, id: SessionId) {
@@ -326,6 +332,9 @@ impl Ordered {
     /// Tells the coordinators whether this replica takes their requests.
     fn announce_state(&mut self, cx: &mut Context<'_>) {
         let state = self.replica.state();
+        if self.said_state == OrderState::Off && state != OrderState::Off {
+            self.ordered_at = cx.now.since_start;
+        }
         if std::mem::replace(&mut self.said_state, state) != state {
             self.routes.review();
             for id in self.switch.coordinators() {

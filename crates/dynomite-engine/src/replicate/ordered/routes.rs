@@ -26,7 +26,7 @@ use crate::store::{ask_for_effects, is_block};
 const PROBE_AFTER: Duration = Duration::from_millis(150);
 
 /// How long a replica may be silent before another is asked, plus a second for [`BUSY_BYTES`].
-const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a replica is not asked after it has refused.
 const REFUSAL_HOLDS: Duration = Duration::from_millis(250);
