@@ -154,6 +154,11 @@ impl NodeReport {
         self.features.iter().any(|known| known == feature)
     }
 
+    /// The writes in the files of a node without a proof.
+    pub fn received_in_files(&self) -> Option<&Received> {
+        self.unproven.as_ref()?.account.as_ref()?.received.as_ref()
+    }
+
     /// Whether a restart may find files that lack writes or do not load, or a volume that takes no vote.
     pub fn has_unreliable_files(&self) -> bool {
         let mut reasons = self.findings.iter().map(|it| it.reason.as_str());

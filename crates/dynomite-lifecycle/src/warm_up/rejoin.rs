@@ -135,8 +135,7 @@ impl WarmUp {
         }
         let may_have_more = |it: &NodeReport| {
             // No number shows the commits of a replica that has crashed before its order ended.
-            let account = it.unproven.as_ref().and_then(|it| it.account.as_ref());
-            let position = account.and_then(|it| it.received.as_ref()?.position);
+            let position = it.received_in_files().and_then(|it| it.position);
             it.proof.is_approximate
                 || position.is_some()
                 || numbers_of(it).is_some_and(|it| theirs.lacks(it) > 0)
@@ -293,10 +292,10 @@ impl OwnData {
 /// The numbered writes of a replica's store, or of its files while it has no proof.
 fn numbers_of(report: &NodeReport) -> Option<&Received> {
     let received = match &report.unproven {
-        Some(unproven) => &unproven.account.as_ref()?.received,
-        None => &report.engine.as_ref()?.received,
+        Some(_) => report.received_in_files(),
+        None => report.engine.as_ref()?.received.as_ref(),
     };
-    received.as_ref().filter(|it| it.position.is_none())
+    received.filter(|it| it.position.is_none())
 }
 
 /// The writes of `own` that came after the last numbers of `earlier`.

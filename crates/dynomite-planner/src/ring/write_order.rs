@@ -57,6 +57,12 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     {
         return Some(Unwanted::MayRemember(&node.name));
     }
+    let node = lacking_node(ring).filter(|_| !ring.all().any(has_begun))?;
+    Some(Unwanted::Behind(node))
+}
+
+/// A node that may lack distributed writes.
+fn lacking_node<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     let sync = &ring.sync;
     let lacking = sync.all_behind().map(|(node, _)| node.as_str());
     let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node.as_str()));
@@ -65,8 +71,7 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
     let unnoticed = early.chain(ring.all().filter(|it| lacks_files(ring, it)));
     let mut lacking = lacking.chain(unnoticed.map(|it| it.name.as_str()));
-    let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
-    Some(Unwanted::Behind(node))
+    lacking.next()
 }
 
 fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
@@ -77,10 +82,7 @@ fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
 /// Whether a node lacks distributed writes that a restarted replica has in its files. Only in a classical ring does
 /// that replica keep them.
 fn lacks_files(ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    let accounts = ring.peers_of(node).filter_map(|it| {
-        let account = it.heard()?.unproven.as_ref()?.account.as_ref()?;
-        account.received.as_ref()
-    });
+    let accounts = (ring.peers_of(node)).filter_map(|it| it.heard()?.received_in_files());
     let mut classical = accounts.filter(|it| it.position.is_none());
     received(node).is_some_and(|own| classical.any(|it| own.lacks(it) > 0))
 }

@@ -45,6 +45,22 @@ pub(crate) struct StoreUse {
     pub has_distributed: bool,
 }
 
+/// How many writes the store has missed, and when that number last grew.
+#[derive(Debug, Default)]
+struct Gaps {
+    writes: u64,
+    grown_at: Duration,
+}
+
+impl Gaps {
+    fn are_new(&mut self, now: Duration, writes: u64) -> bool {
+        if writes > std::mem::replace(&mut self.writes, writes) {
+            self.grown_at = now;
+        }
+        writes > 0 && now < self.grown_at + REPAIR_TIME
+    }
+}
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Switch {
@@ -55,8 +71,7 @@ pub(super) struct Switch {
     has_withdrawn: bool,
     /// When its hello last changed.
     said_at: Duration,
-    /// How many writes the store has missed, and when that number last grew.
-    missed: (u64, Duration),
+    gaps: Gaps,
     awaits_repair: bool,
     /// The store was copied from a classical node while the order was wanted. The node may have been
     /// in that order before, and have forgotten it.
@@ -166,26 +181,11 @@ impl Switch {
             writes_at_quorum: cx.settings.write_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
-        let now = cx.now.since_start;
-        if store.missing_writes > std::mem::replace(&mut self.missed.0, store.missing_writes) {
-            self.missed.1 = now;
-        }
         // The first leader's values win. If every replica has missed writes, those of a quorum would be lost.
-        self.awaits_repair = store.missing_writes > 0
-            && now < self.missed.1 + REPAIR_TIME
+        self.awaits_repair = self.gaps.are_new(cx.now.since_start, store.missing_writes)
             && !replica.holds_store()
             && !has_begun_elsewhere(cx.links);
-        self.agreed = desired.is_some()
-            && !self.awaits_repair
-            && (self.agreed
-                || self
-                    .peer_obstacle(cx.view(), store.has_distributed)
-                    .is_none());
-        let words = (desired.is_some(), self.agreed);
-        if std::mem::replace(&mut self.said, words) != words {
-            self.said_at = now;
-            self.say_hello_to_all(cx);
-        }
+        self.review_words(cx, desired.is_some(), store);
         if !serves || replica.holds_store() {
             return false;
         }
@@ -194,35 +194,51 @@ impl Switch {
             cx.sessions
                 .abort_silent_peers(cx.now, PROBE_INTERVAL + SILENCE_MIN);
         }
-        let has_open_write = |link: &Link| link.in_flight().iter().any(|it| it.write);
-        let is_idle = |link: &Link| link.is_up() && !has_open_write(link);
-        // An engine that is cut off from the first replica agrees only when it sees this one begin.
-        let follows_first = now >= self.said_at + 2 * PATIENCE && has_begun_elsewhere(cx.links);
-        // The replicas that it does not hear may still distribute writes, and a first leader would undo those.
-        let may_lead =
-            !store.has_distributed || has_begun_elsewhere(cx.links) || self.hears_half(cx);
-        let begins = self.agreed
-            && may_lead
-            && store.held_writes == 0
-            && cx.links.get(LinkId::STORE).is_some_and(is_idle)
-            && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first);
+        let begins = self.agreed && is_idle(cx.links, store) && self.do_peers_allow(cx, store);
         if begins {
-            let has_late_writes = std::mem::take(&mut self.has_withdrawn)
-                && cx.settings.write_consistency == Consistency::DcOne
-                && cx.links.local_peers().any(has_open_write);
-            // Only a hello that agrees shows that all writes of its engine have arrived.
-            let has_agreed = |it: &Link| self.last_hello(it).is_some_and(|it| it.agreed);
-            let lacks_peer = has_late_writes || !cx.links.local_peers().all(has_agreed);
-            replica.begin(Beginning {
-                may_differ: store.has_distributed,
-                has_missed_writes: store.missing_writes > 0,
-                lacks_peer,
-                is_late_copy: std::mem::take(&mut self.is_late_copy),
-            });
+            replica.begin(self.take_beginning(cx, store));
         } else if replica.store().is_left_attached() {
             replica.store_mut().release();
         }
         begins
+    }
+
+    /// Agrees once no other engine may distribute writes, and tells the others of any change.
+    fn review_words(&mut self, cx: &mut Context<'_>, wants: bool, store: StoreUse) {
+        let is_free = || {
+            self.peer_obstacle(cx.view(), store.has_distributed)
+                .is_none()
+        };
+        self.agreed = wants && !self.awaits_repair && (self.agreed || is_free());
+        let words = (wants, self.agreed);
+        if std::mem::replace(&mut self.said, words) != words {
+            self.said_at = cx.now.since_start;
+            self.say_hello_to_all(cx);
+        }
+    }
+
+    fn do_peers_allow(&self, cx: &Context<'_>, store: StoreUse) -> bool {
+        let has_begun = has_begun_elsewhere(cx.links);
+        // An engine that is cut off from the first replica agrees only when it sees this one begin.
+        let follows_first = has_begun && cx.now.since_start >= self.said_at + 2 * PATIENCE;
+        // The replicas that it does not hear may still distribute writes, and a first leader would undo those.
+        let may_lead = !store.has_distributed || has_begun || self.hears_half(cx);
+        may_lead && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first)
+    }
+
+    /// How the store may differ from its replicas as its log begins.
+    fn take_beginning(&mut self, cx: &Context<'_>, store: StoreUse) -> Beginning {
+        let has_late_writes = std::mem::take(&mut self.has_withdrawn)
+            && cx.settings.write_consistency == Consistency::DcOne
+            && cx.links.local_peers().any(has_open_write);
+        // Only a hello that agrees shows that all writes of its engine have arrived.
+        let has_agreed = |it: &Link| self.last_hello(it).is_some_and(|it| it.agreed);
+        Beginning {
+            may_differ: store.has_distributed,
+            has_missed_writes: store.missing_writes > 0,
+            lacks_peer: has_late_writes || !cx.links.local_peers().all(has_agreed),
+            is_late_copy: std::mem::take(&mut self.is_late_copy),
+        }
     }
 
     /// How long requests wait for a replica to begin its log, before this engine distributes them.
@@ -297,6 +313,16 @@ impl Switch {
         let replicas = || cx.links.local_peers().filter(is_replica);
         2 * (1 + replicas().filter(|it| self.has_spoken(it)).count()) > replicas().count()
     }
+}
+
+fn has_open_write(link: &Link) -> bool {
+    link.in_flight().iter().any(|it| it.write)
+}
+
+/// Whether no distributed write is on its way to the own store.
+fn is_idle(links: &Links, store: StoreUse) -> bool {
+    let link = links.get(LinkId::STORE);
+    store.held_writes == 0 && link.is_some_and(|it| it.is_up() && !has_open_write(it))
 }
 
 fn has_begun_elsewhere(links: &Links) -> bool {
