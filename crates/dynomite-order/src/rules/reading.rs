@@ -83,13 +83,15 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         .map(Channel::caller)
 }
 
-/// Whether a reader hears the home's leader, and no replica there has the rest of its data.
+/// Whether a reader hears that the home serves, and no replica there has the rest of its data.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
         return false;
     };
     // A takeover may have given up the replica from which this log has its last commits.
-    let latest = leader(view).map(|(_, term)| term);
+    let serving = sources(view).filter(|it| it.serves());
+    let states = serving.filter_map(|it| Some(it.peer().heard()?.state));
+    let latest = states.filter_map(|it| it.leads().or(it.follows())).max();
     let is_left_behind =
         |at: OrderPosition| at.committed <= log.committed() && Some(at.elected.term) < latest;
     let continues = |it: &Channel| {
