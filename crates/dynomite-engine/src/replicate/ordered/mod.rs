@@ -296,7 +296,7 @@ impl Ordered {
 
     /// Nothing more comes over this session.
     pub(super) fn end_session(&mut self, cx: &Context<'_>, id: SessionId) {
-        if self.switch.forget(id) {
+        if self.switch.forget(cx.now.since_start, id) {
             self.touch(cx.now);
             self.find_sessions_of_replicas(cx.settings);
         } else if cx.sessions.is_store(id) {

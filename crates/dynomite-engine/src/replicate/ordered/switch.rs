@@ -79,6 +79,8 @@ pub(super) struct Switch {
     /// The last hello of each connected engine, with a number that grows.
     hellos: BTreeMap<SessionId, (Hello, u64)>,
     heard: u64,
+    /// When the last session with a hello has ended.
+    lost_at: Duration,
     /// This engine's last hello: whether it wants the order, and whether it has agreed.
     said: (bool, bool),
     map_status: Option<MapStatus>,
@@ -112,8 +114,9 @@ impl Switch {
     }
 
     /// Returns whether the session had sent a hello.
-    pub(super) fn forget(&mut self, id: SessionId) -> bool {
-        self.hellos.remove(&id).is_some()
+    pub(super) fn forget(&mut self, now: Duration, id: SessionId) -> bool {
+        let hello = self.hellos.remove(&id);
+        hello.inspect(|_| self.lost_at = now).is_some()
     }
 
     pub(super) fn hello_of(&self, id: SessionId) -> Option<&Hello> {
@@ -311,7 +314,11 @@ impl Switch {
     fn hears_half(&self, cx: &Context<'_>) -> bool {
         let is_replica = |it: &&Link| it.peer().is_some_and(|it| it.token == cx.settings.token);
         let replicas = || cx.links.local_peers().filter(is_replica);
-        2 * (1 + replicas().filter(|it| self.has_spoken(it)).count()) > replicas().count()
+        // After a cut, the silent sessions end one after the other, and their hellos are outdated until then.
+        let is_current = self.absent_peer(cx.links).is_none()
+            || cx.now.since_start >= self.lost_at + PROBE_INTERVAL + PATIENCE;
+        let heard = replicas().filter(|it| self.has_spoken(it)).count();
+        is_current && 2 * (1 + heard) > replicas().count()
     }
 }
 
