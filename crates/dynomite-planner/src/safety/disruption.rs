@@ -172,10 +172,11 @@ fn can_spare_for_copy(
 fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let position = |it: &Node<'_>| it.order()?.position;
     let is_ahead = |it: &Node<'_>| {
-        let both = position(it).zip(position(node));
-        // A node that has missed the first election has no history yet.
-        both.is_some_and(|(its, own)| {
-            [its.history, 0].contains(&own.history) && its.elected > own.elected
+        // A node that has missed the first election has no history yet, and one that has lost its store no position.
+        position(it).is_some_and(|its| {
+            position(node).is_none_or(|own| {
+                [its.history, 0].contains(&own.history) && its.elected > own.elected
+            })
         })
     };
     let holders = || ring.holders(node.token);

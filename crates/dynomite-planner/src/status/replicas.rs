@@ -29,6 +29,10 @@ impl<'a> StatusInput<'a> {
         if self.is_cut_from_quorum(node) && !self.overlooks(Lapse::NoVote, node) {
             return Some(false);
         }
+        // At `DC_ONE` too, a replica takes no writes while it neither leads nor follows.
+        if node.refuses_quorum() && node.order().is_some_and(|it| it.role == OrderRole::Waiting) {
+            return Some(false);
+        }
         let only_waits = node
             .order()
             .is_some_and(|it| !it.needs_copy && !it.refuses_quorum);
