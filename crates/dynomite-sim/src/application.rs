@@ -190,9 +190,7 @@ impl World {
         // A ring that asks for leaders stays classical until its order can begin.
         let has_no_order = |it: &Node| it.facts().role == OrderRole::Classical;
         let is_classical = is_classical
-            || !is_quorum
-                && self.oracle.switched_until > self.ring.now
-                && self.nodes().all(has_no_order);
+            || self.oracle.switched_until > self.ring.now && self.nodes().all(has_no_order);
         let promise = Promise {
             is_quorum,
             is_classical,

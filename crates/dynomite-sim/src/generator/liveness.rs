@@ -192,8 +192,8 @@ fn waits_for_replica(all: &mut Federation) -> bool {
         })
 }
 
-/// "When a ring serves again": a token always waits for a replica that runs but is unreachable, if no other replica
-/// has proven data with all writes.
+/// "When a ring serves again": a token always waits for a replica that runs but is unreachable, if no reachable
+/// replica has proven data with all writes.
 fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
     let nodes = &all.ring.nodes;
     let has_missed_writes = |node: &Node| {
@@ -202,10 +202,11 @@ fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
         plan.any(|it| it.message.contains(&words))
     };
     let runs = |it: &&Node| it.freeze() != Freeze::Nothing || it.is_proven();
-    let mut unreachable = broken.iter().map(|it| &nodes[*it]).filter(runs);
-    unreachable.any(|awaited| {
+    let unreachable = || broken.iter().map(|it| &nodes[*it]).filter(runs);
+    let is_unreachable = |node: &Node| unreachable().any(|it| it.name == node.name);
+    unreachable().any(|awaited| {
         let mut replicas = nodes.iter().filter(|it| it.token() == awaited.token());
-        replicas.all(|it| it.name == awaited.name || !it.is_proven() || has_missed_writes(it))
+        replicas.all(|it| is_unreachable(it) || !it.is_proven() || has_missed_writes(it))
     })
 }
 

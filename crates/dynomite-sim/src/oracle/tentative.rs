@@ -8,7 +8,7 @@ use std::time::Duration;
 use dynomite_api::crd::LossStatus;
 
 use crate::history::{Excuse, Write, check};
-use crate::ring::Node;
+use crate::ring::{Node, Ring};
 use crate::store::Keys;
 use crate::world::World;
 
@@ -55,6 +55,13 @@ impl Tentative {
     }
 }
 
+/// Whether a power cut within a second has taken the write from a replica's files.
+fn was_unsynced(ring: &Ring, write: &Write) -> bool {
+    let early = write.failures(ring).filter(|it| it.at < write.sent + SYNC);
+    let mut synced = early.filter_map(|it| it.synced.as_ref());
+    synced.any(|keys| !write.is_in(keys))
+}
+
 impl World {
     pub(super) fn follow_tentative_writes(&mut self) {
         let is_split = self.ring.is_partitioned();
@@ -76,9 +83,13 @@ impl World {
             // Replicas that return with their own files may win an election, or a comparison, without the write.
             let needs_all = match it.standing {
                 Standing::Minority => it.may_be_missed,
-                standing => standing != Standing::Majority,
+                Standing::Majority => {
+                    ring.now < it.write.sent + SYNC || was_unsynced(ring, &it.write)
+                }
+                _ => true,
             };
-            let members = replicas.filter(|node| node.has_pod() || declared.contains(&node.name));
+            let members =
+                (replicas.clone()).filter(|node| node.has_pod() || declared.contains(&node.name));
             let has_spread = !is_split
                 && (!needs_all || members.clone().all(|node| has_it(&node)))
                 && it.standing != Standing::GivenUp
@@ -92,7 +103,7 @@ impl World {
             let counts = |node: &&Node| !node.is_removed();
             let mut holders = serving.filter(has_it).filter(counts);
             if it.standing == Standing::Minority
-                && 2 * holders.clone().count() > members.filter(counts).count()
+                && 2 * holders.clone().count() > replicas.filter(counts).count()
                 && holders.any(|node| declared.contains(&node.name))
             {
                 it.standing = Standing::Majority;
@@ -122,12 +133,6 @@ impl World {
             let token = ring.group_of(&write.key);
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
-        };
-        // A power cut within a second has taken it from a replica's files.
-        let was_unsynced = || {
-            let early = write.failures(ring).filter(|it| it.at < write.sent + SYNC);
-            let mut synced = early.filter_map(|it| it.synced.as_ref());
-            synced.any(|keys| !write.is_in(keys))
         };
         // An engine that has just started takes writes before it is connected to all replicas.
         let follows_restart = || {
@@ -173,7 +178,7 @@ impl World {
             // such a ring does not record what a crash costs.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
-            Standing::Majority if it.may_be_missed && was_unsynced() => {
+            Standing::Majority if it.may_be_missed && was_unsynced(ring, write) => {
                 vec![Excuse::recorded(write.sent)]
             }
             Standing::Minority if it.may_be_missed || follows_restart() => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{Persistence, ProofKind};
+use dynomite_api::contract::{OrderFacts, OrderRole, Persistence, ProofKind};
 
 use super::{Freeze, Node, Ring};
 use crate::store::{Keys, Value};
@@ -106,6 +106,25 @@ impl Ring {
         }
     }
 
+    /// Notes since when a node's log exists, and whether the node is apart from the other replicas.
+    pub(super) fn note_order(&mut self, node: usize, order: Option<&OrderFacts>) {
+        let (pod, position) = (&mut self.nodes[node], order.and_then(|it| it.position));
+        if order.is_some_and(|it| it.apart || it.needs_copy) {
+            pod.apart_at = Some(self.now);
+        }
+        let base = position.map(|it| it.base);
+        if pod.log_base.0 != base {
+            pod.log_base = (base, self.now);
+        }
+        let leads = order.is_some_and(|it| it.role == OrderRole::Leader);
+        if leads && position.is_some_and(|it| it.history != 0 && !it.term.is_elected()) {
+            let ongoing = pod
+                .led_alone
+                .filter(|(_, until)| self.now < *until + NOTICED);
+            pod.led_alone = Some((ongoing.map_or(self.now, |(since, _)| since), self.now));
+        }
+    }
+
     /// A node is about to copy or to stop, and cannot join its leader. "When no merge is possible" in
     /// `docs/reference/recovery.md` names the causes.
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
@@ -129,17 +148,20 @@ impl Ring {
         }
     }
 
-    /// Whether a node was cut off a short time ago, and the engine or the store of each replica that it reaches has
-    /// restarted since then.
+    /// Whether a node was cut off a short time ago or has written alone, and each replica that it reaches has
+    /// begun a new log since then.
     fn reaches_only_restarted(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + APART;
-        let Some(parted) = pod.parted_at.filter(is_recent) else {
+        let alone = pod.led_alone.filter(|(_, until)| self.now < *until + APART);
+        let Some(parted) = (pod.parted_at.filter(is_recent)).or(alone.map(|(since, _)| since))
+        else {
             return false;
         };
         let has_restarted = |other: &Node| {
             let mut failures = self.evidence.failures.iter();
             other.server.as_ref().is_some_and(|it| it.started > parted)
+                || other.log_base.1 >= parted
                 || failures.any(|it| it.node == other.name && it.at > parted)
         };
         let connected = self.all().filter(|it| self.are_connected(node, *it));

@@ -93,9 +93,7 @@ impl Ring {
         }
         let sight = self.engine_sight(node, ping);
         let order = sight.as_ref().and_then(|it| it.facts.order.as_ref());
-        if order.is_some_and(|it| it.apart || it.needs_copy) {
-            self.nodes[node].apart_at = Some(self.now);
-        }
+        self.note_order(node, order);
         let observation = match sight {
             Some(sight) => EngineObservation::Facts(Box::new(sight)),
             None => EngineObservation::Unreachable {
