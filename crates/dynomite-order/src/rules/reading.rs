@@ -66,7 +66,7 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
             .position()
             .filter(|_| !channel.serves())
             .map(|it| it.committed);
-        let is_catching_up = is_kept && !view.lag.is_in_sync(view.now);
+        let is_catching_up = is_kept && has_more && !view.lag.is_in_sync(view.now);
         (
             channel.serves(),
             channel.serves() || has_more,
