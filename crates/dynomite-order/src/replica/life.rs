@@ -4,6 +4,7 @@ use dynomite_protocol::order::{LossCause, OrderPosition};
 
 use super::Replica;
 use crate::extension::{Event, Extension};
+use crate::group::Peer;
 use crate::interface::{Beginning, Config, identify};
 use crate::limits::ALONE;
 use crate::log::Log;
@@ -210,6 +211,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let is_done = is_safe && is_spread || log.ended_ticks() >= ALONE;
         if self.driver.applied() < log.last() || !is_done {
             return;
+        }
+        // No election will follow that could record the commits which the restarted replicas have lost.
+        let has_restarted = |it: &Peer| it.heard().is_some_and(|it| !it.state.admitted);
+        let lacks_admitted = log.committed() < log.last() && self.group.voters().any(has_restarted);
+        let leads = self.role.leader().is_some() && log.history() != 0;
+        if leads && lacks_admitted && self.config.writes_at_quorum {
+            self.note_takeover();
         }
         self.send_entries();
         self.answer_pending();
