@@ -15,8 +15,8 @@ pub enum Protection {
     Admission,
     /// The leader executes a request id once.
     Duplicates,
-    /// A leader hands over to a follower whose log can merge another replica's writes.
-    MergingLeader,
+    /// A leader fetches the entries before its log that it needs to merge another replica's writes.
+    LentEntries,
     /// A request that both sides of a partition have executed is no conflict.
     SharedRequests,
     /// A replica passes on all entries of its suffix, and not only the effects that it has acknowledged itself.

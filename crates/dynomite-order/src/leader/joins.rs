@@ -201,12 +201,8 @@ impl Leader {
             if join.copied_at > LogIndex::ZERO {
                 welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
             }
-            welcome.earlier = join.lacks.and_then(|(committed, first)| {
-                let after = committed.max(log.first());
-                let entries: Vec<_> = log.between(after, first).cloned().collect();
-                let is_useful = !entries.is_empty() && log.committed() < first;
-                is_useful.then(|| (log.position_at(after), entries))
-            });
+            let lacks = join.lacks.filter(|(_, first)| log.committed() < *first);
+            welcome.earlier = lacks.and_then(|(committed, first)| log.earlier(committed, first));
             follower.note_welcome(until);
         } else {
             welcome.too_large = true;

@@ -21,7 +21,7 @@ use crate::group::{Group, Peer};
 use crate::interface::{
     Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, streak,
 };
-use crate::limits::{ALONE, LARGE_BYTES, WINDOW_BYTES};
+use crate::limits::{ALONE, FETCH, LARGE_BYTES, WINDOW_BYTES};
 use crate::log::{Log, RequestId};
 use crate::message::{Body, DirectAnswer, RepairRequest};
 use crate::output::Outbox;
@@ -66,6 +66,8 @@ pub(crate) struct Leader {
     resigning: Option<u32>,
     /// The quicker follower for which it resigns.
     favourite: Option<NodeId>,
+    /// Its age when it last asked a lender for entries.
+    borrowed_at: Option<u32>,
     /// The entry that must commit before a new list of racks is safe.
     racks_changed_at: LogIndex,
 }
@@ -135,6 +137,14 @@ impl Leader {
 
     pub(crate) fn favours(&self, id: NodeId) -> bool {
         self.favourite == Some(id)
+    }
+
+    /// Returns false while the answer to an earlier request may be on its way.
+    pub(crate) fn begin_loan(&mut self) -> bool {
+        self.borrowed_at.take_if(|at| self.age >= *at + FETCH);
+        let is_due = self.borrowed_at.is_none();
+        self.borrowed_at.get_or_insert(self.age);
+        is_due
     }
 
     pub(crate) fn note_new_racks(&mut self, entry: LogIndex) {

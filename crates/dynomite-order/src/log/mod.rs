@@ -36,6 +36,9 @@ impl Span {
     }
 }
 
+/// Entries that precede another replica's log, and the position before them.
+pub(crate) type Earlier = (OrderPosition, Vec<Entry>);
+
 /// Bytes of all entries up to one entry.
 #[derive(Debug, Clone, Copy, Default)]
 struct LogTotals {
@@ -351,6 +354,13 @@ impl Log {
                     (writes.max(kept.acknowledged), true);
             }
         }
+    }
+
+    /// The kept entries after `after`, for a log that begins after `first`.
+    pub(crate) fn earlier(&self, after: LogIndex, first: LogIndex) -> Option<Earlier> {
+        let after = after.max(self.first);
+        let entries: Vec<_> = self.between(after, first).cloned().collect();
+        (!entries.is_empty()).then(|| (self.position_at(after), entries))
     }
 
     /// Puts the entries after `start` before the first entry, which must follow them.

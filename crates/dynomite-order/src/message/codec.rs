@@ -28,7 +28,7 @@ fields! {
 macro_rules! letters {
     ($($letter:literal $kind:ident($($field:ident),*))*) => {
         impl Message {
-            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjqvwBEFLNOPRS`;
+            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjqvwBEFGHLNOPRS`;
             /// the extension and the host may use others.
             pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
                 match &self.0 {
@@ -72,6 +72,8 @@ letters! {
     b'c' Confirm(attempt, applied, echo)
     b'F' Fetch(after)
     b'E' Fetched(run)
+    b'G' Borrow(after, last)
+    b'H' Lent(earlier)
     b'R' Repair(request)
     b'N' RepairRefused(request)
     b'O' Losses(losses)
@@ -115,7 +117,7 @@ impl Field for Status {
             ))
             .field(&self.layout.first_group.map(|it| u64::from(it.0)))
             .field(&(self.knows_receipts, volume.is_nearly_full))
-            .field(&(state.wanted_leader, self.gives_read_index))
+            .field(&(state.lender, self.gives_read_index))
             .field(&(self.merges_entries, self.misses_recipient))
             .field(&store.hangs);
     }
@@ -161,7 +163,7 @@ impl Field for Status {
         let first_group: Option<u64> = later(from);
         layout.first_group = first_group.and_then(|it| it.try_into().ok()).map(Token);
         (status.knows_receipts, volume.is_nearly_full) = (later(from), later(from));
-        (state.wanted_leader, status.gives_read_index) = (later(from), later(from));
+        (state.lender, status.gives_read_index) = (later(from), later(from));
         (status.merges_entries, status.misses_recipient) = (later(from), later(from));
         store.hangs = later(from);
         Some(status)
@@ -285,6 +287,8 @@ mod tests {
         for message in [
             Body::Forward(Attempt(1), [false, true].map(operation).into()),
             Body::Confirm(Attempt(1), LogIndex(2), Uptime(3)),
+            Body::Borrow(LogIndex(1), LogIndex(2)),
+            Body::Lent(Box::default()),
             Body::Wanted(Attempt(1), vec!["key".into()]),
             Body::Values(Attempt(1), "values".into()),
             Body::Append(Append {

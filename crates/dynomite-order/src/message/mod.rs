@@ -16,7 +16,7 @@ pub(crate) use self::peer_state::{
     Availability, Majority, PeerRole, PeerState, StoreState, VolumeState, Voting,
 };
 use crate::interface::{Attempt, Delays, NodeId, Now, Opaque, Operation, Uptime, WallTime};
-use crate::log::{Cursor, Entry, Log, RequestId, Run, Span};
+use crate::log::{Cursor, Earlier, Entry, Log, RequestId, Run, Span};
 use crate::wire::Sink;
 
 /// A message between two replicas. The host carries it without looking inside.
@@ -147,7 +147,7 @@ pub(crate) struct Welcome {
     pub values: Bytes,
     /// The entries that the replica [lacks](Join::lacks), and the position before them. Without those, it could
     /// not merge with a replica that has parted at one of them.
-    pub earlier: Option<(OrderPosition, Vec<Entry>)>,
+    pub earlier: Option<Earlier>,
 }
 
 /// Raft's `AppendEntries`. The [`Join`] has matched the logs, so the attempt stands for the term and the previous entry.
@@ -204,6 +204,9 @@ pub(crate) enum Body {
     Fetch(Cursor),
     /// The answer, which has no entries if the backlog lacks the next one.
     Fetched(Run),
+    /// Leader to a [lender](crate::rules::merging): send the entries after the first number, up to the second.
+    Borrow(LogIndex, LogIndex),
+    Lent(Box<Earlier>),
     Append(Append),
     /// Leader to follower: answers that wait for this entry.
     Direct(Attempt, LogIndex, Vec<DirectAnswer>),

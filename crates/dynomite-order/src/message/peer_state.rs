@@ -25,8 +25,8 @@ pub(crate) struct PeerState {
     pub preference: u64,
     /// The replica for which it has just resigned, as in Raft's `TimeoutNow`; otherwise [`NodeId::NONE`].
     pub successor: NodeId,
-    /// The follower that [must lead](crate::rules::merging) to merge its writes; otherwise [`NodeId::NONE`].
-    pub wanted_leader: NodeId,
+    /// The follower with the entries that a leader [needs](crate::rules::merging) to merge its writes; otherwise [`NodeId::NONE`].
+    pub lender: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
 }

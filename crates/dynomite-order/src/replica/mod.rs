@@ -315,6 +315,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
             (Body::Losses(losses), _) => self.losses.learn(losses, peer.rack()),
             (Body::Fetch(after), _) => self.read_backlog(self.group[from].id(), after),
+            (Body::Borrow(after, last), _) => {
+                if let Some(earlier) = self.life.log().and_then(|it| it.earlier(after, last)) {
+                    self.out.send(peer.id(), Body::Lent(Box::new(earlier)));
+                }
+            }
+            (Body::Lent(earlier), Role::Leader(_)) => {
+                self.prepend(from, *earlier);
+                self.group.peers_mut().for_each(Peer::owe_status);
+            }
             (Body::Fetched(run), Role::Waiting) => self.handle_fetched(from, run),
             (body, _) => {
                 let (sender, shift) = (Recipient::Peer(peer.id()), peer.clock_shift());

@@ -9,7 +9,7 @@ use crate::follower::Follower;
 use crate::group::Peer;
 use crate::interface::{Attempt, Beginning, NodeId, Protection, identify};
 use crate::leader::Leader;
-use crate::log::Log;
+use crate::log::{Earlier, Log};
 use crate::merge;
 use crate::message::{Body, Join, Welcome};
 use crate::repair;
@@ -89,23 +89,47 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.election
                 .name_successor(handover::successor(&self.view()));
             self.step_down();
-        } else if let Some(successor) = merging::wanted_successor(&self.view())
-            && let Role::Leader(leader) = &mut self.role
-        {
-            tracing::info!(
-                "this leader hands over to a replica whose log can merge another's writes"
-            );
-            leader.resign_for(successor);
         } else if handover::is_due(&self.view())
             && let Role::Leader(leader) = &mut self.role
         {
             leader.resign();
         }
+        self.borrow_entries();
         if self.config.desired.is_none() && following::misses_end(&self.view()) {
             self.leave_order();
         }
         if election::may_shut_down(&self.view()) {
             self.election.shut_down();
+        }
+    }
+
+    /// Asks for the entries before the own log, if a merge needs them.
+    fn borrow_entries(&mut self) {
+        let loan = merging::loan(&self.view()).and_then(|(lender, span)| {
+            let status = lender.heard()?;
+            Some((lender.id(), status.state, status.merges_entries, span))
+        });
+        let (Some((peer, state, lends, span)), Role::Leader(leader)) = (loan, &mut self.role)
+        else {
+            return;
+        };
+        if lends && leader.begin_loan() {
+            tracing::info!(
+                "this leader fetches earlier entries, to merge another replica's writes"
+            );
+            self.out.send(peer, Body::Borrow(span.after, span.last));
+        } else if !lends && state.can_lead() && !leader.is_resigning() {
+            // Release 0.5 lends nothing, so it must merge the writes itself.
+            leader.resign_for(state.id);
+        }
+    }
+
+    pub(super) fn prepend(&mut self, from: usize, (start, entries): Earlier) {
+        let format = self.driver.store().effect_format();
+        let shift = self.group[from].clock_shift().unwrap_or(0);
+        if let Some(log) = self.life.log_mut() {
+            let entries = entries.into_iter().map(|it| it.received(format, shift));
+            log.prepend(self.now.since_start, &start, entries.collect());
         }
     }
 
@@ -249,16 +273,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             log.set_history(welcome.history);
             self.admission = Admission::Awaited;
         }
-        if let Some((start, earlier)) = welcome.earlier.take() {
-            let (format, shift) = (
-                self.driver.store().effect_format(),
-                self.group[from].clock_shift(),
-            );
-            let earlier = earlier
-                .into_iter()
-                .map(|it| it.received(format, shift.unwrap_or(0)));
-            log.prepend(self.now.since_start, &start, earlier.collect());
+        if let Some(earlier) = welcome.earlier.take() {
+            self.prepend(from, earlier);
         }
+        let Some(log) = self.life.log_mut() else {
+            return;
+        };
         log.learn_ids(self.now.since_start, &welcome.origins);
         // A leader that is a new copy itself sends no ids, and says that it is unfit.
         let knows_ids = self.group[from]

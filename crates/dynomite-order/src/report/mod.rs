@@ -51,7 +51,7 @@ pub(crate) fn facts(
         needs_copy: following::needs_copy(view) || view.life.is_lost(),
         cannot_repeat: driver.recovery().cannot_repeat(),
         rejections: driver.recovery().rejections(),
-        apart: view.lag.is_apart() && merging::wanted_leader(view).is_none(),
+        apart: view.lag.is_apart() && merging::lender(view).is_none(),
         // Without an order, clocks are not measured again.
         clock_ahead_ms: if is_ordered {
             view.group.clock_ahead()

@@ -37,7 +37,7 @@ pub(crate) fn own_state(view: &View) -> PeerState {
         keeps_leader: view.keeps_leader(),
         preference: view.preference(),
         successor: view.election.successor(),
-        wanted_leader: merging::wanted_leader(view).unwrap_or(NodeId::NONE),
+        lender: merging::lender(view).unwrap_or(NodeId::NONE),
         store: StoreState {
             fit: view.is_fit(),
             busy: view.is_busy(),

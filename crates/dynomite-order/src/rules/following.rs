@@ -116,7 +116,7 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     reading::needs_copy(view)
         || view.lag.is_too_far()
             && !view.life.log().is_some_and(has_hope)
-            && merging::wanted_leader(view).is_none()
+            && merging::lender(view).is_none()
 }
 
 /// Whether the last entry of an order that ends cannot reach this replica. A replica without a vote never leads, so

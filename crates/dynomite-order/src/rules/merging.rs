@@ -2,7 +2,7 @@
 //!
 //! A leader [merges](crate::merge) them if its log reaches back to the entry at which the two have parted. The
 //! log of a replica that has restarted since does not. So the replica with the writes names a follower whose log
-//! does, and the leader hands over to that follower.
+//! does, the *lender*, and the leader fetches the earlier entries from there.
 
 use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause, OrderPosition};
 
@@ -12,7 +12,7 @@ use crate::group::Peer;
 use crate::interface::{NodeId, Now, Protection, Uptime};
 use crate::leader::Leader;
 use crate::limits::{ALONE, MERGE, TICK};
-use crate::log::{Log, last_shared};
+use crate::log::{Log, Span, last_shared};
 use crate::message::Status;
 use crate::view::View;
 
@@ -29,8 +29,8 @@ fn ends_unelected(peer: &Status) -> bool {
     peer.position.is_some_and(|it| it.last > it.elected.number)
 }
 
-/// Whether a peer has writes of its own that the elected leader cannot merge. It cannot follow that leader, so
-/// it would never succeed it.
+/// Whether a peer has writes of its own that the elected leader cannot merge. Its log does not lead to that
+/// leader's first entry.
 fn is_stranded(view: &View, peer: &Status) -> bool {
     let is_out_of_reach = |leader: &Status| {
         let leads = leader.state.leads().filter(|it| it.is_elected());
@@ -41,16 +41,18 @@ fn is_stranded(view: &View, peer: &Status) -> bool {
     ends_unelected(peer) && statuses.any(is_out_of_reach)
 }
 
-/// The follower that must lead, so that the own writes can be merged.
-pub(crate) fn wanted_leader(view: &View) -> Option<NodeId> {
+/// The follower with the entries that a leader needs to merge the own writes. An unfit store may have had a wrong
+/// clock, and then its entries have wrong expiry times.
+pub(crate) fn lender(view: &View) -> Option<NodeId> {
     let log = view.life.log()?;
     let has_hope = view.lag.ticks_out_of_reach().is_some_and(|it| it < MERGE)
-        && view.protections.has(Protection::MergingLeader)
+        && view.protections.has(Protection::LentEntries)
         && log.unconfirmed() > 0;
-    let statuses = view.group.voters().filter_map(Peer::status);
+    let statuses = view.group.peers().filter_map(Peer::status);
     let mut able = statuses.filter(|it| {
         has_hope
-            && it.state.can_lead()
+            && it.state.is_active()
+            && it.state.store.fit
             && it.state.leads().is_none()
             && view.lag.is_repairable_in(it.state.promised)
             && shared_with(log, it, it.first).is_some()
@@ -59,14 +61,25 @@ pub(crate) fn wanted_leader(view: &View) -> Option<NodeId> {
     able.next().map(|it| it.state.id)
 }
 
-/// The follower for which a leader resigns now, because another replica wants that.
-pub(crate) fn wanted_successor(view: &View) -> Option<NodeId> {
-    let leader = view.role.leader().filter(|it| !it.is_resigning())?;
-    let mut able = view.group.voters().filter_map(|peer| {
-        let (state, _) = peer.with_log()?;
-        (state.can_lead() && leader.moving(peer)?.confirmed().is_some()).then_some(state.id)
-    });
-    able.find(|id| view.group.states().any(|it| it.wanted_leader == *id))
+/// The lender that another replica names, and the entries that a leader lacks for that replica's merge.
+pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
+    let (leader, log) = view.role.leader().zip(view.life.log())?;
+    view.group
+        .peers()
+        .filter_map(Peer::heard)
+        .find_map(|asker| {
+            let is_named = |it: &&Peer| {
+                it.heard()
+                    .is_some_and(|it| it.state.id == asker.state.lender)
+            };
+            let lender = view.group.peers().find(is_named)?;
+            leader.moving(lender)?.confirmed()?;
+            let span = Span {
+                after: last_shared(&asker.terms, &lender.heard()?.terms, None)?.number,
+                last: log.first(),
+            };
+            (!span.is_empty()).then_some((lender, span))
+        })
 }
 
 /// The last own entry that is committed, or that such a peer has.

@@ -13,7 +13,7 @@ const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitt
     echo_age:8 takes_direct_answers:1 works:1 saves:1 has_backlog:1 shutdown:1 serial:8 \
     earlier_serial:8 files_of:1 ready_to_inherit:1 level:1 unapplied:8 repairs_rejections:1 \
     delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1 \
-    is_nearly_full:1 wanted_leader:8 gives_read_index:1 merges_entries:1 misses_recipient:1 hangs:1";
+    is_nearly_full:1 lender:8 gives_read_index:1 merges_entries:1 misses_recipient:1 hangs:1";
 
 /// A status in which the named fields are 1, and all others 0.
 fn encoded(set: &str) -> Bytes {
@@ -78,7 +78,7 @@ fn each_field_of_a_status_keeps_its_place_and_its_meaning() {
     check("repairs_rejections", |it| it.repairs_rejections);
     check("knows_receipts", |it| it.knows_receipts);
     check("is_nearly_full", |it| it.state.volume.is_nearly_full);
-    check("wanted_leader", |it| it.state.wanted_leader != NodeId::NONE);
+    check("lender", |it| it.state.lender != NodeId::NONE);
     check("gives_read_index", |it| it.gives_read_index);
     check("merges_entries", |it| it.merges_entries);
     check("misses_recipient", |it| it.misses_recipient);

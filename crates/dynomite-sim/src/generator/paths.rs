@@ -44,7 +44,7 @@ const PATHS: [(&str, &[&str]); 4] = [
         "merge",
         &[
             "WritesConflicted",
-            "hands over to a replica whose log can merge",
+            "fetches earlier entries",
             "MergingReplicas",
         ],
     ),

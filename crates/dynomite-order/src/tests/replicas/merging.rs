@@ -27,10 +27,10 @@ fn has_item(world: &mut World, index: usize, item: u64) -> bool {
 }
 
 #[test]
-fn the_lead_goes_to_a_replica_whose_log_can_merge() {
+fn a_leader_fetches_the_entries_that_a_merge_needs() {
     assert_eq!(survives_new_leader(None), Ok(true));
     assert_eq!(
-        survives_new_leader(Some(Protection::MergingLeader)),
+        survives_new_leader(Some(Protection::LentEntries)),
         Ok(false)
     );
 }
