@@ -85,10 +85,5 @@ pub(crate) fn followers_elect(
 /// Whether the engine has lost track of its store. The node then ends its proof, because the files still have a
 /// position, and the other replicas may need them.
 pub(crate) fn must_return_to_files(cx: &Context) -> bool {
-    let order = cx.engine.fresh().and_then(|it| it.facts.order.as_ref());
-    cx.desired.recovers_from_disk()
-        && order.is_some_and(|order| {
-            let has_rejected = order.rejections.as_ref().is_some_and(|it| it.awaits_copy);
-            order.needs_copy && order.position.is_none() && !has_rejected
-        })
+    cx.desired.recovers_from_disk() && cx.has_engine_lost_store()
 }

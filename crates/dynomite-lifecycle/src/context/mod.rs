@@ -67,6 +67,15 @@ impl Context {
         }
     }
 
+    /// Whether the engine has lost track of its store. It has no log then, until it has been on standby.
+    pub(crate) fn has_engine_lost_store(&self) -> bool {
+        let order = self.engine.fresh().and_then(|it| it.facts.order.as_ref());
+        order.is_some_and(|order| {
+            let has_rejected = order.rejections.as_ref().is_some_and(|it| it.awaits_copy);
+            order.needs_copy && order.position.is_none() && !has_rejected
+        })
+    }
+
     /// Stops a process. Returns whether it has ended.
     pub(crate) fn stop(&mut self, name: ProcessName, grace: Duration) -> bool {
         let process = match name {

@@ -98,7 +98,9 @@ impl Lifecycle {
         if let Some((reason, message)) = breach(cx, proof) {
             return Some(Next::Unproven(reason, message));
         }
-        if durability::must_return_to_files(cx) {
+        // In a ring that does not serve yet, no donor would agree to a renewal.
+        let awaits_start = cx.desired.get().is_some_and(|it| !it.serve);
+        if durability::must_return_to_files(cx) || awaits_start && cx.has_engine_lost_store() {
             let message = "the engine has lost its connection to the store";
             let next = Next::Unproven(reason::WRITES_MISSED, message.to_owned());
             return Some(next);

@@ -30,7 +30,8 @@ impl Prover {
         cx.engine.fresh()?;
         let continuation = continuation(cx, grant);
         // An engine in any other state would begin a new history as soon as it reaches the store.
-        if continuation.is_some() && cx.engine_state()? != EngineState::Standby {
+        let needs_standby = continuation.is_some() || cx.has_engine_lost_store();
+        if needs_standby && cx.engine_state()? != EngineState::Standby {
             cx.command_standby();
             return None;
         }
