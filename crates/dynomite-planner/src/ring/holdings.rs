@@ -97,10 +97,11 @@ impl Holdings {
 
     /// Adds the writes of a classical token.
     pub(super) fn count<'a>(&mut self, nodes: &[&Node<'a>], coordinators: &Coordinators) {
-        // Approximate numbers count only for want of others.
+        // Approximate numbers count only for want of others. A rack without a vote may lack writes of a quorum.
         let exact = |node: &&Node<'a>| Numbered::of(node).filter(|_| !node.is_approximate());
         let mut all: Vec<Option<Numbered<'_>>> = nodes.iter().map(exact).collect();
-        if all.iter().all(Option::is_none) {
+        let mut voters = all.iter().zip(&self.replicas).filter(|(_, it)| it.votes);
+        if voters.all(|(numbers, _)| numbers.is_none()) {
             all = nodes.iter().map(|it| Numbered::of(it)).collect();
         }
         let known = || all.iter().flatten();

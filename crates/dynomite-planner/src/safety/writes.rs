@@ -389,7 +389,10 @@ impl Question<'_, '_> {
         if self.runs_in_leaving_rack(node) || (of_quorum || may_merge) && self.is_awaited(node) {
             return Err(refusal::node_unknown(node));
         }
-        Ok(of_quorum || at_one && (node.report.is_err() || node.in_doubt().is_some()))
+        // A classical node that restarts has passed nothing on, and shows no numbers yet.
+        let is_restarting = !self.is_ordered() && !node.has_proof() && self.ring.is_leaving(node);
+        let is_unknown = node.report.is_err() || node.in_doubt().is_some() || is_restarting;
+        Ok(of_quorum || at_one && is_unknown)
     }
 
     /// A person decides about such a node: its clients may still write.
