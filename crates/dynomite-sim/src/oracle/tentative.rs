@@ -70,7 +70,7 @@ impl World {
         {
             return;
         }
-        let declared = self.declared();
+        let (declared, sets) = (self.declared(), &self.server.objects.stateful_sets);
         let (ring, ledger) = (&self.ring, &mut self.oracle.ledger);
         for mut it in std::mem::take(&mut ledger.tentative) {
             let token = ring.group_of(&it.write.key);
@@ -88,8 +88,11 @@ impl World {
                 }
                 _ => true,
             };
-            let members =
-                (replicas.clone()).filter(|node| node.has_pod() || declared.contains(&node.name));
+            let is_back_soon = |node: &Node| {
+                let set = node.name.rsplit_once('-').map_or("", |(set, _)| set);
+                declared.contains(&node.name) || sets.contains_key(set)
+            };
+            let members = replicas.filter(|node| node.has_pod() || is_back_soon(node));
             let has_spread = !is_split
                 && (!needs_all || members.clone().all(|node| has_it(&node)))
                 && it.standing != Standing::GivenUp
@@ -103,7 +106,7 @@ impl World {
             let counts = |node: &&Node| !node.is_removed();
             let mut holders = serving.filter(has_it).filter(counts);
             if it.standing == Standing::Minority
-                && 2 * holders.clone().count() > replicas.filter(counts).count()
+                && 2 * holders.clone().count() > members.filter(counts).count()
                 && holders.any(|node| declared.contains(&node.name))
             {
                 it.standing = Standing::Majority;

@@ -94,7 +94,7 @@ impl Ring {
         let pod = &self.nodes[node];
         let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
             let is_alone = it.peers.iter().all(|peer| peer.token != it.node.token);
-            let is_last = is_alone || self.other_holders(node).next().is_none();
+            let is_last = is_alone || (self.other_holders(node)).all(|it| it.freeze == Freeze::Pod);
             let is_classical = it.order.is_classical();
             it.store.persistence == Persistence::None && (is_classical || is_last)
                 || pod.loses_volume && is_classical
@@ -116,8 +116,8 @@ impl Ring {
         if pod.log_base.0 != base {
             pod.log_base = (base, self.now);
         }
-        let leads = order.is_some_and(|it| it.role == OrderRole::Leader);
-        if leads && position.is_some_and(|it| it.history != 0 && !it.term.is_elected()) {
+        let leads = order.is_some_and(|it| it.role == OrderRole::Leader && !it.majority);
+        if leads && position.is_some_and(|it| it.history != 0) {
             let ongoing = pod
                 .led_alone
                 .filter(|(_, until)| self.now < *until + NOTICED);

@@ -57,7 +57,7 @@ pub struct Node {
     pub(super) cut_at: Option<Duration>,
     /// The base of its log, and when that log began or got that base.
     pub(super) log_base: (Option<u64>, Duration),
-    /// From when until when it last led without an election.
+    /// From when until when it last led without a majority.
     pub(super) led_alone: Option<(Duration, Duration)>,
     /// When the last cut or freeze began.
     pub(super) parted_at: Option<Duration>,
