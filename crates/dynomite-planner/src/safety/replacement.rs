@@ -77,7 +77,7 @@ fn can_do_without(
             && !peer.order().is_some_and(|it| it.needs_copy)
     };
     no_peer_copies(ring, node)?;
-    if !peers().any(whole) {
+    if !ring.peers_of(node).any(whole) {
         // The node still serves, and a replica is about to copy it.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(comes.map_or(LeaveRefusal::OnlyCopy, refusal::node_down));
