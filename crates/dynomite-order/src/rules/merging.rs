@@ -72,13 +72,13 @@ pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
                 it.heard()
                     .is_some_and(|it| it.state.id == asker.state.lender)
             };
-            let lender = view.group.peers().find(is_named)?;
-            leader.moving(lender)?.confirmed()?;
+            let peer = view.group.peers().find(is_named)?;
+            leader.moving(peer)?.confirmed()?;
             let span = Span {
-                after: last_shared(&asker.terms, &lender.heard()?.terms, None)?.number,
+                after: last_shared(&asker.terms, &peer.heard()?.terms, None)?.number,
                 last: log.first(),
             };
-            (!span.is_empty()).then_some((lender, span))
+            (!span.is_empty()).then_some((peer, span))
         })
 }
 

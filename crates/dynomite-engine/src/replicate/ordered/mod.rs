@@ -86,7 +86,7 @@ pub(super) struct Ordered {
     /// The state that the coordinators were last told.
     said_state: OrderState,
     /// When the replica last entered the order.
-    ordered_at: Duration,
+    entered_at: Duration,
     /// The racks that counted before a change that has not settled.
     former_racks: Vec<String>,
     outputs: VecDeque<Output>,
@@ -114,7 +114,7 @@ impl Ordered {
             channels: Channels::default(),
             is_due: false,
             said_state: OrderState::default(),
-            ordered_at: Duration::ZERO,
+            entered_at: Duration::ZERO,
             former_racks: Vec::new(),
             outputs: VecDeque::new(),
             protections: Protections::default(),
@@ -274,7 +274,7 @@ impl Ordered {
     /// whose request ids are gone. A copy guards against that only for the timeout, and a new order not at all.
     fn is_outdated(&self, sent: Duration) -> bool {
         let has_turned = self.replica.now().since_start >= sent + routes::PATIENCE;
-        sent < self.replica.timed_out_before() || has_turned && sent < self.ordered_at
+        sent < self.replica.timed_out_before() || has_turned && sent < self.entered_at
     }
 
     pub(super) fn note_classical_write(&mut self, id: SessionId) {
@@ -333,7 +333,7 @@ impl Ordered {
     fn announce_state(&mut self, cx: &mut Context<'_>) {
         let state = self.replica.state();
         if self.said_state == OrderState::Off && state != OrderState::Off {
-            self.ordered_at = cx.now.since_start;
+            self.entered_at = cx.now.since_start;
         }
         if std::mem::replace(&mut self.said_state, state) != state {
             self.routes.review();
