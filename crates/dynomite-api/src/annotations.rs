@@ -49,6 +49,9 @@ pub const ANNOTATION_ACCEPT_LOSS: &str = "dynomite.io/accept-loss";
 /// Annotation on a `DynomiteCluster`, set by a person: so many of the writes in `status.missedWrites` need
 /// no more attention.
 pub const ANNOTATION_ACCEPT_MISSED_WRITES: &str = "dynomite.io/accept-missed-writes";
+/// Annotation on a `DynomiteCluster`, set by a person: with `true`, nothing warns that a failover can lose writes at
+/// `DC_ONE`.
+pub const ANNOTATION_ACCEPT_DC_ONE: &str = "dynomite.io/accept-dc-one";
 /// Annotation on a pod, set by a person: give this node a fresh volume and a new pod. The value is
 /// the pod's UID. With `<uid>,force` it applies even if no other node is known to hold the data.
 pub const ANNOTATION_REPLACE: &str = "dynomite.io/replace";

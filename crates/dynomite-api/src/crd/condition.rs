@@ -34,6 +34,8 @@ pub enum ConditionType {
     WritesForwarded,
     /// Only ever `False`: in the last hour, the ring has refused requests that a single server would take.
     RequestsAccepted,
+    /// Only ever `False`: the ring has three racks or more, but a failover can lose its writes.
+    FailoverSafe,
     /// Every remote datacenter with a `describe` URL answers there.
     RemotesKnown,
     /// The last backup is good, whatever its age.
@@ -73,6 +75,7 @@ impl ConditionType {
             Self::Rescaled => "Rescaled",
             Self::WritesForwarded => "WritesForwarded",
             Self::RequestsAccepted => "RequestsAccepted",
+            Self::FailoverSafe => "FailoverSafe",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",
             Self::LogArchived => "LogArchived",

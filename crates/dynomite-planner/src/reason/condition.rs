@@ -80,6 +80,8 @@ pub(crate) const REMOTE_MISSED_WRITES: &str = "RemoteMissedWrites";
 pub(crate) const KEYS_ON_SEVERAL_NODES: &str = "KeysOnSeveralNodes";
 /// `RequestsAccepted`: clients have sent commands that this ring does not support. The message names them.
 pub(crate) const UNSUPPORTED_COMMANDS: &str = "UnsupportedCommands";
+/// `FailoverSafe`: `spec.consistency.write` is `DC_ONE`. Set it to `DC_QUORUM`, or accept the risk by annotation.
+pub(crate) const WRITES_AT_ONE: &str = "WritesAtOne";
 /// `RemotesKnown`: the nodes of every remote datacenter are reached.
 pub(crate) const REACHED: &str = "Reached";
 /// `RemotesKnown`: every remote datacenter answers at its `describe` URL.

@@ -1,5 +1,7 @@
 //! Decides the value, the reason and the message of each of a cluster's conditions.
 
+use dynomite_api::annotations::ANNOTATION_ACCEPT_DC_ONE;
+use dynomite_api::contract::ConsistencyLevel;
 use dynomite_api::crd::{ConditionType, condition, set_condition};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -9,6 +11,7 @@ use crate::capabilities::repair::schedule;
 use crate::capabilities::{access, backup, hibernation};
 use crate::reason;
 use crate::ring::{Node, databases, durability, home, remotes, write_order};
+use crate::spec::Cluster;
 use crate::spec::datacenters::Remote;
 use crate::wait::Wait;
 
@@ -53,6 +56,22 @@ pub(super) fn no(reason: &str, message: impl Into<String>) -> ConditionValue {
 
 fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(None, reason, message)
+}
+
+/// Present while a ring has the racks for a quorum, and does not use them. The chart's `files/warnings.yaml` has the
+/// same rule.
+pub(super) fn risk_of_failover(cluster: &Cluster) -> Option<ConditionValue> {
+    let is_at_risk = cluster.spec.consistency.write == ConsistencyLevel::DcOne
+        && cluster.spec.racks.len() >= 3
+        && !cluster.store.kind.is_cache()
+        && cluster.dc_one_acceptance.as_deref() != Some("true");
+    is_at_risk.then(|| {
+        let command = cluster.annotate_command(ANNOTATION_ACCEPT_DC_ONE, "true");
+        let message = format!(
+            "a failover can lose acknowledged writes, because spec.consistency.write is DC_ONE, which is the default: set it to DC_QUORUM, or accept that: {command}"
+        );
+        no(reason::WRITES_AT_ONE, message)
+    })
 }
 
 impl StatusInput<'_> {

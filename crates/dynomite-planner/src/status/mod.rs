@@ -91,6 +91,10 @@ pub fn status(
     for (of, value) in [
         (ConditionType::WritesForwarded, forwarded),
         (ConditionType::RequestsAccepted, refusals::condition(&ring)),
+        (
+            ConditionType::FailoverSafe,
+            conditions::risk_of_failover(cluster),
+        ),
     ] {
         match value {
             Some(value) => value.set(of, &mut conditions, Some(cluster.generation), now),

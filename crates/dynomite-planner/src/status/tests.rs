@@ -465,3 +465,27 @@ fn replicas_in_sync_speak_of_their_own_datacenter_only() {
     let level = condition(&status.conditions, ConditionType::ReplicasLevel).expect("it is set");
     assert!(level.message.contains("in datacenter dc1"), "{level:?}");
 }
+
+#[test]
+fn three_racks_at_dc_one_have_a_notice_until_a_person_accepts_that() {
+    use dynomite_api::annotations::ANNOTATION_ACCEPT_DC_ONE;
+    use dynomite_api::contract::ConsistencyLevel::{DcOne, DcQuorum};
+
+    for (racks, write, acceptance, is_told) in [
+        (3, DcOne, "", true),
+        (3, DcOne, "true", false),
+        (3, DcQuorum, "", false),
+        (2, DcOne, "", false),
+    ] {
+        let mut world = FakeCluster::settled(racks, 1);
+        world.edit(|spec| spec.consistency.write = write);
+        world.settle();
+        let annotation = (ANNOTATION_ACCEPT_DC_ONE.to_owned(), acceptance.to_owned());
+        world.resource.metadata.annotations = Some([annotation].into());
+        world.pass();
+        let status = world.resource.status.as_ref().expect("a status");
+        let notice = dynomite_api::crd::condition(&status.conditions, ConditionType::FailoverSafe);
+        assert_eq!(notice.is_some(), is_told, "{racks} racks at {write:?}");
+        assert_eq!(status.phase, Some(ClusterPhase::Ready));
+    }
+}

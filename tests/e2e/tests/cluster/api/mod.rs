@@ -7,6 +7,7 @@ mod slips;
 mod store_kinds;
 mod stored;
 mod suggestions;
+mod warnings;
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::{Namespace, TestCluster};
