@@ -92,6 +92,9 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     let serving = sources(view).filter(|it| it.serves());
     let states = serving.filter_map(|it| Some(it.peer().heard()?.state));
     let latest = states.filter_map(|it| it.leads().or(it.follows())).max();
+    // Until a new leader has written its first entry, every log ends in an earlier term.
+    let mut positions = sources(view).filter_map(Channel::position);
+    let latest = latest.filter(|term| positions.any(|it| it.elected.term >= *term));
     let is_left_behind =
         |at: OrderPosition| at.committed <= log.committed() && Some(at.elected.term) < latest;
     let continues = |it: &Channel| {

@@ -333,6 +333,35 @@ fn a_switchover_fails_no_request_and_copies_nothing() -> Result<(), Violation> {
     Ok(())
 }
 
+/// The operator takes a node out of its Service as soon as it reports that.
+#[test]
+fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(), Violation> {
+    let calm = Globe::new([3, 3, 1], true, None);
+    let leader = (0..3).find(|it| calm.sides[0].is_leader(*it)).unwrap();
+    // The successor's store takes some time to become a primary.
+    for slow_from in 0..12 {
+        let mut globe = calm.clone();
+        globe.inject(Trouble::Local(0, Fault::Stop(leader)));
+        for round in 0..FAILOVER {
+            for index in calm.sides[0].others(leader) {
+                if round == slow_from {
+                    globe.inject(Trouble::Local(0, Fault::FreezeStore(index)));
+                } else if round == slow_from + 8 {
+                    globe.inject(Trouble::Local(0, Fault::Mend(index, leader)));
+                }
+            }
+            globe.run(1)?;
+            for (side, index) in globe.places().into_iter().filter(|it| it.0 > 0) {
+                assert!(
+                    !globe.sides[side].needs_copy(index),
+                    "{slow_from}, round {round}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 #[test]
 fn rejected_effects_cost_no_datacenter_a_copy() -> Result<(), Violation> {
     let mut globe = Globe::new([3, 3, 1], true, None);
