@@ -1,6 +1,7 @@
 //! Error replies, word for word those of Netflix's engine where it has one.
 
 use bytes::Bytes;
+use dynomite_order::AbsentHome;
 use dynomite_protocol::resp::write;
 
 /// The node's run state keeps the request from its store.
@@ -64,6 +65,9 @@ pub const LONG_SCRIPT: &[u8] =
 pub const MOVING: &[u8] =
     b"-TRYAGAIN Dynomite: Not executed: the keys are moving to a node that does not answer; try again\r\n";
 
+/// The leader is about to hand over, so the coordinator sends a `WATCH` again. No client gets this reply.
+pub const WATCH_LATER: &[u8] = b"-TRYAGAIN Dynomite: The leader takes no new watch\r\n";
+
 /// A write of a move or a sweep has come after its time. No client gets this reply.
 pub const OLD_STAMP: &[u8] =
     b"-ERR Dynomite: The group has had an election, or the move has ended\r\n";
@@ -113,14 +117,42 @@ pub fn reply(text: &'static [u8]) -> Bytes {
 }
 
 /// A datacenter that follows cannot pass a request on to its home.
-pub fn no_home(name: Option<&str>) -> Bytes {
-    let name = name.map(|it| format!(" {it}")).unwrap_or_default();
+pub fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes {
+    let name = home
+        .name
+        .as_ref()
+        .map(|it| format!(" {it}"))
+        .unwrap_or_default();
+    let cause = if home.is_heard {
+        "is too far ahead of this datacenter"
+    } else if home.is_unlinked {
+        "is not linked to this ring now"
+    } else {
+        "is unreachable"
+    };
+    let outcome = if was_sent {
+        MAYBE_EXECUTED
+    } else {
+        NOT_EXECUTED
+    };
     dynomite_protocol::resp::write::error_reply(&format!(
-        "ERR Dynomite: the home datacenter{name} is unreachable, or this datacenter has not caught up \
-         with it; this request needs the home, or followed one that does, and it may have been \
-         executed if the link has only just failed; reads at DC_ONE work without the home, and with \
-         spec.home.localWrites so do plain writes and all reads of keys, unless the ring is detached"
+        "ERR Dynomite: the home datacenter{name} {cause}, and the ring's status says what to do; {outcome}"
     ))
+}
+
+const NOT_EXECUTED: &str =
+    "the request needs the home, or follows one that does, and was not executed";
+const MAYBE_EXECUTED: &str = "the request may or may not have been executed";
+
+/// A replica's error, for a request that an earlier replica may have passed on.
+pub(crate) fn with_doubt(answer: Bytes) -> Bytes {
+    let start = answer
+        .strip_suffix(b"\r\n")
+        .filter(|it| it.starts_with(b"-"));
+    match start.and_then(|it| it.strip_suffix(NOT_EXECUTED.as_bytes())) {
+        Some(start) => [start, MAYBE_EXECUTED.as_bytes(), b"\r\n"].concat().into(),
+        None => answer,
+    }
 }
 
 /// Bytes of an argument that an error message repeats.

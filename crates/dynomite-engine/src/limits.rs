@@ -71,6 +71,9 @@ pub const BEHIND_MAX: Duration = Duration::from_secs(30);
 /// How often a node compares its clients with those of the other nodes of its rack.
 pub const SHARE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// For so long after its rack has grown, a node lets clients go.
+pub const SHARE_PERIOD: Duration = Duration::from_mins(30);
+
 /// Clients leave only if a node has more than this many above another node.
 pub const SHARE_MIN: u64 = 4;
 
@@ -126,6 +129,9 @@ pub const BOOKKEEPING_BYTES: usize = 160;
 
 /// Watches at one store, each with a connection; beyond, the `EXEC` of the oldest watch fails.
 pub const MAX_WATCHES: u32 = 1024;
+
+/// How long a planned step waits for an open transaction.
+pub const SHORT_TRANSACTION: Duration = Duration::from_secs(1);
 
 /// Connections to the store that stay open for later watches.
 pub const IDLE_WATCH_CONNECTIONS: usize = 32;

@@ -209,6 +209,12 @@ impl Ring {
         std::mem::replace(&mut self.hold, hold)
     }
 
+    /// The number of nodes in the own rack, once the peers are known.
+    pub(crate) fn rack_size(&self) -> Option<usize> {
+        let rack = self.topology.racks().get(self.topology.local_rack());
+        rack.filter(|_| self.is_known).map(|it| it.nodes.len())
+    }
+
     /// Whether a rack of this datacenter has its keys on several nodes, or is about to.
     pub(crate) fn is_spread(&self) -> bool {
         let mut racks = self.topology.racks().iter();

@@ -1,5 +1,5 @@
-//! A clean shutdown with connection draining: leave the endpoints, finish open requests, stand by,
-//! pass on the writes that no other replica has, stop the engine, stop the store, save the account.
+//! A clean shutdown with connection draining: leave the endpoints, hand over, finish open requests,
+//! stand by, pass on the writes that no other replica has, stop the engine, stop the store, save the account.
 
 use std::time::Duration;
 
@@ -20,6 +20,9 @@ const QUIET: Duration = Duration::from_secs(1);
 /// The longest wait for clients to go. The remaining ones keep their connections until the engine
 /// ends.
 const QUIET_LIMIT: Duration = Duration::from_secs(6);
+/// The longest wait for a leader that still serves to hand over. Its engine hears of the shutdown within a second, and
+/// gives open watches another second.
+const YIELD_LIMIT: Duration = Duration::from_secs(3);
 /// The longest wait for a fresh copy to reach the files. Until then the volume has no account, and a
 /// recovery would pass over its writes.
 const REWRITE_LIMIT: Duration = Duration::from_secs(15);
@@ -137,7 +140,12 @@ impl Drain {
             DrainStep::Quiet(clients, _) => {
                 let may_wait = elapsed(cx.now, clients.since) < REWRITE_LIMIT;
                 let awaits_merge = may_merge && awaits_merge(cx);
-                if !clients.poll(cx) || (cx.record.awaits_rewrite() && may_wait) || awaits_merge {
+                let yields = may_yield(cx) && elapsed(cx.now, clients.since) < YIELD_LIMIT;
+                if !clients.poll(cx)
+                    || (cx.record.awaits_rewrite() && may_wait)
+                    || awaits_merge
+                    || yields
+                {
                     return None;
                 }
                 DrainStep::Standby { since: cx.now }
@@ -217,6 +225,12 @@ impl Drain {
         };
         Some(Next::Step)
     }
+}
+
+/// Whether the node leads, and another replica could take over.
+fn may_yield(cx: &Context) -> bool {
+    let voters = cx.order_facts().and_then(|it| it.voters.as_ref());
+    cx.engine_process.is_up() && voters.is_some_and(|it| it.len() > 1)
 }
 
 fn writes_at_one(cx: &Context) -> bool {

@@ -405,6 +405,7 @@ pub enum BacklogSize {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct DesiredOrder {
     /// If restarts leave no majority that remembers its votes, the replicas wait until all of them
     /// are heard. A replica that has been silent for this long is not waited for; `None` waits for
@@ -414,6 +415,8 @@ pub struct DesiredOrder {
     /// The replica leads only while no other can.
     pub yields: bool,
     pub home: Option<DesiredHome>,
+    /// The node has no links, as in a detached ring. Only its errors depend on this.
+    pub is_unlinked: bool,
     /// Outside the home, plain writes are answered locally, until so many bytes of them are pending.
     pub local_writes: Option<u64>,
     /// A write is answered when a majority has it on disk. The store must be set to sync.
@@ -426,8 +429,8 @@ pub struct DesiredOrder {
 
 impl DesiredOrder {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk`, `archives` and `yields`,
-    /// each behind a semicolon. Unknown parameters are ignored.
+    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk`, `archives`, `yields` and
+    /// `unlinked`, each behind a semicolon. Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
         let number = |name| parts().find_map(|part| part.strip_prefix(name)?.parse().ok());
@@ -436,6 +439,7 @@ impl DesiredOrder {
             wait: number("wait=").map(Duration::from_secs),
             backlog: number("volume=").map_or(in_memory, BacklogSize::OnVolume),
             yields: parts().any(|part| part == "yields"),
+            is_unlinked: parts().any(|part| part == "unlinked"),
             is_durable: parts().any(|part| part == "disk"),
             archives: parts().any(|part| part == "archives"),
             local_writes: number("local="),
@@ -467,6 +471,7 @@ impl fmt::Display for DesiredOrder {
         }
         f.write_str(if self.is_durable { "; disk" } else { "" })?;
         f.write_str(if self.archives { "; archives" } else { "" })?;
+        f.write_str(if self.is_unlinked { "; unlinked" } else { "" })?;
         f.write_str(if self.yields { "; yields" } else { "" })
     }
 }
@@ -483,6 +488,7 @@ mod tests {
                 wait,
                 backlog,
                 yields: wait.is_some(),
+                is_unlinked: wait.is_none(),
                 home: None,
                 local_writes: None,
                 is_durable: wait.is_none(),

@@ -12,7 +12,7 @@ use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::consistency::Consistency;
 
 use crate::history::regions::{Origin, Regions};
-use crate::history::{Mix, Sequences, Write, send_pipeline};
+use crate::history::{Mix, Sequences, Watches, Write, send_pipeline};
 use crate::oracle::Promise;
 use crate::ring::{Node, Reply};
 use crate::world::{World, WorldConfig};
@@ -23,6 +23,8 @@ pub(crate) struct Application {
     pub(crate) sequences: Option<Sequences>,
     /// The requests of datacenters with local writes. Their judge also takes the keys `w…`.
     pub(crate) regions: Option<Regions>,
+    /// The clients that watch keys, in the scenarios of planned steps.
+    watches: Option<Watches>,
     /// The connections to each node.
     pools: BTreeMap<usize, Vec<usize>>,
     open: Vec<Call>,
@@ -47,6 +49,7 @@ impl Application {
             races: (config.quorum && !config.classical).then(|| mix(config)),
             sequences: (!config.quorum && !config.classical).then(Sequences::default),
             regions: None,
+            watches: None,
             pools: BTreeMap::new(),
             open: Vec::new(),
             writes: 0,
@@ -60,6 +63,7 @@ impl World {
         for call in std::mem::take(&mut self.application.open) {
             self.take_reply(call);
         }
+        self.watch_keys();
         if self.config.write_every > 0 && self.random.one_in(self.config.write_every) {
             self.send_requests();
         }
@@ -71,6 +75,24 @@ impl World {
         {
             self.call(client, &request);
         }
+    }
+
+    /// Lets some clients of a settled ring with leaders watch keys from now on.
+    pub(crate) fn begin_watches(&mut self, has_faults: bool) {
+        self.application.watches = (!self.config.classical).then(|| Watches::new(has_faults));
+    }
+
+    fn watch_keys(&mut self) {
+        let Some(mut watches) = self.application.watches.take() else {
+            return;
+        };
+        let mut endpoints = self.endpoints();
+        endpoints.retain(|_| self.config.write_every > 0);
+        let side = (self.config.datacenter, self.config.quorum);
+        if let Err(what) = watches.advance(&mut self.ring, &endpoints, side) {
+            self.oracle.fail(what);
+        }
+        self.application.watches = Some(watches);
     }
 
     /// The data may not continue the racing requests so far, so further requests get new keys.

@@ -1,7 +1,10 @@
 """arq. Its transactions have keys with fixed prefixes, so with several nodes it needs database 1."""
 
 import asyncio
+import os
+import select
 import sys
+from collections.abc import Callable
 
 from arq import ArqRedis, Worker, create_pool
 from arq.connections import RedisSettings
@@ -25,22 +28,43 @@ async def work() -> None:
 
 
 async def enqueue(pool: ArqRedis, number: int) -> None:
-    # The id keeps a retry from enqueueing the job twice. A change of the leader fails the watch on
+    # The id keeps a retry from enqueueing the job twice. A crash of the leader fails the watch on
     # that id, which arq takes for a duplicate.
     while not await pool.enqueue_job("job", number, _job_id=str(number)):
         if await Job(str(number), pool).status() != JobStatus.not_found:
             return
 
 
+async def enqueue_once(pool: ArqRedis, number: int) -> None:
+    await pool.enqueue_job("job", number, _job_id=str(number))
+
+
+def send_until_input(send: Callable[[int], None]) -> None:
+    """No job may be lost in planned steps, although only an error makes this send it again."""
+    print("halfway")
+    count = 0
+    while not select.select([sys.stdin], [], [], 0.01)[0]:
+        send(count)
+        count += 1
+    missing = contract.wait_for_jobs(range(count), patience=30)
+    assert not missing, f"dropped: {missing}"
+    print(f"result {count} jobs done, none sent again")
+
+
 def main() -> None:
     contract.print_versions("arq", "redis")
     with asyncio.Runner() as runner, contract.worker(__file__, "worker"):
         pool = runner.run(create_pool(SETTINGS))
+        is_planned = "PLANNED_STEPS" in os.environ
+        put = enqueue_once if is_planned else enqueue
 
         def send(number: int) -> None:
-            contract.retry(RedisError, lambda: runner.run(enqueue(pool, number)))
+            contract.retry(RedisError, lambda: runner.run(put(pool, number)))
 
-        contract.run_jobs(send)
+        if is_planned:
+            send_until_input(send)
+        else:
+            contract.run_jobs(send)
     contract.pause("finished")
 
 

@@ -128,10 +128,19 @@ impl NodeDesired {
             },
             yields: self.log.yields,
             home: self.log.home,
+            is_unlinked: self.log.home.is_some() && self.links.is_empty(),
             local_writes: self.log.local_writes,
             first_group: self.log.first_group,
             archives: self.archive.is_some(),
         })
+    }
+
+    /// The same, for the engine. A node that drains gives up the lead while it still serves, because a leader
+    /// on standby cannot wait for open watches.
+    pub fn desired_order_at(&self, is_draining: bool) -> Option<DesiredOrder> {
+        let mut order = self.desired_order()?;
+        order.yields |= is_draining;
+        Some(order)
     }
 
     /// Whether the store keeps its position with its data. It must then start as a replica of its engine:

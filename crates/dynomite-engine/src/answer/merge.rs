@@ -41,6 +41,8 @@ pub(crate) enum Merge {
     /// An answer that may show libraries of functions.
     Libraries,
     Transaction(Box<ExecLayout>),
+    /// One part, for a client's first `WATCH`, which the leader may defer.
+    Watch(Box<Request>),
     /// One part, for the blocked client with this ticket.
     Attempt(u64),
     /// One part, which a move or a sweep has sent.
@@ -101,6 +103,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         | Merge::AllOk
         | Merge::Libraries
         | Merge::Transaction(_)
+        | Merge::Watch(_)
         | Merge::Attempt(_)
         | Merge::OwnRequest => answers.first()?.clone(),
         Merge::Owned(owned) => {

@@ -90,9 +90,9 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Takes no more requests; every session closes when its answers have left.
+    /// Takes no more requests, except to finish a transaction; every session closes when its answers have left.
     pub fn handle_drain(&mut self, now: Now) {
-        self.sessions.begin_drain();
+        self.sessions.begin_drain(now);
         let (replication, mut cx) = self.replication(now);
         replication.drain(&mut cx);
         self.settle(now);

@@ -155,6 +155,7 @@ impl Engine {
                 self.resume(now, id, step);
                 self.deliver_answers(now);
             }
+            self.sessions.close_between_transactions(now, id);
             let (load, in_lane) = (self.links.load(), self.replication.waiting_bytes(id));
             let input = self.sessions.next_input(&self.settings, id, load, in_lane);
             if input.as_ref().is_some_and(is_work) {
@@ -355,8 +356,10 @@ impl Engine {
         self.review_idleness(now);
         self.links.tick(now, self.timeout, &mut self.counters);
         self.take_link_events(now);
+        let (size, state) = (self.ring.rack_size(), self.replication.state());
         self.sessions
-            .share_clients(now, &self.settings, &self.links, self.replication.state());
+            .share_clients(now, &self.settings, &self.links, size, state);
+        self.sessions.tick_drain(now);
         self.sessions.watch_turn(now);
         let (replication, mut cx) = self.replication(now);
         replication.tick(&mut cx);

@@ -6,6 +6,7 @@ use super::Engine;
 use crate::interface::Now;
 use crate::rescale::Rescale;
 use crate::ring::Hold;
+use crate::session::WatchEnd;
 use crate::{replicate, rescale};
 
 impl Engine {
@@ -48,9 +49,12 @@ impl Engine {
         });
         let former = self.ring.replace_hold(hold);
         let released = former.filter(|it| Some(it) != self.ring.hold());
+        let moved = self.rescale.take_moved_range();
+        let is_near = self.rescale.holds_new_watches(now);
+        self.sessions.hold_new_watches(WatchEnd::Move, is_near);
         let (features, mut cx) = self.features(now);
         if has_moved {
-            features.note_new_owners(&mut cx);
+            features.note_new_owners(&mut cx, moved.as_ref());
         }
         if let Some(hold) = &released {
             features.release(&mut cx, &hold.range);

@@ -20,6 +20,10 @@ impl Features {
         command: &Command,
         request: &Request,
     ) -> Option<RequestPlan> {
+        if cx.sessions.must_hold_watch(id) && command.name == "watch" {
+            cx.sessions.hold(id, request);
+            return Some(RequestPlan::Later);
+        }
         let hold = cx.ring.hold()?;
         // No move carries databases 1 to 15.
         let is_concerned =
@@ -50,9 +54,10 @@ impl Features {
         cx.sessions.release_held();
     }
 
-    /// A former owner does not notice what happens to its watched or tracked keys.
-    pub(crate) fn note_new_owners(&mut self, cx: &mut Context<'_>) {
-        self.transactions.lose_watches();
+    /// A former owner does not notice what happens to its watched or tracked keys. Any keys may have `moved`, unless
+    /// a range is given.
+    pub(crate) fn note_new_owners(&mut self, cx: &mut Context<'_>, moved: Option<&Range>) {
+        self.transactions.lose_watches(moved);
         self.tracker.take_changed(cx, &[]);
     }
 }

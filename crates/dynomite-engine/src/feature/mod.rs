@@ -57,6 +57,7 @@ use self::used_keys::UsedKeys;
 use self::wait::Waits;
 use crate::answer::Merge;
 use crate::command::{Catalog, Class, Greeting};
+use crate::error_text;
 use crate::guard::without_guards;
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::job::RequestPlan;
@@ -126,6 +127,10 @@ impl Features {
             }
             Merge::Libraries if !reply::is_error(&answer) => without_guards(&answer),
             Merge::Info(..) => self.with_own_info(cx, answer),
+            Merge::Watch(request) if answer == error_text::WATCH_LATER => {
+                self.transactions.defer_watch(cx, id, &request);
+                return None;
+            }
             Merge::Attempt(ticket) => {
                 self.blocking.take_attempt(cx, ticket, answer);
                 return None;
@@ -277,6 +282,7 @@ impl Features {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.blocking.tick(cx);
+        self.transactions.tick(cx);
         self.waits.tick(cx);
         self.topics.tick(cx);
         self.used_keys.tick(cx);

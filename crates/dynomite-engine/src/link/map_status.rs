@@ -36,6 +36,8 @@ pub(crate) struct MapStatus {
     pub step: Step,
     /// The source's leader calls on all engines to hold the range.
     pub calls: bool,
+    /// The engine is prepared, but its clients may still have open watches.
+    pub awaits_watches: bool,
 }
 
 impl Field for MapStatus {
@@ -45,7 +47,7 @@ impl Field for MapStatus {
         to.field(&self.map.rank())
             .field(&owners)
             .field(&(self.step as u64))
-            .field(&self.calls);
+            .field(&(self.calls, self.awaits_watches));
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -66,6 +68,7 @@ impl Field for MapStatus {
             },
             step: *Step::ALL.get(usize::try_from(u64::take(from)?).ok()?)?,
             calls: Field::take(from)?,
+            awaits_watches: Field::take(from).unwrap_or(false),
         })
     }
 }

@@ -57,6 +57,6 @@ impl Context<'_> {
 
     /// Whether the node stops, and its clients have their answers.
     pub(super) fn is_leaving(&self) -> bool {
-        self.sessions.is_draining() && self.jobs.of_clients() == 0
+        self.sessions.have_clients_finished() && self.jobs.of_clients() == 0
     }
 }

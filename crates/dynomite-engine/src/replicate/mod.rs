@@ -330,11 +330,13 @@ impl Replication {
         }
     }
 
-    /// Closes all sessions after their answers, except those that the order needs to hand over.
+    /// Closes all sessions after their answers, except clients in a transaction, and those that the order needs to
+    /// hand over.
     pub(crate) fn drain(&mut self, cx: &mut Context<'_>) {
         self.ordered.touch(cx.now);
         for id in cx.sessions.ids() {
-            if !self.ordered.needs_session(cx.sessions, id) {
+            if !self.ordered.needs_session(cx.sessions, id) && !cx.sessions.finishes_transaction(id)
+            {
                 cx.sessions.close_after_answers(id);
             }
         }

@@ -9,6 +9,7 @@ use super::assignment::Assignment;
 use super::rules::{Sight, inherited_step, next_step};
 use super::ticket::{Inquiry, Outcome};
 use crate::interface::Protection;
+use crate::limits::SHORT_TRANSACTION;
 use crate::link::Step;
 use crate::replicate::EarlierJobs;
 
@@ -23,6 +24,9 @@ pub(super) struct Handover {
     earlier: Option<EarlierJobs>,
     gives_up_at: Duration,
     inquiry: Inquiry,
+    /// Since when all engines are prepared. New watches wait from then on.
+    all_prepared_at: Option<Duration>,
+    has_awaited_watches: bool,
 }
 
 impl Handover {
@@ -32,6 +36,8 @@ impl Handover {
             earlier: None,
             gives_up_at: now + CALL_PATIENCE,
             inquiry: Inquiry::default(),
+            all_prepared_at: None,
+            has_awaited_watches: false,
         }
     }
 
@@ -46,6 +52,17 @@ impl Handover {
 
     pub(super) fn step(&self) -> Step {
         self.step
+    }
+
+    /// Whether the source must not call yet.
+    pub(super) fn awaits_watches(&self) -> bool {
+        self.step == Step::Prepared && !self.has_awaited_watches
+    }
+
+    /// They go on once the range is held. They also do if no call comes, because the move is about to be abandoned.
+    pub(super) fn holds_new_watches(&self, now: Duration) -> bool {
+        self.step == Step::Prepared
+            && (self.all_prepared_at).is_some_and(|it| now < it + SHORT_TRANSACTION + HOLD_PATIENCE)
     }
 
     pub(super) fn give_up(&mut self) {
@@ -64,6 +81,11 @@ impl Handover {
         others: Step,
         is_called: bool,
     ) -> Option<Outcome> {
+        if self.awaits_watches() && others >= Step::Prepared {
+            let since = *self.all_prepared_at.get_or_insert(cx.time());
+            self.has_awaited_watches =
+                cx.time() >= since + SHORT_TRANSACTION || !cx.lower.sessions.has_watches();
+        }
         let is_in_sync = cx.lower.settings.token != of.source
             || cx.replication.moves().is_in_sync_during(of.source_term)
             || !cx.protections.has(Protection::SourceTerm);

@@ -71,6 +71,8 @@ pub(crate) struct Rescale {
     /// That replica then has all keys, so a client at `DC_ONE` still reads its own writes.
     arrival: InternalClient<()>,
     last_hold: Duration,
+    /// The range of the last map's move, if no other keys have got another owner with that map.
+    moved: Option<Range>,
     /// The time of the last event while there was a task.
     now: Now,
     is_due: bool,
@@ -88,6 +90,7 @@ impl Rescale {
             held: None,
             arrival: InternalClient::default(),
             last_hold: Duration::ZERO,
+            moved: None,
             now: Now::default(),
             is_due: false,
         }
@@ -157,9 +160,10 @@ impl Rescale {
         {
             cx.replication.fail_all_jobs(&mut cx.lower);
         }
-        self.map = Some(map.clone());
+        (self.map, self.moved) = (Some(map.clone()), None);
         if let Task::HandOver(of, _) = std::mem::take(&mut self.task) {
             if map.changed_at > of.epoch {
+                self.moved = (map.changed_at == of.epoch + 1).then(|| of.range.clone());
                 let to = Address {
                     group: of.target,
                     stamp: None,
@@ -235,9 +239,10 @@ impl Rescale {
         }
         let order = cx.replication.moves();
         let calls = self.duty.stage() >= Some(Stage::Calling);
-        let is_said = order
-            .status()
-            .is_some_and(|it| (standing_of(Some(it)), it.calls) == (own, calls));
+        let awaits_watches = matches!(&self.task, Task::HandOver(_, it) if it.awaits_watches());
+        let is_said = order.status().is_some_and(|it| {
+            (standing_of(Some(it)), it.calls, it.awaits_watches) == (own, calls, awaits_watches)
+        });
         let Some(map) = self.map.as_ref().filter(|_| !is_said) else {
             return;
         };
@@ -251,6 +256,7 @@ impl Rescale {
             map: map.clone(),
             step: own.step,
             calls,
+            awaits_watches,
         };
         cx.replication.moves().set_status(&mut cx.lower, status);
         // A new step may allow the next one.
@@ -299,6 +305,14 @@ impl Rescale {
         self.held.as_ref()
     }
 
+    pub(crate) fn holds_new_watches(&self, now: Now) -> bool {
+        matches!(&self.task, Task::HandOver(_, it) if it.holds_new_watches(now.since_start))
+    }
+
+    pub(crate) fn take_moved_range(&mut self) -> Option<Range> {
+        self.moved.take()
+    }
+
     /// The key or the store's answer at which the last failed move has stopped.
     pub(crate) fn obstacle(&self) -> Option<&Hidden<Bytes>> {
         self.duty.obstacle()
@@ -329,13 +343,20 @@ fn hand_over(
     rate: Option<u64>,
 ) -> Option<Outcome> {
     let (mut others, mut is_called) = (Step::Closed, false);
+    let mut awaits_watches = handover.awaits_watches();
     for status in cx.replication.moves().listed_statuses(cx.lower.links) {
         let status = status.filter(|it| it.map.epoch == of.epoch);
         others = others.min(status.map_or(Step::Idle, |it| it.step));
         is_called |= status.is_some_and(|it| it.calls);
+        awaits_watches |= status.is_some_and(|it| it.awaits_watches);
     }
     let has_led = duty.stage().is_some();
-    duty.advance_move(cx, of, rate, others.min(handover.step()));
+    let reached = if awaits_watches {
+        Step::Idle
+    } else {
+        others.min(handover.step())
+    };
+    duty.advance_move(cx, of, rate, reached);
     match duty.stage() {
         Some(Stage::Completed) => return Some(Outcome::Completed),
         Some(stage) => is_called |= stage >= Stage::Calling,

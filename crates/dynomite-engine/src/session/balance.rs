@@ -1,8 +1,8 @@
-//! Balances clients over the nodes of a rack.
+//! Balances clients over the nodes of a rack that has grown.
 //!
-//! A pool keeps the connections that it has, so after a restart one node of a rack has all clients
-//! and the other none. The node with clearly more clients closes a few connections now and then.
-//! Some of those clients reconnect to the other node.
+//! A pool keeps the connections that it has, so a new node would get no clients. A node with clearly
+//! more clients closes a few connections now and then, and some of those clients reconnect to the new
+//! node. A restart causes no such thing, or a roll would close each connection more often than it must.
 //!
 //! No client may see an error, so a connection closes only right after an answer, and pools check a
 //! connection before they reuse it. Only a pool is sure to do that: a program with one quiet
@@ -11,13 +11,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Sessions;
 use super::client::{Client, Mode};
 use super::connection::Session;
 use super::protocol::Protocol;
 use crate::interface::{Now, RunState, SessionId, Settings};
-use crate::limits::{SHARE_INTERVAL, SHARE_MIN};
+use crate::limits::{SHARE_INTERVAL, SHARE_MIN, SHARE_PERIOD};
 use crate::link::{Link, Links};
 
 /// For how many rounds a new connection stays. Short connections spread without help, and their
@@ -29,6 +30,15 @@ const BUSY_REQUESTS: u64 = 20;
 
 /// So many busy connections of one address count as a pool.
 const POOL: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Balance {
+    /// When the clients were last compared with those of other nodes.
+    compared_at: Duration,
+    rack_size: Option<usize>,
+    /// Until when clients may leave.
+    until: Duration,
+}
 
 /// How many of `own` clients leave at once when another node has `fewest`.
 fn leaving(own: u64, fewest: u64) -> u64 {
@@ -51,18 +61,25 @@ impl Session {
 }
 
 impl Sessions {
-    /// Lets a few clients go, if another node of the rack has clearly fewer.
+    /// Lets a few clients go, if the rack has grown, and another of its nodes has clearly fewer.
     pub(crate) fn share_clients(
         &mut self,
         now: Now,
         settings: &Settings,
         links: &Links,
+        rack_size: Option<usize>,
         state: RunState,
     ) {
-        if now.since_start.saturating_sub(self.shared_at) < SHARE_INTERVAL {
+        let (balance, now) = (&mut self.balance, now.since_start);
+        let before = std::mem::replace(&mut balance.rack_size, rack_size);
+        if before.is_some() && rack_size > before {
+            balance.until = now + SHARE_PERIOD;
+        }
+        if now < balance.compared_at + SHARE_INTERVAL {
             return;
         }
-        self.shared_at = now.since_start;
+        balance.compared_at = now;
+        let has_grown = now < balance.until;
         let rack = &settings.rack;
         let in_rack = |link: &&Link| {
             let peer = link.peer().filter(|_| link.is_trusted());
@@ -70,7 +87,7 @@ impl Sessions {
         };
         let links = links.local_peers().filter(in_rack);
         let fewest = links.filter_map(Link::clients).min();
-        let serves = state == RunState::Normal && Protocol::may_move_clients(settings);
+        let serves = has_grown && state == RunState::Normal && Protocol::may_move_clients(settings);
         let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
         let leaving = self.choose_leaving(count);

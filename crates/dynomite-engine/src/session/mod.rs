@@ -17,6 +17,7 @@ mod balance;
 mod client;
 mod client_line;
 mod connection;
+mod drain;
 mod input;
 mod limits;
 mod memcached;
@@ -24,6 +25,7 @@ mod parking;
 mod parser;
 mod peer;
 mod protocol;
+mod watch_gate;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -54,6 +56,7 @@ pub(crate) use self::input::Input;
 pub(crate) use self::parking::{Parked, ParkedStep};
 pub(crate) use self::peer::{Peer, PeerSpeaks};
 pub(crate) use self::protocol::AnyRequest;
+pub(crate) use self::watch_gate::WatchEnd;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too many connections")]
@@ -87,9 +90,9 @@ pub(crate) struct Sessions {
     kept: Budget,
     enforced: EnforcedLimits,
     turns: Turns,
-    is_draining: bool,
-    /// When the clients were last compared with those of other nodes.
-    shared_at: Duration,
+    drain: Option<drain::Drain>,
+    watch_gate: watch_gate::WatchGate,
+    balance: balance::Balance,
     /// Sessions to look at again before the current event ends. First in, first out, so that blocked
     /// clients keep their order.
     woken: VecDeque<SessionId>,
@@ -110,8 +113,9 @@ impl Sessions {
             kept: Budget::new(MAX_KEPT_BYTES),
             enforced: EnforcedLimits::default(),
             turns: Turns::default(),
-            is_draining: false,
-            shared_at: Duration::ZERO,
+            drain: None,
+            watch_gate: watch_gate::WatchGate::default(),
+            balance: balance::Balance::default(),
             woken: VecDeque::new(),
             listed: Vec::new(),
             outputs: VecDeque::new(),
@@ -124,7 +128,7 @@ impl Sessions {
         settings: &Settings,
         kind: SessionKind,
     ) -> Result<SessionId, Refused> {
-        if self.is_draining && kind != SessionKind::Store {
+        if self.is_draining() && kind != SessionKind::Store {
             return Err(Refused);
         }
         let role = match kind {
@@ -487,15 +491,6 @@ impl Sessions {
         if let Some(client) = self.by_id.remove(id).as_ref().and_then(Session::client) {
             self.by_number.remove(&client.number());
         }
-    }
-
-    /// Accepts no more clients and peers.
-    pub(crate) fn begin_drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    pub(crate) fn is_draining(&self) -> bool {
-        self.is_draining
     }
 }
 

@@ -20,6 +20,10 @@ const NAME: &str = "dyno_block";
 
 const HEAD: &[u8] = b"*5\r\n$10\r\ndyno_block\r\n";
 
+/// Ends the name of a watch whose coordinator understands [`WATCH_LATER`](crate::error_text::WATCH_LATER). Release
+/// 0.5 would pass that reply to its client.
+pub(crate) const MAY_WAIT: &str = "+";
+
 /// A block is routed as one of these commands. No client can send them.
 pub(crate) static READS: Command = command::row(NAME, 5, Access::Read, Class::Store);
 
@@ -62,6 +66,15 @@ pub(super) struct BlockContent {
 
 pub(crate) fn is_block(payload: &[u8]) -> bool {
     payload.starts_with(HEAD)
+}
+
+/// Whether a request begins a watch that may be deferred.
+pub(super) fn is_deferrable(payload: &[u8]) -> bool {
+    let mut words = first_words(payload).skip(1);
+    is_block(payload)
+        && words.next() == Some(Verb::Watch.word())
+        && (words.next()).is_some_and(|name| name.ends_with(MAY_WAIT.as_bytes()))
+        && words.next() == Some(b"1")
 }
 
 /// The requests in a block, unchecked; `None` for any other request.

@@ -33,7 +33,7 @@ mod side_connection;
 mod stamp;
 mod watches;
 
-pub(crate) use self::block::{Block, READS, Verb, WRITES, command_of_block, is_block};
+pub(crate) use self::block::{Block, MAY_WAIT, READS, Verb, WRITES, command_of_block, is_block};
 pub(crate) use self::effect_request::{ask_for_effects, take_effects};
 pub(crate) use self::fence::Fence;
 #[cfg(test)]

@@ -195,6 +195,12 @@ impl StorePipe {
         }
     }
 
+    /// Whether a watch is open, or a block may still open one.
+    pub(super) fn has_watches(&self) -> bool {
+        let mut waiting = self.waiting.iter();
+        self.watches.has_any() || self.detour.is_some() || waiting.any(|it| is_block(&it.1))
+    }
+
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }

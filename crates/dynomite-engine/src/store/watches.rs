@@ -82,6 +82,10 @@ impl WatchConnections {
         self.connections.iter().map(|it| it.pairing.faults()).sum()
     }
 
+    pub(super) fn has_any(&self) -> bool {
+        !self.by_name.is_empty()
+    }
+
     pub(super) fn close_all(&mut self) {
         (0..self.connections.len()).for_each(|place| self.close(place));
         (self.running, self.finished) = (None, None);

@@ -24,20 +24,25 @@ fn spread(world: &mut World, clients: usize, seconds: usize) -> [usize; 2] {
 }
 
 #[test]
-fn a_rack_shares_its_clients_within_minutes() {
-    let [one, other] = spread(&mut ring(1, 2), 17, 180);
+fn a_grown_rack_shares_its_clients_within_minutes() {
+    let [one, other] = spread(&mut ring(1, 2).grown(), 17, 180);
     assert_eq!(one + other, 17);
     assert!(one.abs_diff(other) <= 5, "{one} and {other}");
 }
 
 #[test]
+fn a_rack_that_has_not_grown_closes_no_connection() {
+    assert_eq!(spread(&mut ring(1, 2), 17, 60), [17, 0]);
+}
+
+#[test]
 fn clients_stay_where_sharing_is_switched_off_or_no_other_node_can_take_them() {
     let seeds: Vec<_> = ring(1, 2).nodes.into_iter().map(|node| node.seed).collect();
-    let mut world = World::with_seeds(&seeds, |settings| settings.share_clients = false);
+    let mut world = World::with_seeds(&seeds, |settings| settings.share_clients = false).grown();
     assert_eq!(spread(&mut world, 17, 60), [17, 0]);
     // Another rack is no other node of the rack.
-    assert_eq!(spread(&mut ring(2, 1), 17, 60), [17, 0]);
-    let mut world = ring(1, 2);
+    assert_eq!(spread(&mut ring(2, 1).grown(), 17, 60), [17, 0]);
+    let mut world = ring(1, 2).grown();
     world.set_state(1, crate::RunState::Standby);
     let client = world.connect(0);
     for _ in 0..20 {
@@ -49,7 +54,7 @@ fn clients_stay_where_sharing_is_switched_off_or_no_other_node_can_take_them() {
 
 #[test]
 fn a_client_that_does_not_wait_for_answers_or_has_chosen_a_level_stays() {
-    let mut world = ring(1, 2);
+    let mut world = ring(1, 2).grown();
     let chosen = world.connect(0);
     world.ask(chosen, "dyno_config:conn_consistency dc_quorum");
     let clients: Vec<usize> = (0..20).map(|_| world.connect(0)).collect();
@@ -67,7 +72,7 @@ fn a_client_that_does_not_wait_for_answers_or_has_chosen_a_level_stays() {
 
 #[test]
 fn a_quiet_connection_stays_and_so_do_a_few_busy_connections_of_one_address() {
-    let mut world = ring(1, 2);
+    let mut world = ring(1, 2).grown();
     let [silent, checked] = [world.connect(0), world.connect(0)];
     let mut from = |host: &str, count| -> Vec<usize> {
         let connect = |port| world.connect_from(0, &format!("{host}:{port}"));
@@ -91,7 +96,7 @@ fn a_quiet_connection_stays_and_so_do_a_few_busy_connections_of_one_address() {
 
 #[test]
 fn the_target_of_a_redirect_stays() {
-    let mut world = ring(1, 2);
+    let mut world = ring(1, 2).grown();
     let clients: Vec<usize> = (0..20).map(|_| world.connect(0)).collect();
     for (node, target) in clients.iter().enumerate() {
         let number = world.ask(*target, "CLIENT ID");
@@ -111,5 +116,5 @@ fn the_target_of_a_redirect_stays() {
 
 #[test]
 fn connections_of_less_than_half_a_minute_stay() {
-    assert_eq!(spread(&mut ring(1, 2), 40, 29), [40, 0]);
+    assert_eq!(spread(&mut ring(1, 2).grown(), 40, 29), [40, 0]);
 }

@@ -124,7 +124,7 @@ fn a_transaction_above_the_limit_executes_nothing_and_frees_its_memory() {
 
 #[test]
 fn a_client_in_a_transaction_is_not_sent_to_another_node() {
-    let mut world = ring(1, 2);
+    let mut world = ring(1, 2).grown();
     let clients: Vec<usize> = (0..20).map(|_| world.connect(0)).collect();
     for client in &clients[1..] {
         world.ask(*client, "MULTI");

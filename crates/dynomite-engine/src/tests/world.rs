@@ -124,6 +124,21 @@ impl World {
         world
     }
 
+    /// The same ring, in which each node has just learnt of the others.
+    pub(super) fn grown(mut self) -> Self {
+        let seeds: Vec<Seed> = self.nodes.iter().map(|it| it.seed.clone()).collect();
+        for is_alone in [true, false] {
+            let now = self.now();
+            for node in &mut self.nodes {
+                let own = [node.seed.clone()];
+                let known = if is_alone { &own[..] } else { &seeds };
+                node.engine.handle_seeds(now, known);
+            }
+            self.pass(Duration::from_millis(100));
+        }
+        self
+    }
+
     pub(super) fn now(&self) -> Now {
         Now {
             since_start: self.now,

@@ -284,6 +284,11 @@ impl Lifecycle {
         self.state.is_open() || self.state.is_held_in_sync()
     }
 
+    /// Whether the node shuts down.
+    pub fn is_draining(&self) -> bool {
+        matches!(self.state, State::Draining(_))
+    }
+
     /// The ring map that is on disk, for the engine and the report.
     pub fn rescale(&self) -> Option<&DesiredRescale> {
         self.rescale.saved()

@@ -21,7 +21,7 @@ use crate::group::{Group, Peer};
 use crate::interface::{
     Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, streak,
 };
-use crate::limits::{ALONE, FETCH, LARGE_BYTES, WINDOW_BYTES};
+use crate::limits::{ALONE, FETCH, LARGE_BYTES, SECOND, WINDOW_BYTES};
 use crate::log::{Log, RequestId};
 use crate::message::{Body, DirectAnswer, RepairRequest};
 use crate::output::Outbox;
@@ -62,6 +62,8 @@ pub(crate) struct Leader {
     forwarded: Range<LogIndex>,
     /// Ticks since a majority last heard it.
     unheard: u32,
+    /// Its age when a handover, or the end of the order, began to wait for open watches.
+    awaits_watches_since: Option<u32>,
     /// Ticks since it stopped executing requests, in order to hand over.
     resigning: Option<u32>,
     /// The quicker follower for which it resigns.
@@ -128,6 +130,17 @@ impl Leader {
 
     pub(crate) fn resign(&mut self) {
         self.resigning = Some(0);
+    }
+
+    /// Returns whether the wait goes on. All watches that outlast it are older than a second.
+    pub(crate) fn await_watches(&mut self, has_cause: bool) -> bool {
+        let since = self.awaits_watches_since.unwrap_or(self.age);
+        self.awaits_watches_since = has_cause.then_some(since);
+        has_cause && self.age <= since + SECOND
+    }
+
+    pub(crate) fn defers_watches(&self) -> bool {
+        self.awaits_watches_since.is_some()
     }
 
     pub(crate) fn resign_for(&mut self, successor: NodeId) {

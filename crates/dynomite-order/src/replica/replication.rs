@@ -117,6 +117,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
         };
+        driver.store_mut().defer_watches(leader.defers_watches());
         let is_open = !leader.is_resigning()
             && !log.has_ended()
             && driver.store().phase() == StorePhase::Leading;
@@ -134,7 +135,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         {
             return;
         }
-        if self.config.desired.is_some() {
+        if self.config.desired.is_some() || leader.defers_watches() {
             if may_execute
                 && leader.followers_keep_up(&self.group, log)
                 && self

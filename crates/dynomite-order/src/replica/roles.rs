@@ -89,10 +89,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.election
                 .name_successor(handover::successor(&self.view()));
             self.step_down();
-        } else if handover::is_due(&self.view())
-            && let Role::Leader(leader) = &mut self.role
-        {
-            leader.resign();
+        } else if self.role.leader().is_some() {
+            self.review_handover();
         }
         self.borrow_entries();
         if self.config.desired.is_none() && following::misses_end(&self.view()) {
@@ -100,6 +98,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if election::may_shut_down(&self.view()) {
             self.election.shut_down();
+        }
+    }
+
+    fn review_handover(&mut self) {
+        let view = self.view();
+        let is_due = handover::is_due(&view);
+        // A single rack has a leader only while its size changes.
+        let ends_order = self.config.desired.is_none() && self.group.size() == 1 && !is_due;
+        let may_wait =
+            (is_due && handover::is_planned(&view) || ends_order) && self.store().has_watches();
+        if let Role::Leader(leader) = &mut self.role
+            && !leader.await_watches(may_wait)
+            && is_due
+        {
+            leader.resign();
         }
     }
 

@@ -155,7 +155,9 @@ impl Queue {
                     reply.clone()
                 }
                 Verdict::Failed(failure) => D::error(failure),
-                Verdict::NoHome(name) => D::no_home(name),
+                Verdict::NoHome(home) => {
+                    D::no_home(home, operation.id <= self.sent && !operation.repeatable)
+                }
                 Verdict::Waits => {
                     at += 1;
                     continue;

@@ -29,8 +29,9 @@ use dynomite_protocol::order::LogIndex;
 use crate::interface::{Operation, Reply};
 use crate::limits::{ALONE, TICK};
 use crate::report::Observations;
+use crate::rules::reading;
 use crate::state::{Life, Role};
-use crate::store::Failure;
+use crate::store::{AbsentHome, Failure};
 use crate::view::View;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -47,8 +48,8 @@ pub(super) enum Verdict<'a> {
     Tentative(LogIndex, &'a Bytes),
     /// Promises nothing: the operation takes effect once or never.
     Failed(Failure),
-    /// The same, because the home of this name is out of reach.
-    NoHome(Option<&'a str>),
+    /// The same, because the home is out of reach.
+    NoHome(&'a AbsentHome),
     /// No answer yet, but later operations of the coordinator may have one.
     Waits,
     /// No answer yet, and later operations wait behind this one.
@@ -63,7 +64,7 @@ enum Prospect {
     /// The majority has been missing for longer than an election takes.
     NoMajority,
     /// The same at a reader, where writes at `DC_ONE` fail too.
-    NoHome(Option<String>),
+    NoHome(AbsentHome),
     /// The order is over: no further entry is written or committed.
     Ended,
     /// The replica has no log.
@@ -91,7 +92,12 @@ impl Situation {
         let (no_majority, has_ended) = (view.refuses_quorum(), view.life.has_ended());
         let (prospect, committed) = match view.life {
             Life::Ordered(log) if no_majority && view.role.reader().is_some() => {
-                (Prospect::NoHome(seen.name_of_home(view)), log.committed())
+                let home = AbsentHome {
+                    name: seen.name_of_home(view),
+                    is_unlinked: view.config.desired.is_some_and(|it| it.is_unlinked),
+                    is_heard: reading::hears_home(view),
+                };
+                (Prospect::NoHome(home), log.committed())
             }
             Life::Ordered(log) if no_majority => (Prospect::NoMajority, log.committed()),
             Life::Ordered(log) => (Prospect::Commit, log.committed()),
@@ -152,7 +158,7 @@ impl Situation {
         }
         // No commit is in sight, and an error now is more useful than a timeout later.
         let is_hopeless = match &self.prospect {
-            Prospect::NoHome(name) => return Verdict::NoHome(name.as_deref()),
+            Prospect::NoHome(home) => return Verdict::NoHome(home),
             Prospect::NoMajority => operation.quorum,
             Prospect::Ended => outcome.is_some(),
             Prospect::Commit | Prospect::Unordered => false,

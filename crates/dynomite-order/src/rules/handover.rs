@@ -125,6 +125,15 @@ pub(crate) fn is_due(view: &View) -> bool {
         || view.health.declines && view.phase == StorePhase::Leading
 }
 
+/// Whether a handover that is due has no fault as its cause, so that it can wait for short transactions.
+pub(crate) fn is_planned(view: &View) -> bool {
+    view.is_fit()
+        && !view.health.declines
+        && (view.config.serves || view.config.leaves)
+        && view.is_followed_by_majority()
+        && (successor(view).is_some() || epoch::needs_new_term(view))
+}
+
 /// Whether a resigning leader steps down now: its followers have all entries, or will not get them.
 pub(crate) fn is_complete(view: &View) -> bool {
     let Some(leader) = view.role.leader() else {

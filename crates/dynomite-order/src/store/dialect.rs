@@ -4,6 +4,17 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
+/// A home that cannot execute the requests of this datacenter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AbsentHome {
+    /// Its name, if that is known.
+    pub name: Option<String>,
+    /// This ring is detached, or has no link Secret.
+    pub is_unlinked: bool,
+    /// It serves, but this replica has not caught up with it.
+    pub is_heard: bool,
+}
+
 /// The format of a store's effects. Two effects in a row are effects too.
 pub trait EffectFormat {
     /// Splits effects into their atomic parts. Only a repair calls it.
@@ -82,8 +93,8 @@ pub trait Dialect {
     /// The answer that reports a failure.
     fn error(failure: Failure) -> Bytes;
 
-    /// The answer of a replica that does not reach its home, whose name it may not know.
-    fn no_home(name: Option<&str>) -> Bytes;
+    /// The error of a request that needs the home. `was_sent` says that the home may have executed it.
+    fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes;
 }
 
 /// Why an operation does not get its store's answer.

@@ -5,7 +5,7 @@ mod dialect;
 use bytes::Bytes;
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
-pub use self::dialect::{Dialect, EffectFormat, Failure, Unit};
+pub use self::dialect::{AbsentHome, Dialect, EffectFormat, Failure, Unit};
 use crate::interface::{Attempt, CutId, Now, Operation};
 
 /// The data of one replica. No method waits: a store works through its calls in order, and shows its
@@ -115,6 +115,14 @@ pub trait Store {
 
     /// Says whether another replica could take the writes that this store refuses.
     fn set_substitute(&mut self, exists: bool);
+
+    /// Whether a leading store has watches, or is about to. They end with its lead.
+    fn has_watches(&self) -> bool {
+        false
+    }
+
+    /// Says whether new watches are given back to their coordinators, which try them again.
+    fn defer_watches(&mut self, _defers: bool) {}
 
     /// Says whether writes that add data get an error, because the volumes are nearly full.
     fn refuse_growth(&mut self, refuses: bool);

@@ -156,7 +156,8 @@ fn seeds(ring: &RingFacts<'_>) -> Answer {
         answer.headers_mut().insert(QUORUM_RACKS_HEADER, racks);
     }
     // The feed is named without a desired order too: the engine needs it until the order has ended.
-    let order = ring.desired.desired_order().map(|it| it.to_string());
+    let is_draining = ring.report.phase == NodePhase::Draining;
+    let order = (ring.desired.desired_order_at(is_draining)).map(|it| it.to_string());
     let rescale = ring.report.rescale.as_ref().map(|it| json!(it).to_string());
     for (name, text) in [
         (FEED_HEADER, Some(ring.feed.to_string())),

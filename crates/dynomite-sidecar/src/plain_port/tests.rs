@@ -333,6 +333,10 @@ async fn the_seeds_name_the_feed_and_the_desired_order() {
         assert_eq!(header("dynomite-order"), expected);
         assert_eq!(header("dynomite-store-feed"), Some("127.0.0.1:22123"));
     }
+    let draining = dynomite_api::contract::NodePhase::Draining;
+    node.view.send_modify(|view| view.report.phase = draining);
+    let answer = node.server.admin(Admin::Seeds, HERE.parse().unwrap());
+    assert_eq!(answer.headers()["dynomite-order"], "one; wait=300; yields");
 }
 
 #[tokio::test]

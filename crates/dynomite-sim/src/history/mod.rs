@@ -9,6 +9,7 @@
 //! | `u…` | `SET`, once for each key | `judge_unique` |
 //! | `e…` | `SET … PX`, `PEXPIRE`, `INCR` | equal stores |
 //! | `own…` | `MSET`, `MGET`, `DEL`, `APPEND`, `MULTI`, from one client | `private_keys` |
+//! | `tx…` | `WATCH`, `GET`, and `SET` in a transaction | `watches` |
 //!
 //! A restore, or a recovery that gives up writes, ends a history. Its replies are still judged, and the next history
 //! has new keys. At `DC_ONE`, `sequences` has the requests, and `write` tells which losses have a cause.
@@ -18,6 +19,7 @@ mod mix;
 mod private_keys;
 pub(crate) mod regions;
 pub(crate) mod sequences;
+mod watches;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +31,7 @@ pub use self::checker::Checker;
 pub use self::mix::Mix;
 pub use self::private_keys::send_pipeline;
 pub use self::sequences::Sequences;
+pub(crate) use self::watches::Watches;
 pub(crate) use self::write::{Excuse, Write};
 use crate::ring::{Node, Operation, Ring};
 use crate::store::SEQUENCE_PREFIX;

@@ -49,7 +49,7 @@ impl Reply {
         let text = String::from_utf8_lossy(bytes);
         let mut lines = text.lines();
         match lines.next().unwrap_or_default().split_at(1) {
-            ("$", "-1") => Self::Nil,
+            ("$" | "*", "-1") => Self::Nil,
             ("$", _) => Self::of(lines.next().unwrap_or_default()),
             ("-", error) => Self::Error(error.to_owned()),
             (_, text) => Self::of(text),
@@ -135,6 +135,10 @@ impl Ring {
     /// Whether a client has the replies to all its requests.
     pub fn is_idle(&self, client: usize) -> bool {
         self.clients[client].pending.is_empty()
+    }
+
+    pub(crate) fn is_connected(&self, client: usize) -> bool {
+        self.clients[client].wire.is_some()
     }
 
     pub(crate) fn node_of(&self, operation: &Operation) -> usize {

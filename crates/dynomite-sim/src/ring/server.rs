@@ -288,7 +288,7 @@ impl Ring {
         Some(Provided {
             seeds: seeds.collect(),
             quorum_racks: desired.quorum_racks.clone(),
-            order: desired.desired_order(),
+            order: desired.desired_order_at(sidecar.life.is_draining()),
             rescale,
         })
     }

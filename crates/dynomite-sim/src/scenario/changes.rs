@@ -63,6 +63,7 @@ pub(crate) fn set_zone(world: &mut World, letter: &str, schedulable: bool) {
 
 pub(super) fn calm_roll(world: &mut World) -> Result<(), String> {
     world.settle()?;
+    world.begin_watches(false);
     let before = world.pod_uids();
     world.change_settings(300_000);
     world.steps(1000)?;

@@ -263,6 +263,7 @@ impl World {
 
 pub(super) fn calm(world: &mut World) -> Result<(), String> {
     world.fill()?;
+    world.begin_watches(false);
     let (first, pods) = (world.ring.operations.len(), world.pod_uids());
     let further: &[u32] = if world.config.grows_to == Some(5) {
         &[5, 1]
@@ -281,6 +282,7 @@ pub(super) fn calm(world: &mut World) -> Result<(), String> {
 /// One kind of process crashes at every step. The operator does so in the middle of its next actions.
 pub(super) fn crashes(world: &mut World, seed: u64) -> Result<(), String> {
     world.fill()?;
+    world.begin_watches(true);
     for size in SIZES {
         world.resize(size, |world, _| {
             match seed % 4 {

@@ -8,7 +8,7 @@ use dynomite_protocol::database::{Database, ENGINE_DATABASES, StoreDatabase};
 use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::{Request, write};
 
-use super::keyspace::{Execution, Expiry, Outcome};
+use super::keyspace::{Execution, Expiry, Outcome, is_write};
 use super::{Item, Keys, SEQUENCE_PREFIX, Store, Value};
 use crate::key_name;
 
@@ -129,6 +129,12 @@ impl Store {
         words: &[&str],
         effects: &mut Vec<Effect>,
     ) -> Outcome {
+        for connection in self.connections.values_mut() {
+            let is_written = |(database, key): &(usize, String)| {
+                *database == selected && is_write(words[0]) && words[1..].contains(&key.as_str())
+            };
+            connection.is_dirty |= connection.watched.iter().any(is_written);
+        }
         let ["COPY", from, to, _, target, ref replace @ ..] = *words else {
             return self.within(selected, expiry, effects, |it| it.run(words));
         };

@@ -77,6 +77,9 @@ struct Connection {
     transaction: Option<Vec<Request>>,
     is_replica: bool,
     database: usize,
+    /// The watched keys with their databases, and whether one has been written.
+    watched: Vec<(usize, String)>,
+    is_dirty: bool,
 }
 
 /// One run of a store.
@@ -327,6 +330,11 @@ impl Store {
             let batch = match (name.as_str(), &mut connection.transaction) {
                 ("EXEC", open @ Some(_)) => {
                     let mut batch = open.take().unwrap_or_default();
+                    connection.watched.clear();
+                    if std::mem::take(&mut connection.is_dirty) {
+                        self.reply(id, Bytes::from_static(b"*-1\r\n"));
+                        continue;
+                    }
                     batch.push(request);
                     batch
                 }
@@ -338,6 +346,18 @@ impl Store {
                 (_, Some(open)) => {
                     open.push(request);
                     self.reply(id, write::status_reply("QUEUED"));
+                    continue;
+                }
+                ("WATCH", None) => {
+                    let keys = words(&request).into_iter().skip(1);
+                    let database = connection.database;
+                    (connection.watched).extend(keys.map(|key| (database, key.to_owned())));
+                    self.reply(id, ok());
+                    continue;
+                }
+                ("UNWATCH", None) => {
+                    (connection.watched, connection.is_dirty) = Default::default();
+                    self.reply(id, ok());
                     continue;
                 }
                 (_, None) => vec![request],

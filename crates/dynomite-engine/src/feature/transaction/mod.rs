@@ -216,8 +216,16 @@ impl Transactions {
         self.watches.has_several_places(id) || self.places(id).min() != self.places(id).max()
     }
 
-    pub(super) fn lose_watches(&mut self) {
-        self.watches.lose_all();
+    pub(super) fn lose_watches(&mut self, range: Option<&Range>) {
+        self.watches.lose(range);
+    }
+
+    pub(super) fn defer_watch(&mut self, cx: &mut Context<'_>, id: SessionId, request: &Request) {
+        self.watches.defer(cx, id, request);
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.watches.tick(cx);
     }
 
     /// The commands and the bytes that a client has queued.

@@ -10,11 +10,11 @@ use crate::answer::Merge;
 use crate::command;
 use crate::command::Keys;
 use crate::feature::context::Context;
-use crate::interface::SessionId;
+use crate::interface::{Range, SessionId};
 use crate::job::JobOrAnswer;
 use crate::ring::Place;
-use crate::session::Mode;
-use crate::store::{Block, READS, Verb};
+use crate::session::{Mode, Parked};
+use crate::store::{Block, MAY_WAIT, READS, Verb};
 
 /// A client's `WATCH` commands since its last `EXEC`, `DISCARD` or `UNWATCH`.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +26,12 @@ enum Watch {
         is_replaceable: bool,
     },
     Sent(SentWatch),
+}
+
+impl SentWatch {
+    fn may_touch(self, range: &Range) -> bool {
+        self.has_others || matches!(self.place, Place::Token(token) if range.contains_token(token))
+    }
 }
 
 impl Watch {
@@ -48,6 +54,8 @@ struct SentWatch {
 pub(super) struct Watches {
     by_client: BTreeMap<SessionId, Watch>,
     last_number: u64,
+    /// Whether a client waits to send its `WATCH` again.
+    has_deferred: bool,
 }
 
 impl Watches {
@@ -62,12 +70,28 @@ impl Watches {
         matches!(self.by_client.get(&id), Some(Watch::Sent(it)) if it.has_others)
     }
 
-    /// Counts a command that no store has seen, so that each `EXEC` fails as if a key had changed.
-    pub(super) fn lose_all(&mut self) {
+    /// Counts a command that no store has seen, so that `EXEC` fails as if a key had changed. Without a range, all
+    /// watches are lost.
+    pub(super) fn lose(&mut self, range: Option<&Range>) {
         for watch in self.by_client.values_mut() {
-            if let Watch::Sent(it) = watch {
+            if let Watch::Sent(it) = watch
+                && range.is_none_or(|range| it.may_touch(range))
+            {
                 it.count += 1;
             }
+        }
+    }
+
+    /// The leader has not begun the watch, so the client's request waits for the next tick.
+    pub(super) fn defer(&mut self, cx: &mut Context<'_>, id: SessionId, request: &Request) {
+        self.take(cx, id);
+        cx.sessions.hold(id, request);
+        self.has_deferred = true;
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        if std::mem::take(&mut self.has_deferred) {
+            cx.sessions.release_held();
         }
     }
 
@@ -122,9 +146,16 @@ impl Watches {
             count,
             requests: request.raw().clone(),
         };
+        // A read behind a deferred watch would not be protected, so the next request waits for the answer.
+        let merge = if count == 1 {
+            cx.sessions.park(id, Parked::Answers);
+            Merge::Watch(Box::new(request.clone()))
+        } else {
+            Merge::Only
+        };
         Ok(cx
             .router()
-            .plan_decided(id, &READS, block.write(), segment, Merge::Only))
+            .plan_decided(id, &READS, block.write(), segment, merge))
     }
 
     /// Frees a watch at its store. No client waits for that: the name is never used again.
@@ -167,5 +198,5 @@ impl Watches {
 }
 
 fn watch_name(cx: &Context<'_>, number: u64) -> Bytes {
-    format!("{}:{number}", cx.settings.incarnation).into()
+    format!("{}:{number}{MAY_WAIT}", cx.settings.incarnation).into()
 }

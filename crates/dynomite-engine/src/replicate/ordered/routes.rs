@@ -250,6 +250,11 @@ impl Routes {
                         && let Some(request) = route.remove(id)
                     {
                         note_answered(cx, request.part, &request.operation);
+                        let answer = if id <= route.in_doubt {
+                            error_text::with_doubt(answer)
+                        } else {
+                            answer
+                        };
                         cx.finish_part(request.part, answer);
                     }
                 }

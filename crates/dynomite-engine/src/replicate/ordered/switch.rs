@@ -22,10 +22,10 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
-use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
+use crate::limits::{PROBE_INTERVAL, SHORT_TRANSACTION, SILENCE_MIN};
 use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
-use crate::session::{PeerSpeaks, Sessions};
+use crate::session::{PeerSpeaks, Sessions, WatchEnd};
 
 /// How long an engine that has agreed waits for one that still distributes.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -73,6 +73,8 @@ pub(super) struct Switch {
     said_at: Duration,
     gaps: Gaps,
     awaits_repair: bool,
+    /// Since when only the watches of its clients keep it from agreeing.
+    awaits_watches_since: Option<Duration>,
     /// The store was copied from a classical node while the order was wanted. The node may have been
     /// in that order before, and have forgotten it.
     is_late_copy: bool,
@@ -212,12 +214,24 @@ impl Switch {
             self.peer_obstacle(cx.view(), store.has_distributed)
                 .is_none()
         };
-        self.agreed = wants && !self.awaits_repair && (self.agreed || is_free());
+        let may_agree = wants && !self.awaits_repair && (self.agreed || is_free());
+        self.agreed = !self.await_watches(cx, may_agree && !self.agreed) && may_agree;
         let words = (wants, self.agreed);
         if std::mem::replace(&mut self.said, words) != words {
             self.said_at = cx.now.since_start;
             self.say_hello_to_all(cx);
         }
+    }
+
+    /// A watch at a classical store ends when a replica takes that store over. Returns whether the wait goes on.
+    fn await_watches(&mut self, cx: &mut Context<'_>, has_cause: bool) -> bool {
+        let since = self.awaits_watches_since.unwrap_or(cx.now.since_start);
+        let waits = has_cause
+            && cx.now.since_start < since + SHORT_TRANSACTION
+            && cx.sessions.has_watches();
+        self.awaits_watches_since = waits.then_some(since);
+        cx.sessions.hold_new_watches(WatchEnd::FirstLeader, waits);
+        waits
     }
 
     fn do_peers_allow(&self, cx: &Context<'_>, store: StoreUse) -> bool {

@@ -1,7 +1,7 @@
 //! The requests and errors of the order, which are RESP for every kind of store.
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{Dialect, Failure};
+use dynomite_order::{AbsentHome, Dialect, Failure};
 use dynomite_protocol::database::QualifiedKey;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
@@ -34,8 +34,8 @@ impl Dialect for Resp {
         }
     }
 
-    fn no_home(name: Option<&str>) -> Bytes {
-        error_text::no_home(name)
+    fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes {
+        error_text::no_home(home, was_sent)
     }
 
     fn error(failure: Failure) -> Bytes {

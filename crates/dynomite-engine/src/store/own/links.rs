@@ -273,6 +273,10 @@ impl StoreLinks {
         Ok(None)
     }
 
+    pub(super) fn has_watches(&self) -> bool {
+        self.pipe.has_watches()
+    }
+
     pub(super) fn awaits_reply(&self) -> bool {
         !self.expected.is_empty()
     }

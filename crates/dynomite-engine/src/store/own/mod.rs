@@ -73,6 +73,7 @@ pub(crate) struct OwnStore {
     /// Whether another replica could take the writes that this store refuses.
     has_substitute: bool,
     refuses_growth: bool,
+    defers_watches: bool,
     /// Whether answers are left out of entries, so that their requests go to the next leader.
     declines: bool,
     moves: Moves,
@@ -100,6 +101,7 @@ impl OwnStore {
             cannot_save: false,
             has_substitute: false,
             refuses_growth: false,
+            defers_watches: false,
             declines: false,
             moves: Moves::default(),
             databases: Databases::default(),

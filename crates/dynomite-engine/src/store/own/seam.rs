@@ -14,6 +14,7 @@ use super::replies::Expected;
 use super::{OwnStore, Strays};
 use crate::command::split_database;
 use crate::error_text;
+use crate::store::block::is_deferrable;
 use crate::store::effect_request::write_in;
 use crate::store::stamp::Stamp;
 
@@ -202,6 +203,10 @@ impl Store for OwnStore {
         {
             return self.links.ping(Expected::Refused(requester, error));
         }
+        if self.defers_watches && is_deferrable(split_database(payload).1) {
+            let later = Expected::Refused(requester, error_text::WATCH_LATER);
+            return self.links.ping(later);
+        }
         if operation.write {
             self.backend.note_write(payload);
         }
@@ -284,6 +289,14 @@ impl Store for OwnStore {
 
     fn set_substitute(&mut self, exists: bool) {
         self.has_substitute = exists;
+    }
+
+    fn has_watches(&self) -> bool {
+        self.links.has_watches()
+    }
+
+    fn defer_watches(&mut self, defers: bool) {
+        self.defers_watches = defers;
     }
 
     fn refuse_growth(&mut self, refuses: bool) {

@@ -64,7 +64,7 @@ impl Dialect for Pairs {
         vec![payload.slice(..1)]
     }
 
-    fn no_home(_: Option<&str>) -> Bytes {
+    fn no_home(_: &crate::AbsentHome, _: bool) -> Bytes {
         ERROR.into()
     }
 

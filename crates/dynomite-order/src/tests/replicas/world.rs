@@ -29,6 +29,7 @@ const CONFIG: Config = Config {
         wait: None,
         backlog: BacklogSize::OnVolume(1 << 20),
         yields: false,
+        is_unlinked: false,
         home: None,
         local_writes: None,
         is_durable: false,

@@ -135,7 +135,7 @@ impl Dialect for Changes {
             .collect()
     }
 
-    fn no_home(_: Option<&str>) -> Bytes {
+    fn no_home(_: &crate::AbsentHome, _: bool) -> Bytes {
         ERROR.into()
     }
 

@@ -23,6 +23,9 @@ struct Attempt {
 
 pub(super) fn calm(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.begin(configs)?;
+    for datacenter in all.all() {
+        all.at(datacenter, |it| it.begin_watches(false));
+    }
     let copies = all.ring.copies;
     let mut attempts = Vec::new();
     for (epoch, heir) in [(2, all.any_side()), (3, 0)] {

@@ -1,0 +1,69 @@
+//! An engine that stops closes each client's connection between two transactions.
+//!
+//! Some libraries take a broken connection during a `WATCH` for a changed key, and report no error.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::client::Mode;
+use super::{Parked, Sessions};
+use crate::interface::{Now, SessionId};
+use crate::limits::SHORT_TRANSACTION;
+
+#[derive(Debug)]
+pub(super) struct Drain {
+    /// The clients that may finish their transactions, and until when.
+    finishing: BTreeSet<SessionId>,
+    until: Duration,
+}
+
+impl Sessions {
+    /// Accepts no more clients and peers.
+    pub(crate) fn begin_drain(&mut self, now: Now) {
+        let ids = self.ids().into_iter();
+        self.drain = Some(Drain {
+            finishing: ids.filter(|it| self.is_in_transaction(*it)).collect(),
+            until: now.since_start + SHORT_TRANSACTION,
+        });
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.drain.is_some()
+    }
+
+    pub(crate) fn finishes_transaction(&self, id: SessionId) -> bool {
+        (self.drain.as_ref()).is_some_and(|it| it.finishing.contains(&id))
+    }
+
+    /// Whether no client may send another request.
+    pub(crate) fn have_clients_finished(&self) -> bool {
+        (self.drain.as_ref()).is_some_and(|it| it.finishing.is_empty())
+    }
+
+    /// A parked request may be a deferred `WATCH`.
+    fn is_in_transaction(&self, id: SessionId) -> bool {
+        let session = self.get(id).filter(|it| it.client().is_some());
+        session.is_some_and(|it| matches!(it.parked.as_deref(), Some(Parked::Turn { .. })))
+            || self.is_in(id, Mode::Watch)
+            || self.is_in(id, Mode::Transaction)
+    }
+
+    /// Call this before each request of a session.
+    pub(crate) fn close_between_transactions(&mut self, now: Now, id: SessionId) {
+        let is_late = |it: &Drain| now.since_start >= it.until;
+        if self.finishes_transaction(id)
+            && (self.drain.as_ref().is_some_and(is_late) || !self.is_in_transaction(id))
+            && let Some(drain) = &mut self.drain
+        {
+            drain.finishing.remove(&id);
+            self.close_after_answers(id);
+        }
+    }
+
+    pub(crate) fn tick_drain(&mut self, now: Now) {
+        let finishing = self.drain.iter().flat_map(|it| &it.finishing);
+        for id in finishing.copied().collect::<Vec<_>>() {
+            self.close_between_transactions(now, id);
+        }
+    }
+}

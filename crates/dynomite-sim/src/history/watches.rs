@@ -1,0 +1,136 @@
+//! Clients that watch a key, read it, think for a while, and then set it in a transaction.
+//!
+//! No two transactions may succeed after reading the same value. Without faults, `EXEC` may answer nil only if
+//! another transaction has set the key, or if the watch is older than a second. The same holds for a connection that
+//! ends within a transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{check, key_part};
+use crate::ring::{Operation, Reply, Ring};
+use crate::time::ms;
+
+/// "Transactions" in `docs/reference/commands.md`.
+const SHORT: Duration = Duration::from_secs(1);
+/// The first two clients share a key.
+const CLIENTS: usize = 6;
+
+struct Transaction {
+    client: usize,
+    key: String,
+    /// The operations `WATCH` and `GET`, which leave in one piece.
+    watch: usize,
+    think: Duration,
+    exec: Option<usize>,
+}
+
+pub(crate) struct Watches {
+    has_faults: bool,
+    open: [Option<Transaction>; CLIENTS],
+    /// The connections to each node on which no transaction is open.
+    idle: BTreeMap<usize, Vec<usize>>,
+    /// The operations `EXEC` for the shared key.
+    rivals: Vec<usize>,
+    /// Each key with the values that a successful transaction has replaced.
+    replaced: BTreeSet<(String, Option<String>)>,
+}
+
+impl Watches {
+    pub(crate) fn new(has_faults: bool) -> Self {
+        Self {
+            has_faults,
+            open: Default::default(),
+            idle: BTreeMap::new(),
+            rivals: Vec::new(),
+            replaced: BTreeSet::new(),
+        }
+    }
+
+    /// Takes the next step of each client. New transactions go to the `endpoints`.
+    pub(crate) fn advance(
+        &mut self,
+        ring: &mut Ring,
+        endpoints: &[usize],
+        (datacenter, is_quorum): (usize, bool),
+    ) -> Result<(), String> {
+        for number in 0..CLIENTS {
+            if let Some(mut open) = self.open[number].take() {
+                let goes_on = self.go_on(ring, &mut open, number < 2, is_quorum)?;
+                self.open[number] = goes_on.then_some(open);
+            } else if let Some(node) = ring.random.pick(endpoints).copied() {
+                let key = format!("tx{}{datacenter}.{}", key_part(ring), number.max(1));
+                let idle = self.idle.entry(node).or_default().pop();
+                let client = idle.unwrap_or_else(|| ring.client(node));
+                let requests = [format!("WATCH {key}"), format!("GET {key}")];
+                self.open[number] = Some(Transaction {
+                    watch: ring.pipeline(client, &[&requests[0], &requests[1]]).start,
+                    think: ms(ring.random.between(100, 700)),
+                    exec: None,
+                    client,
+                    key,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the transaction is still open.
+    fn go_on(
+        &mut self,
+        ring: &mut Ring,
+        open: &mut Transaction,
+        is_shared: bool,
+        is_quorum: bool,
+    ) -> Result<bool, String> {
+        if !ring.is_idle(open.client) {
+            return Ok(true);
+        }
+        let (watch, read) = (
+            &ring.operations[open.watch],
+            &ring.operations[open.watch + 1],
+        );
+        if !watch.is_acknowledged() {
+            return Ok(false);
+        }
+        let exec = open.exec.map(|it| &ring.operations[it]);
+        let is_excused =
+            self.has_faults || exec.map_or(ring.now, |it| it.called) > watch.returned + SHORT;
+        let fails =
+            || format!("a short transaction fails without a fault: {watch:?}, {read:?}, {exec:?}");
+        match exec.map(|it| (it, &it.reply)) {
+            None if !read.is_acknowledged() || !ring.is_connected(open.client) => {
+                check(is_excused, fails)?;
+            }
+            None => {
+                if ring.now >= read.returned + open.think {
+                    let set = format!("SET {} v{}", open.key, open.watch);
+                    open.exec = Some(ring.pipeline(open.client, &["MULTI", &set, "EXEC"]).end - 1);
+                    self.rivals.extend(open.exec.filter(|_| is_shared));
+                }
+                return Ok(true);
+            }
+            Some((_, Some(Reply::Text(_)))) => {
+                let value = (open.key.clone(), read.text().map(str::to_owned));
+                check(self.replaced.insert(value) || !is_quorum, || {
+                    format!("EXEC succeeds although its key has changed: {read:?}, {exec:?}")
+                })?;
+            }
+            Some((own, reply)) => {
+                let is_rival = |it: &Operation| {
+                    it.reply != Some(Reply::Nil)
+                        && it.returned >= watch.called
+                        && it.called <= own.returned
+                };
+                let mut rivals = self.rivals.iter().rev().map(|it| &ring.operations[*it]);
+                let has_changed = is_shared && *reply == Some(Reply::Nil) && rivals.any(is_rival);
+                check(is_excused || has_changed, fails)?;
+            }
+        }
+        if exec.is_some() {
+            let idle = self.idle.entry(ring.node_of(watch)).or_default();
+            idle.push(open.client);
+        }
+        Ok(false)
+    }
+}
