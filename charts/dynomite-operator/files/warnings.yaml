@@ -20,7 +20,8 @@ spec:
   validations:
     - expression: oldObject != null || has(object.spec.access) || variables.isCache
       message: >-
-        this ring needs no password: set spec.access to {}. kubectl drops a field that has nothing behind its colon
+        anybody can connect to this ring without a password: set spec.access to {}.
+        kubectl drops a field that has nothing behind its colon
     - expression: oldObject != null || has(object.spec.tls)
       message: >-
         this ring has no TLS, and any host that reaches its peer port can read and write: set spec.tls to {}.

@@ -132,6 +132,10 @@ pub const ANNOTATION_UPDATE_IMAGES: &str = "dynomite.io/update-images";
 /// `StatefulSet`s although its pod is refused or its images cannot be checked.
 pub const ANNOTATION_SKIP_CHECKS: &str = "dynomite.io/skip-checks";
 
+/// Annotation on a `DynomiteCluster`, set by a person: a larger `nodesPerRack`. `status.plan` then says whether the
+/// ring could grow to that size, apart from its links. Nothing changes.
+pub const ANNOTATION_CHECK_SIZE: &str = "dynomite.io/check-size";
+
 /// Annotation on a `DynomiteCluster`, set by a person: the names of racks, with commas between. Their
 /// nodes lead only while no other replica can.
 pub const ANNOTATION_NO_LEADERS_IN: &str = "dynomite.io/no-leaders-in";

@@ -98,6 +98,7 @@ pub use plan::{
 };
 pub use ring::home::journals::local_write_figures;
 pub use ring::home::lag::DatacenterLag;
+pub use ring::missed_writes::is_planned_copy;
 pub use ring::missed_writes::{Behind, SyncState};
 pub use ring::quorum_racks::{Counted, Headroom};
 pub use ring::remotes::{REMOTE_NODES_MAX, read_description};
@@ -115,3 +116,6 @@ pub use status::{Failure, Outcome, invalid_status, status};
 pub use steps::orphans::{Orphaned, orphaned_backup, orphaned_restore};
 pub use steps::{blocked_by_spec, plan};
 pub use wait::{Lost, Notice, Wait, Weight};
+
+/// The reasons of `DatacentersLevel` while a ring leaves or joins its home as planned.
+pub const JOINING: [&str; 3] = [reason::DETACHING, reason::DETACHED, reason::AWAITING_HOME];

@@ -82,7 +82,7 @@ pub(crate) struct Consent {
     pub yes: bool,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct OtherRing {
     /// The ring whose data this ring is to have
     #[arg(long = "to", id = "to", value_parser = name, value_name = "RING")]
@@ -316,6 +316,11 @@ pub(crate) enum Command {
         /// Grow from one node, although transactions and scripts then need hash tags
         #[arg(long)]
         allow_separate_keys: bool,
+        /// A ring that follows this home and grows with it; repeat the flag for each
+        #[arg(long, value_parser = address, value_name = "[NAMESPACE/]RING[@CONTEXT]", conflicts_with = "no_wait")]
+        with: Vec<OtherRing>,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         waiting: Waiting,
     },
@@ -488,6 +493,20 @@ pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     is_name
         .then(|| text.to_owned())
         .ok_or("a name has only lower-case letters, digits, '-' and '.'")
+}
+
+fn address(text: &str) -> Result<OtherRing, &'static str> {
+    let (ring, context) = text
+        .split_once('@')
+        .map_or((text, None), |(ring, it)| (ring, Some(it)));
+    let (namespace, ring) = ring
+        .split_once('/')
+        .map_or((None, ring), |(it, ring)| (Some(it), ring));
+    Ok(OtherRing {
+        name: name(ring)?,
+        namespace: namespace.map(name).transpose()?,
+        context: context.map(str::to_owned),
+    })
 }
 
 fn database(text: &str) -> Result<Database, &'static str> {

@@ -74,7 +74,7 @@ impl Bar {
 pub(crate) async fn follow(
     work: &str,
     waiting: Waiting,
-    look: impl AsyncFn() -> Result<Progress>,
+    mut look: impl AsyncFnMut() -> Result<Progress>,
 ) -> Result<()> {
     output::sentence(&format!("Requested {work}."))?;
     if waiting.no_wait {

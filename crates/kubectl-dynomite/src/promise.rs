@@ -19,6 +19,9 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
         .filter(|it| matches!(it.role, HomeRole::Following | HomeRole::TakingOver))
     {
         let name = &home.datacenter;
+        if spec.home.as_ref().is_some_and(|it| it.detached) {
+            return "are refused while this ring is detached".to_owned();
+        }
         if spec.home.as_ref().is_some_and(|it| it.local_writes) {
             return format!(
                 "may be lost or overwritten until the home, {name}, has confirmed them"

@@ -398,7 +398,7 @@ fn home(home: &HomeStatus) -> String {
 
 fn local_writes(writes: &LocalWritesStatus) -> [String; 2] {
     let pending = match writes.pending {
-        0 => "the home confirms all writes within 5 s".to_owned(),
+        0 => "none has waited 5 s for the home".to_owned(),
         count => format!(
             "{count} pending for up to {} s, {} keys wait for the home's value",
             writes.oldest_seconds, writes.waiting_keys

@@ -43,6 +43,17 @@ pub struct Counters {
     pub pause: Duration,
 }
 
+/// What the pool of `dynomite-watchers` has seen.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Watched {
+    /// The transactions that have succeeded.
+    pub committed: u64,
+    /// Error replies, and short transactions that got nil or lost their connection.
+    pub failures: Vec<String>,
+    /// For each closed connection, the IP address of its pod.
+    pub closed_at: Vec<String>,
+}
+
 /// A load that runs until it is ended.
 #[derive(Debug)]
 pub struct Load {

@@ -190,6 +190,16 @@ impl<'a> TestRing<'a> {
         })
     }
 
+    /// The Warning Events of the ring, apart from the one that every open ring gets.
+    pub fn warnings(&self) -> Result<Vec<String>> {
+        let selector =
+            "--field-selector=type=Warning,involvedObject.kind=DynomiteCluster,reason!=RingOpen";
+        let columns = "--output=custom-columns=:reason,:message";
+        let words = ["get", "events", selector, columns, "--no-headers"];
+        let events = self.namespace.kubectl(&words)?;
+        Ok(events.lines().map(str::to_owned).collect())
+    }
+
     /// Waits until each of these pods has a successor.
     pub fn wait_replaced(&self, before: &BTreeMap<String, String>, limit: Duration) -> Result<()> {
         wait_for("every pod to be replaced", limit, || {

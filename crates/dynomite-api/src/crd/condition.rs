@@ -36,7 +36,7 @@ pub enum ConditionType {
     RequestsAccepted,
     /// Only ever `False`: the ring has three racks or more, but a failover can lose its writes.
     FailoverSafe,
-    /// Every remote datacenter with a `describe` URL answers there.
+    /// Every remote datacenter is reached, and answers at its `describe` URL if it has one.
     RemotesKnown,
     /// The last backup is good, whatever its age.
     BackupHealthy,

@@ -6,7 +6,7 @@ use dynomite_api::crd::{
     ClientTlsMode, ConditionType, DynomiteClusterStatus, LossReason, NodeStatus, PeerTlsMode,
     RemedyStatus, condition,
 };
-use dynomite_planner::POD_TERMINATES;
+use dynomite_planner::{JOINING, POD_TERMINATES, is_planned_copy};
 
 /// The limit on node Events in one reconcile. When a whole ring fails, hundreds of
 /// Events say no more than the first few.
@@ -29,15 +29,15 @@ pub enum EventReason {
     NodeResumed,
     /// A node has copied a replica. The message says why it could not resume.
     NodeCopied,
-    /// Warning: a node failed a step, or found no donor for a minute.
+    /// Warning: a node failed a step, or found no donor for a minute (normal for a planned copy).
     NodeFailed,
-    /// Warning: a finding begins.
+    /// Warning: a finding begins (normal for a planned copy).
     NodeFinding,
     /// A finding ends.
     NodeFindingOver,
     /// Warning: a node restarted a hung or killed process, moved files aside, or evicted most of a copy.
     NodeRemedy,
-    /// Warning: a token cannot be served.
+    /// Warning: a token cannot be served (normal while the ring joins a home, or is detached).
     Unavailable,
     /// Every token is served again.
     AvailableAgain,
@@ -109,23 +109,43 @@ impl EventReason {
     }
 }
 
-impl StatusEvent {
-    pub fn warns(&self) -> bool {
-        let planned =
-            self.reason == EventReason::NodeLost && self.message.ends_with(POD_TERMINATES);
-        self.reason.warns() && !planned
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusEvent {
     pub reason: EventReason,
     pub message: String,
+    /// It belongs to a step that a person has asked for, and needs no attention.
+    pub is_planned: bool,
+}
+
+impl StatusEvent {
+    pub fn warns(&self) -> bool {
+        self.reason.warns() && !self.is_planned
+    }
+}
+
+/// Whether a ring is detached from its home on purpose, or has not copied that home yet.
+fn is_joining(status: &DynomiteClusterStatus) -> bool {
+    let level = condition(&status.conditions, ConditionType::DatacentersLevel);
+    level.is_some_and(|it| JOINING.contains(&it.reason.as_str()))
+        || status.home.as_ref().is_some_and(|it| it.lacks_data)
 }
 
 pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<StatusEvent> {
     let mut events = Vec::new();
-    let mut tell = |reason, message: String| events.push(StatusEvent { reason, message });
+    let joins = is_joining(new);
+    let mut tell = |reason, message: String| {
+        let is_planned = match reason {
+            EventReason::NodeLost => message.ends_with(POD_TERMINATES) || is_planned_copy(&message),
+            EventReason::NodeFinding | EventReason::NodeFailed => is_planned_copy(&message),
+            EventReason::Unavailable | EventReason::DatacentersApart => joins,
+            _ => false,
+        };
+        events.push(StatusEvent {
+            reason,
+            message,
+            is_planned,
+        });
+    };
     let is = |status: &DynomiteClusterStatus, of| {
         condition(&status.conditions, of).map(|c| c.status == "True")
     };
@@ -164,6 +184,8 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     }
     let change = |of| (is(old, of), is(new, of), words(of));
     match change(ConditionType::RemotesKnown) {
+        // Linked rings have Events of their own.
+        _ if condition(&new.conditions, ConditionType::DatacentersLevel).is_some() => {}
         (None | Some(true), Some(false), words) => tell(EventReason::RemoteUnanswered, words),
         (Some(false), Some(true), words) => tell(EventReason::RemoteAnswers, words),
         _ => {}
@@ -683,7 +705,11 @@ mod tests {
     fn a_node_that_leaves_in_order_alarms_nobody() {
         let old = status(&[("x", true, NodePhase::Serving)]);
         let mut new = status(&[("x", false, NodePhase::Draining)]);
-        for (message, warns) in [(POD_TERMINATES, false), ("its store ended", true)] {
+        for (message, warns) in [
+            (POD_TERMINATES, false),
+            ("node x has joined a home", false),
+            ("its store ended", true),
+        ] {
             message.clone_into(&mut new.racks[0].nodes[0].message);
             let told = changes(&old, &new);
             assert_eq!(

@@ -92,6 +92,7 @@ fn refusal(error: &kube::Error) -> StatusEvent {
         describe(error).message
     );
     StatusEvent {
+        is_planned: false,
         reason: EventReason::Stalled,
         message,
     }

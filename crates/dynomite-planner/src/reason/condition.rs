@@ -116,6 +116,8 @@ pub(crate) const REPLAY_FAILED: &str = "ReplayFailed";
 pub(crate) const NEVER_REPLAYED: &str = "NeverReplayed";
 /// `Paused`: `spec.paused` is not set.
 pub(crate) const NOT_PAUSED: &str = "NotPaused";
+/// `DatacentersLevel`: `spec.remoteDatacenters` is empty, as it is after a `detach`.
+pub(crate) const NOT_LINKED: &str = "NotLinked";
 /// `DatacentersLevel`: the following side has the writes of the home.
 pub(crate) const IN_STEP_WITH_HOME: &str = "InStepWithHome";
 /// `Rescaled`: the ring has the size in its spec.

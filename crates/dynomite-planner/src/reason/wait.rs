@@ -33,6 +33,8 @@ pub(crate) const CERTIFICATES_UNKNOWN: &str = "CertificatesUnknown";
 pub(crate) const CHECKING_CHANGE: &str = "CheckingChange";
 /// Changed images are tried in a pod of their own before any node gets them.
 pub(crate) const CHECKING_IMAGES: &str = "CheckingImages";
+/// The ring could grow to the size in its annotation `dynomite.io/check-size`.
+pub(crate) const SIZE_FITS: &str = "SizeFits";
 /// A change of size waits for its checks.
 pub(crate) const CHECKING_SIZE: &str = "CheckingSize";
 /// The clock of a node is more than a second off the clocks of its replicas.
@@ -56,6 +58,8 @@ pub(crate) const DATACENTER_UNREACHABLE: &str = "DatacenterUnreachable";
 pub(crate) const DATA_WOULD_BE_REPLACED: &str = "DataWouldBeReplaced";
 /// `spec.home.detached` has closed the links, so the ring refuses writes.
 pub(crate) const DETACHED: &str = "Detached";
+/// The ring delivers its local writes, and then closes its links.
+pub(crate) const DETACHING: &str = "Detaching";
 /// A disruption budget refuses the eviction of a pod.
 pub(crate) const DISRUPTION_BUDGET: &str = "DisruptionBudget";
 /// A node rejected its new configuration and keeps the old one.

@@ -18,7 +18,14 @@ use crate::gate::Hold;
 use crate::spec::Cluster;
 
 /// Marks the order to copy for a node that lacks no write. The node repeats the order in its finding.
-pub(crate) const NO_WRITE_MISSING: &str = "no write is missing";
+const NO_WRITE_MISSING: &str = "no write is missing";
+/// The same for a node whose data is from before its ring had a home.
+const JOINS_HOME: &str = "has joined a home";
+
+/// Whether a node's message speaks of a copy that a switch to leaders or a join always needs. Its Event is no warning.
+pub fn is_planned_copy(message: &str) -> bool {
+    message.contains(NO_WRITE_MISSING) || message.contains(JOINS_HOME)
+}
 
 /// The nodes of a ring that lack writes of their replicas, or may lack some.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +54,8 @@ pub struct Behind {
     pub drops: u64,
     /// Whether it lacks no write, but began the order of its token with other data.
     pub other_base: bool,
+    /// Whether its data is from before its ring had a home.
+    pub joins: bool,
     /// Whether a comparison found keys in which it differs from the majority.
     pub outvoted: bool,
     /// What its store has rejected, if that is why it needs a copy.
@@ -55,9 +64,10 @@ pub struct Behind {
 
 impl Behind {
     /// A node that cannot continue the log of the home.
-    pub(super) fn home() -> Self {
+    pub(super) fn home(joins: bool) -> Self {
         Self {
             lacks: 1,
+            joins,
             ..Self::default()
         }
     }
@@ -76,6 +86,8 @@ impl Behind {
         let reference = &self.reference;
         if let Some(rejection) = &self.rejection {
             format!("{rejection}, so the node needs a copy")
+        } else if self.joins {
+            format!("node {node} {JOINS_HOME}, and needs a copy of the home's data")
         } else if self.is_behind_home() {
             format!("node {node} needs a copy, because the home's log does not continue its data")
         } else if self.outvoted {

@@ -96,7 +96,8 @@ impl<'n> Member<'n> {
     /// The home has every write of a following replica, so its lag keeps no other replica from leaving.
     fn judge_as_follower_of_home(&self, is_home_reached: bool) -> Judged<'n> {
         let standing = if self.facts.needs_copy && self.has_current_facts() {
-            Standing::Behind(Behind::home())
+            let term = self.facts.position.map(|it| it.elected.term);
+            Standing::Behind(Behind::home(term.is_some_and(|it| !it.epoch().is_named())))
         } else {
             Standing::InSync
         };

@@ -6,9 +6,9 @@ use std::fmt;
 use dynomite_api::Token;
 use dynomite_api::annotations::{
     ANNOTATION_ACCEPT_DC_ONE, ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES,
-    ANNOTATION_AUTOSCALER, ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_MAINTENANCE_UNTIL,
-    ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTARTED_AT, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS,
-    ANNOTATION_UPDATE_IMAGES, FINALIZER,
+    ANNOTATION_AUTOSCALER, ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_CHECK_SIZE,
+    ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTARTED_AT,
+    ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES, FINALIZER,
 };
 use dynomite_api::contract::{
     ClusterRef, ConsistencyLevel, DatacenterId, EngineSettings, HealthSettings, NodePhase, Peer,
@@ -58,6 +58,8 @@ pub struct Cluster {
     pub unchecked_generation: Option<i64>,
     /// The number of missed writes that a person has acknowledged, by annotation.
     pub accepted_missed_writes: Option<u64>,
+    /// The size to which a person may want to grow, by annotation.
+    pub size_to_check: Option<u8>,
     /// The value of the annotation that accepts the risk of `DC_ONE`.
     pub dc_one_acceptance: Option<String>,
     /// The end of a maintenance window that a person has opened, by annotation.
@@ -258,6 +260,7 @@ impl Cluster {
             accepted_missed_writes: annotation(ANNOTATION_ACCEPT_MISSED_WRITES)
                 .and_then(|it| it.parse().ok()),
             dc_one_acceptance: annotation(ANNOTATION_ACCEPT_DC_ONE),
+            size_to_check: annotation(ANNOTATION_CHECK_SIZE).and_then(|it| it.parse().ok()),
             maintenance_until: annotation(ANNOTATION_MAINTENANCE_UNTIL),
             backup_asked: request(ANNOTATION_BACKUP),
             restore_asked: request(ANNOTATION_RESTORE),

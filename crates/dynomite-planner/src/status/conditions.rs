@@ -248,7 +248,9 @@ impl StatusInput<'_> {
     /// `None` until every datacenter was requested, so that a restarted operator keeps the
     /// condition.
     fn remotes_known(&self) -> Option<ConditionValue> {
-        if let Some(notice) = remotes::unreached(self.cluster, self.observed, self.ring) {
+        let unreached = remotes::unreached(self.cluster, self.observed, self.ring);
+        if let Some(notice) = unreached.or_else(|| home::notices::unheard(self.cluster, self.ring))
+        {
             return Some(no(notice.reason, notice.message));
         }
         let remotes = &self.cluster.remotes;
@@ -256,6 +258,9 @@ impl StatusInput<'_> {
         if remotes.is_empty() && remotes::are_reached(self.cluster, self.ring) {
             let message = "the nodes of every datacenter elsewhere are reached";
             return Some(yes(reason::REACHED, message));
+        }
+        if remotes.is_empty() && self.cluster.spec.home.is_some() {
+            return Some(yes(reason::REACHED, "every linked datacenter is heard"));
         }
         if remotes.is_empty() || !remotes.iter().all(asked) {
             return None;

@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::StatusInput;
 use crate::observed::{pod_status, trial};
 use crate::reason;
-use crate::ring::missed_writes::NO_WRITE_MISSING;
+use crate::ring::missed_writes::is_planned_copy;
 use crate::ring::rejection::HAS_REJECTED;
 use crate::ring::{Node, Ring, without_hasty_advice};
 use crate::spec::{DeclaredRack, settings};
@@ -214,7 +214,7 @@ pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
 
 /// Sidecars of all releases report each order to copy as `WritesMissed`.
 fn shown_reason(finding: &Finding) -> &str {
-    if finding.reason == FINDING_WRITES_MISSED && finding.message.contains(NO_WRITE_MISSING) {
+    if finding.reason == FINDING_WRITES_MISSED && is_planned_copy(&finding.message) {
         reason::COPY_PENDING
     } else if finding.reason == FINDING_WRITES_MISSED && finding.message.contains(HAS_REJECTED) {
         reason::EFFECT_REJECTED

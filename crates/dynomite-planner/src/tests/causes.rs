@@ -152,6 +152,7 @@ fn a_copy_without_missed_writes_is_no_warning_of_missed_writes() {
     ] {
         let mut world = FakeCluster::settled(3, 1);
         let behind = Behind {
+            joins: false,
             reference: "ring-b-0".to_owned(),
             lacks: 0,
             drops: 0,

@@ -24,15 +24,30 @@ pub(super) async fn detach(
         from.context.as_deref(),
     )
     .await?;
+    detach_from(ring, home, consent, waiting).await
+}
+
+pub(super) fn ensure_follows(ring: &Ring, home: &Ring) -> Result<()> {
     let (own, theirs) = (&ring.spec().datacenter, &home.spec().datacenter);
     for (side, role) in [(ring, HomeRole::Following), (home, HomeRole::Home)] {
         side.ensure_active()?;
         let status = side.status().and_then(|it| it.home.as_ref());
         ensure!(
             status.is_some_and(|it| it.role == role && it.datacenter == *theirs),
-            "datacenter {own} does not follow {theirs}: detach a following ring, and name its home in --from"
+            "datacenter {own} does not follow {theirs}: `kubectl dynomite status` shows the home"
         );
     }
+    Ok(())
+}
+
+pub(super) async fn detach_from(
+    ring: &Ring,
+    home: &Ring,
+    consent: Consent,
+    waiting: Waiting,
+) -> Result<()> {
+    ensure_follows(ring, home)?;
+    let (own, theirs) = (&ring.spec().datacenter, &home.spec().datacenter);
     let stake = format!(
         "Datacenter {own} delivers its pending writes. Until it joins again, it refuses writes and quorum reads, answers DC_ONE reads with old data, and gets no writes of {theirs}."
     );

@@ -14,6 +14,8 @@ use crate::output;
 use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 
+/// For so long, it is normal that a new link is silent.
+const DIAL_TIME: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn join(
@@ -30,11 +32,6 @@ pub(super) async fn join(
         to.context.as_deref(),
     )
     .await?;
-    let (ring, other) = (
-        &after_moves(ring, waiting).await?,
-        &after_moves(other, waiting).await?,
-    );
-    let home = shared_home(ring, other)?;
     for side in [ring, other] {
         ensure!(
             to.context.is_none() || side.spec().gateway.is_some(),
@@ -42,6 +39,21 @@ pub(super) async fn join(
             side.spec().datacenter
         );
     }
+    Box::pin(join_to(ring, other, local_writes, consent, waiting)).await
+}
+
+pub(super) async fn join_to(
+    ring: &Ring,
+    other: &Ring,
+    local_writes: bool,
+    consent: Consent,
+    waiting: Waiting,
+) -> Result<()> {
+    let (ring, other) = (
+        &after_moves(ring, waiting).await?,
+        &after_moves(other, waiting).await?,
+    );
+    let home = shared_home(ring, other)?;
     if home.datacenter == other.spec().datacenter {
         compare_stores(ring, other)?;
     }
@@ -72,6 +84,9 @@ pub(super) async fn join(
     {
         spec["home"] = json!({"detached": null});
     }
+    if is_rebuilt(ring, home.epoch) {
+        spec["home"] = json!({"datacenter": home.datacenter, "epoch": home.epoch, "forceEpoch": null, "detached": null});
+    }
     if takes_map {
         // The home accepts only a Secret that names its own map.
         let tokens = theirs["tokens"].clone();
@@ -92,18 +107,34 @@ pub(super) async fn join(
             "the rings are linked, but this operator has no local writes: upgrade it and its definitions, and join again"
         );
     }
+    let mut silent_since = None;
     progress::follow("the link", waiting, async || {
         activity(&other.read_again().await?)?;
-        look(&ring.read_again().await?, &other.spec().datacenter)
+        look(
+            &ring.read_again().await?,
+            &other.spec().datacenter,
+            &mut silent_since,
+        )
     })
     .await
 }
 
-/// The ring once its own change of size has ended.
+/// Whether a ring has never served, and comes from a manifest that is older than the home of this epoch.
+fn is_rebuilt(ring: &Ring, epoch: u16) -> bool {
+    ring.status().is_none_or(|it| it.served_since.is_none())
+        && (ring.spec().home.as_ref()).is_some_and(|it| it.epoch < epoch)
+}
+
+/// The ring once it has its tokens, and its own change of size has ended.
 async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
     let (mut ring, start, mut is_told) = (ring.clone(), Instant::now(), false);
     loop {
         ring.ensure_active()?;
+        if ring.ranges().is_empty() && start.elapsed() < ring.api().patience() {
+            tokio::time::sleep(INTERVAL).await;
+            ring = ring.read_again().await?;
+            continue;
+        }
         // A following ring moves no keys, and gets its size by this join.
         let follows = home_of(&ring).is_some_and(|(home, _)| *home != ring.spec().datacenter);
         let change = ring.status().and_then(|it| it.rescale.as_ref());
@@ -135,7 +166,8 @@ fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
     let differ = "the rings differ in their tokens, and nothing was changed";
     ensure!(
         home.datacenter == other.spec().datacenter
-            && home_of(ring).is_none_or(|(named, _)| *named == home.datacenter),
+            && (is_rebuilt(ring, home.epoch)
+                || home_of(ring).is_none_or(|(named, _)| *named == home.datacenter)),
         "{differ}: only a following ring takes another ring map, so join each ring to the home first"
     );
     let (own, theirs) = (ring.ranges(), other.ranges());
@@ -144,7 +176,7 @@ fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
         .status()
         .and_then(|it| it.home.as_ref())
         .is_some_and(|it| !it.lacks_data);
-    let fits = if has_data {
+    let fits = if has_data && !is_rebuilt(ring, home.epoch) {
         own.len() < theirs.len() && own.iter().all(|it| is_shared(it.token))
     } else {
         ring.nodes().next().is_some_and(|it| is_shared(it.token))
@@ -232,7 +264,7 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
             .remote_datacenters
             .iter()
             .any(|it| it.name == *theirs);
-    match home_of(ring) {
+    match home_of(ring).filter(|_| !is_rebuilt(ring, epoch)) {
         // The higher epoch would replace the data of the other side.
         Some((named, _)) if named != datacenter && !is_renewal => bail!(
             "this ring has the home {named}, and cannot follow {datacenter}: join a new ring, and name the ring with the data in --to"
@@ -372,20 +404,35 @@ async fn link(
     ring.patch(json!({"spec": spec})).await.map(drop)
 }
 
-fn look(ring: &Ring, other: &str) -> Result<Progress> {
+fn look(ring: &Ring, other: &str, silent_since: &mut Option<Instant>) -> Result<Progress> {
     let message = activity(ring)?;
-    let conditions = ring.current_status().map_or(&[][..], |it| &it.conditions);
+    let Some(status) = ring.current_status() else {
+        return Ok(Progress::of(0, 1, message));
+    };
+    let home = status.home.as_ref();
+    let is_linked =
+        home.is_some_and(|it| it.remotes.iter().any(|it| it.name == other && it.reachable));
+    let has_copied = is_linked && home.is_some_and(|it| !it.lacks_data);
+    // Each ready node is a step, and so are the link, the first copy and the end.
+    let (ready, nodes) = (
+        ring.nodes().filter(|it| it.ready).count(),
+        ring.nodes().count(),
+    );
+    let done = ready + usize::from(is_linked) + usize::from(has_copied);
     for wanted in [ConditionType::DatacentersLevel, ConditionType::Ready] {
-        match condition(conditions, wanted) {
-            Some(it) if it.status == "True" => {}
-            found => {
-                return Ok(Progress::of(
-                    0,
-                    1,
-                    found.map_or(message, |it| it.message.clone()),
-                ));
+        let message = match (condition(&status.conditions, wanted), &status.rescale) {
+            (Some(it), _) if it.status == "True" => continue,
+            (Some(it), _)
+                if it.reason.ends_with("Unreachable")
+                    && silent_since.get_or_insert_with(Instant::now).elapsed() < DIAL_TIME =>
+            {
+                format!("the nodes connect to datacenter {other}")
             }
-        }
+            (Some(it), Some(change)) if it.reason == "AwaitingHome" => change.message.clone(),
+            (Some(it), _) => it.message.clone(),
+            (None, _) => message,
+        };
+        return Ok(Progress::of(done, nodes + 3, message));
     }
     Ok(Progress::Done(format!(
         "Datacenters {} and {other} are linked. If a tool applies these rings from Git, copy spec.nodesPerRack, spec.home and spec.remoteDatacenters there.",

@@ -3,6 +3,7 @@
 mod backups;
 mod cli;
 mod detachment;
+mod growth;
 mod key;
 mod key_recovery;
 mod leaders;
@@ -89,6 +90,24 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             Some(pattern) => Box::pin(key_recovery::recover(ring, &asked, pattern)).await,
             None => restore::restore(ring, &asked).await,
         },
+        Command::Scale {
+            nodes,
+            allow_separate_keys,
+            with,
+            consent,
+            waiting,
+            ..
+        } if !with.is_empty() => {
+            Box::pin(growth::grow(
+                ring,
+                &with,
+                nodes,
+                allow_separate_keys,
+                consent,
+                waiting,
+            ))
+            .await
+        }
         Command::Scale {
             nodes,
             allow_separate_keys,

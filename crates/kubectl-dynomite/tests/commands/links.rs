@@ -172,7 +172,7 @@ fn the_home_drops_a_ring_only_after_it_has_detached() {
     far.expect("detach ring --from ring --yes", 1, "does not follow");
     far.expect(DETACH, 1, "stays requested");
     assert_eq!(far.get(RING)["spec"]["home"]["detached"], true);
-    near.expect("scale 3 --no-wait", 1, "`detach` each");
+    near.expect("scale 3 --no-wait", 1, "in --with");
     far.after_write(|objects| {
         let ring = objects.get_mut(RING).unwrap();
         ring["status"]["observedGeneration"] = ring["metadata"]["generation"].clone();
@@ -213,4 +213,53 @@ fn a_ring_joins_a_grown_home_after_its_last_move() {
         near.get("secrets/ring-link-to-dc2")["data"]["tokens"],
         "grown"
     );
+}
+
+#[test]
+fn linked_rings_are_all_checked_before_one_is_detached() {
+    const GROW: &str = "scale 3 ring --context near --with shop/ring@far --yes --timeout 0s";
+    let [near, far] = linked();
+    let is_detached = || far.get(RING)["spec"]["home"]["detached"] == true;
+    let answer = |side: &Server, reason: &str| {
+        let message = "the change to nodesPerRack 3 is judged";
+        let plan = json!([{"step": "Rescale", "reason": reason, "message": message}]);
+        side.put(RING, &json!({"status": {"plan": plan}}));
+    };
+    far.expect(&GROW.replace("scale 3", "scale 1"), 1, "cannot shrink");
+    for (reasons, refusing) in [
+        (
+            ["SizeFits", "KeysWouldSeparate"],
+            "clients of datacenter dc2",
+        ),
+        (["SizeDoesNotFit", "SizeFits"], "datacenter dc1 the change"),
+    ] {
+        answer(&near, reasons[0]);
+        answer(&far, reasons[1]);
+        far.expect(GROW, 1, refusing);
+        assert!(!is_detached());
+        for side in [&near, &far] {
+            assert_eq!(
+                side.get(RING)["metadata"]["annotations"]["dynomite.io/check-size"],
+                Value::Null
+            );
+        }
+    }
+    answer(&near, "SizeFits");
+    far.expect(GROW, 1, "the detachment has not finished");
+    assert!(is_detached());
+}
+
+#[test]
+fn a_former_home_that_is_created_again_joins_the_present_home() {
+    let [near, far] = regions();
+    let home = json!({"datacenter": "dc1", "epoch": 2});
+    near.put(RING, &json!({"spec": {"home": home}}));
+    far.put(
+        RING,
+        &json!({"spec": {"home": {"datacenter": "dc2", "epoch": 1}}}),
+    );
+    far.expect(JOIN, 1, "cannot follow dc1");
+    far.put(RING, &json!({"status": {"servedSince": null}}));
+    far.expect(JOIN, 0, "Requested the link");
+    assert_eq!(far.get(RING)["spec"]["home"], home);
 }

@@ -184,7 +184,7 @@ fn in_checkout(path: &str) -> Result<PathBuf> {
     Ok(PathBuf::from(variable("DYNOMITE_E2E_ROOT")?).join(path))
 }
 
-fn manifest(nodes_per_rack: usize) -> Value {
+pub fn manifest(nodes_per_rack: usize) -> Value {
     json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
         "metadata": {"name": "ring"},
@@ -212,7 +212,7 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     ring.wait_settled(3 * nodes, SETTLED_WITHIN)?;
     reached("ring ready");
 
-    let start = |it: &Application| Running::start(it.folder, &ring, nodes);
+    let start = |it: &Application| Running::start(it.folder, &ring, nodes, &[]);
     let mut running: Vec<Running> = APPLICATIONS.iter().map(start).collect::<Result<_>>()?;
     for application in &mut running {
         application.wait_for_line("halfway");
@@ -270,7 +270,7 @@ fn install_all() -> Result<()> {
     })
 }
 
-fn install(folder: &str) -> Result<()> {
+pub fn install(folder: &str) -> Result<()> {
     let mut command = Command::new(in_checkout("tests/applications/app")?);
     command.args(["install", folder]);
     let output = run(command, None)?;
@@ -285,7 +285,7 @@ fn install(folder: &str) -> Result<()> {
 
 /// An application's processes, which end when this is dropped. The first failure is kept for
 /// [`Running::finish`], so that the other applications go on.
-struct Running {
+pub struct Running {
     folder: &'static str,
     child: Child,
     log: PathBuf,
@@ -293,7 +293,12 @@ struct Running {
 }
 
 impl Running {
-    fn start(folder: &'static str, ring: &TestRing, nodes: usize) -> Result<Self> {
+    pub fn start(
+        folder: &'static str,
+        ring: &TestRing,
+        nodes: usize,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         fs::create_dir_all(&logs)?;
         let log = logs.join(format!("{}-{folder}.log", ring.namespace()));
@@ -303,6 +308,7 @@ impl Running {
             .args(["cluster", "exec", "--"])
             .arg(in_checkout("tests/applications/app")?)
             .args(["run", folder, &host, "8102", &nodes.to_string()])
+            .envs(variables.iter().copied())
             .stdin(Stdio::piped())
             .stdout(output.try_clone()?)
             .stderr(output)
@@ -332,7 +338,7 @@ impl Running {
     }
 
     /// Waits until the application has printed this word, or has ended.
-    fn wait_for_line(&mut self, word: &str) {
+    pub fn wait_for_line(&mut self, word: &str) {
         let waited = wait_for(&format!("the line `{word}`"), WORKED_WITHIN, || {
             let is_over = self.failure.is_some() || self.child.try_wait()?.is_some();
             Ok(match self.line(word) {
@@ -348,7 +354,7 @@ impl Running {
         }
     }
 
-    fn resume(&mut self) {
+    pub fn resume(&mut self) {
         if self.failure.is_none()
             && let Some(input) = &mut self.child.stdin
             && let Err(error) = input.write_all(b"\n")
@@ -358,7 +364,7 @@ impl Running {
     }
 
     /// Lets the application end, and returns its versions.
-    fn finish(mut self) -> Result<String> {
+    pub fn finish(mut self) -> Result<String> {
         self.resume();
         let ended = match self.failure.take() {
             Some(error) => Err(error),

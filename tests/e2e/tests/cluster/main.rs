@@ -22,6 +22,7 @@ mod modules;
 mod neighbours;
 mod operator;
 mod order;
+mod planned_steps;
 mod platforms;
 mod plugin;
 mod quorum;

@@ -23,6 +23,7 @@ pub(super) type Decided = Result<Option<Action>, Notice>;
 
 pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
+    checks::rehearse(pass, &mut step);
     let Some(before) = pass
         .ring
         .rescale

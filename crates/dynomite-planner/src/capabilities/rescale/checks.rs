@@ -28,17 +28,47 @@ const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the
 
 /// Whether the ring may set out for `goal`. If not, the step says why.
 pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mut Step) -> bool {
+    let nodes = goal.list().len();
     let notice = unsupported(pass)
+        .or_else(|| linked(pass.cluster))
         .or_else(|| loss_of_first_group(pass, goal))
-        .map(|it| refusal(pass, reason::RESCALE_UNSUPPORTED, &it))
-        .or_else(|| unknown_node(pass))
-        .or_else(|| request_for_consent(pass, present, goal))
-        .or_else(|| lack_of_room(pass, present, goal, step));
+        .map(|it| refusal(nodes, reason::RESCALE_UNSUPPORTED, &it))
+        .or_else(|| unknown_node(pass, nodes))
+        .or_else(|| request_for_consent(pass, present.list().len(), nodes))
+        .or_else(|| {
+            lack_of_room(
+                pass,
+                nodes,
+                || capacity::obstacle(pass, present, goal),
+                step,
+            )
+        });
     notice.map(|it| step.wait(it)).is_none()
 }
 
-fn refusal(pass: &Pass<'_>, reason: &'static str, Obstacle { why, remedy }: &Obstacle) -> Notice {
-    let nodes = pass.cluster.spec.nodes_per_rack;
+/// Says whether the ring could grow to the size in its annotation. Linked rings must know that before they part.
+pub(super) fn rehearse(pass: &Pass<'_>, step: &mut Step) {
+    let present = pass.ring.tokens.by_ordinal.len();
+    let asked = pass.cluster.size_to_check.map(usize::from);
+    let is_steady = present == pass.cluster.tokens.len() && !pass.ring.rescale.is_changing();
+    let Some(nodes) = asked.filter(|it| *it > present && is_steady) else {
+        return;
+    };
+    let obstacle = unsupported(pass)
+        .map(|it| refusal(nodes, reason::RESCALE_UNSUPPORTED, &it))
+        .or_else(|| unknown_node(pass, nodes))
+        .or_else(|| request_for_consent(pass, present, nodes))
+        .or_else(|| lack_of_room(pass, nodes, || None, step));
+    step.wait(match obstacle {
+        Some(it) => Notice::informs(it.reason, it.message),
+        None => Notice::informs(
+            reason::SIZE_FITS,
+            format!("nodesPerRack {nodes} has passed its checks"),
+        ),
+    });
+}
+
+fn refusal(nodes: usize, reason: &'static str, Obstacle { why, remedy }: &Obstacle) -> Notice {
     Notice::asks_person(
         reason,
         format!("the change to nodesPerRack {nodes} does not begin: {why}. {remedy}"),
@@ -46,17 +76,26 @@ fn refusal(pass: &Pass<'_>, reason: &'static str, Obstacle { why, remedy }: &Obs
 }
 
 pub(super) fn refusal_of_follower(pass: &Pass<'_>) -> Notice {
-    let obstacle = unsupported(pass).unwrap_or_else(|| linked(pass.cluster));
-    refusal(pass, reason::RESCALE_UNSUPPORTED, &obstacle)
+    let obstacle = unsupported(pass).unwrap_or_else(|| same_map(pass.cluster));
+    refusal(
+        pass.cluster.tokens.len(),
+        reason::RESCALE_UNSUPPORTED,
+        &obstacle,
+    )
 }
 
-fn linked(cluster: &Cluster) -> Obstacle {
+fn linked(cluster: &Cluster) -> Option<Obstacle> {
+    let is_linked = cluster.spec.home.is_some() && !cluster.spec.remote_datacenters.is_empty();
+    is_linked.then(|| same_map(cluster))
+}
+
+fn same_map(cluster: &Cluster) -> Obstacle {
     Obstacle::new(
         format!(
             "the ring has a home, and must keep the same ring map as {}",
             cluster.remote_list()
         ),
-        "Set nodesPerRack back. To grow, detach the following rings, scale the home, and join them again, as docs/guides/datacenters.md shows",
+        "Set nodesPerRack back. To grow, run `kubectl dynomite scale` for the home, and name each following ring in --with, as docs/guides/datacenters.md shows",
     )
 }
 
@@ -65,9 +104,6 @@ fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
         let remedy = "Set nodesPerRack back. Give the nodes more room, or create a second ring";
         return Some(Obstacle::new(missing.to_string(), remedy));
-    }
-    if spec.home.is_some() && !spec.remote_datacenters.is_empty() {
-        return Some(linked(pass.cluster));
     }
     if spec.consistency.order == Some(WriteOrder::Classical) {
         let why = "a classical ring has no leaders that could move keys";
@@ -105,26 +141,26 @@ fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
 }
 
 /// Nodes without keys do not count, so that a ring whose new pods never start can go back.
-fn unknown_node(pass: &Pass<'_>) -> Option<Notice> {
+fn unknown_node(pass: &Pass<'_>, nodes: usize) -> Option<Notice> {
     let node = pass.ring.nodes.iter().find(|node| {
         let is_known = node.proven() && node.engine().is_some() && node.store().is_some();
         pass.ring.rescale.owns_keys(node.token) && !is_known
     })?;
     let message = format!(
-        "the change of size is checked when node {} serves",
+        "the change to nodesPerRack {nodes} is checked when node {} serves",
         node.name
     );
     Some(Notice::waits(reason::CHECKING_SIZE, message))
 }
 
 /// A count of zero needs consent too: it misses rare jobs, and keys that a script does not declare.
-fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Option<Notice> {
+fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<Notice> {
     let Cluster { id, spec, .. } = pass.cluster;
     let has_consent = spec
         .rescale
         .as_ref()
         .is_some_and(|it| it.allow_separate_keys);
-    if has_consent || present.list().len() > 1 || goal.list().len() == 1 {
+    if has_consent || present > 1 || nodes == 1 {
         return None;
     }
     let separable = || pass.ring.all().filter_map(facts).map(|it| &it.separable);
@@ -139,7 +175,7 @@ fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
     };
     let why = format!(
         "on several nodes, transactions, scripts and commands such as RENAME can fail with CROSSSLOT {rule}. \
-         The engines have counted {count} such requests since they started, but cannot count keys that a script does not declare"
+         The engines' count of such requests since their start is {count}, but they cannot count keys that a script does not declare"
     );
     let example = separable().find(|it| it.count > 0).map(|it| {
         format!(
@@ -155,7 +191,7 @@ fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
         example.unwrap_or_default()
     );
     Some(refusal(
-        pass,
+        nodes,
         reason::KEYS_WOULD_SEPARATE,
         &Obstacle { why, remedy },
     ))
@@ -163,8 +199,8 @@ fn request_for_consent(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
 
 fn lack_of_room(
     pass: &Pass<'_>,
-    present: &Owners,
-    goal: &Owners,
+    nodes: usize,
+    lack_of_capacity: impl FnOnce() -> Option<Obstacle>,
     step: &mut Step,
 ) -> Option<Notice> {
     if pass.cluster.skips_checks() {
@@ -175,13 +211,13 @@ fn lack_of_room(
             "{remedy}. To begin anyway, although a full store with an eviction policy loses keys: {}",
             pass.cluster.skip_checks_command()
         );
-        refusal(pass, reason::SIZE_DOES_NOT_FIT, &Obstacle { why, remedy })
+        refusal(nodes, reason::SIZE_DOES_NOT_FIT, &Obstacle { why, remedy })
     };
-    if let Some(obstacle) = capacity::obstacle(pass, present, goal) {
+    if let Some(obstacle) = lack_of_capacity() {
         return Some(refuse(obstacle));
     }
     let replies = &pass.observed.replies;
-    let growth = growth(pass, goal).filter(|_| replies.trials.is_some())?;
+    let growth = growth(pass, nodes).filter(|_| replies.trials.is_some())?;
     let last = replies
         .growth
         .as_ref()
@@ -197,20 +233,21 @@ fn lack_of_room(
         "the ring grows only if all of them fit",
     );
     step.poll(pass.now);
-    let message =
-        "the new pods are tried against quotas, policies and the room on Kubernetes nodes";
-    refused.or_else(|| Some(Notice::waits(reason::CHECKING_SIZE, message.to_owned())))
+    let message = format!(
+        "the new pods for nodesPerRack {nodes} are tried against quotas, policies and the room on Kubernetes nodes"
+    );
+    refused.or_else(|| Some(Notice::waits(reason::CHECKING_SIZE, message)))
 }
 
 /// `None` if the goal needs no new pods.
-fn growth(pass: &Pass<'_>, goal: &Owners) -> Option<Growth> {
+fn growth(pass: &Pass<'_>, nodes: usize) -> Option<Growth> {
     let Pass {
         cluster,
         ring,
         observed,
         ..
     } = pass;
-    let ordinals = ring.tokens.by_ordinal.len()..goal.list().len();
+    let ordinals = ring.tokens.by_ordinal.len()..nodes;
     let first_nodes = || ring.nodes.iter().filter(|node| node.ordinal == 0);
     let new_nodes = cluster
         .racks

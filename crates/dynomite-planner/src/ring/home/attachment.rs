@@ -50,7 +50,7 @@ pub(crate) fn has_links(ring: &Ring<'_>, id: Token) -> bool {
 /// Why the links are closed on purpose.
 pub(super) fn closed_links(ring: &Ring<'_>) -> Option<Notice> {
     if ring.home.attachment == Attachment::Detached {
-        let message = "writes and quorum reads fail, because this ring is detached from its home; DC_ONE reads get old data. To follow the home again, run `kubectl dynomite join`";
+        let message = "writes and quorum reads fail, because this ring is detached from its home; DC_ONE reads get old data. If `kubectl dynomite scale` was interrupted, run it again. Otherwise run `kubectl dynomite join` to follow the home again";
         return Some(Notice::informs(reason::DETACHED, message));
     }
     let message = "writes and quorum reads fail until this ring has taken the home's ring map: see status.rescale";
@@ -61,5 +61,5 @@ pub(super) fn delivery(ring: &Ring<'_>) -> Option<Notice> {
     let message =
         "the ring detaches when all its nodes serve, and the home has confirmed their local writes";
     (ring.home.attachment == Attachment::Delivering)
-        .then(|| Notice::waits(reason::LOCAL_WRITES_PENDING, message))
+        .then(|| Notice::waits(reason::DETACHING, message))
 }

@@ -35,6 +35,11 @@ pub(crate) fn condition(
     }
     Some(match troubles(cluster, ring).into_iter().next() {
         Some(notice) => (Some(false), notice.reason, notice.message),
+        None if cluster.remote_names().next().is_none() => (
+            None,
+            reason::NOT_LINKED,
+            "no other datacenter is linked, so only this ring gets its writes".to_owned(),
+        ),
         None => (
             Some(true),
             reason::IN_STEP_WITH_HOME,
@@ -44,6 +49,16 @@ pub(crate) fn condition(
             ),
         ),
     })
+}
+
+/// Names a linked datacenter that no node hears.
+pub(crate) fn unheard(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
+    let mut names = cluster
+        .remote_names()
+        .filter(|_| cluster.spec.home.is_some());
+    let name = names.find(|name| !DatacenterLag::in_ring(name, ring).is_reachable)?;
+    let message = format!("datacenter {name} is not heard: see the condition DatacentersLevel");
+    Some(Notice::informs(reason::DATACENTER_UNREACHABLE, message))
 }
 
 /// Why the datacenters are not in sync, the gravest cause first.
@@ -226,6 +241,7 @@ fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
 pub(crate) fn outage(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     home_unreachable(cluster, ring)
         .filter(|_| !serves_without_home(ring))
+        .or_else(|| attachment::closed_links(ring))
         .or_else(|| journals::full(ring))
 }
 
@@ -272,8 +288,21 @@ pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Not
         .following
         .iter()
         .find(|(token, _)| is_cut_off(ring, **token))?;
+    if ring.home.awaits_first_copy {
+        let message = format!(
+            "{failing} fail until this ring has copied {}",
+            the_home(cluster, *home)
+        );
+        return Some(Notice::informs(reason::AWAITING_HOME, message));
+    }
+    let name = cluster.remote_name(*home);
+    let cause = if name.is_some_and(|it| DatacenterLag::in_ring(it, ring).is_reachable) {
+        "does not serve, or this ring has not caught up with it"
+    } else {
+        "is unreachable"
+    };
     let message = format!(
-        "{failing} fail, because {} is unreachable, has no majority or is far ahead; {working} go on. Check that ring and the link{}",
+        "{failing} fail, because {} {cause}; {working} go on. If this lasts, check that ring and the link{}",
         the_home(cluster, *home),
         last_resort(cluster, ring, *home)
     );
@@ -313,6 +342,8 @@ pub(crate) fn switchover(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     );
     let message = match status::role(cluster, ring) {
         HomeRole::Home | HomeRole::Following => return None,
+        // A new home has no tokens yet, because it waits for the other datacenters.
+        _ if ring.served_since.is_none() && !ring.home.is_followed() => return None,
         HomeRole::TakingOver => format!(
             "this ring is the home of {here} of {all} tokens. Each other token moves when most of its replicas here serve, have caught up, and reach every datacenter that the home reaches"
         ),

@@ -7,6 +7,7 @@ use dynomite_api::crd::{HomeStatus, RemoteLagStatus, UndeliveredStatus};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::attachment::Attachment;
 use super::lag::DatacenterLag;
 use super::{highest_epoch, journals, notices};
 use crate::ring::{Node, Ring};
@@ -106,7 +107,11 @@ pub(super) fn role(cluster: &Cluster, ring: &Ring<'_>) -> HomeRole {
 }
 
 fn remote(ring: &Ring<'_>, name: &str) -> RemoteLagStatus {
-    let seen = DatacenterLag::in_ring(name, ring);
+    let mut seen = DatacenterLag::in_ring(name, ring);
+    // The engines take some seconds to notice the silence.
+    if ring.home.attachment == Attachment::Detached {
+        (seen.is_reachable, seen.lag) = (false, None);
+    }
     let level = |lag: RemoteLag| RemoteLag {
         backlog_percent: lag.backlog_percent.and(Some(0)),
         ..RemoteLag::default()

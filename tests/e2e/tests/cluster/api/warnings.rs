@@ -10,7 +10,7 @@ use super::{cluster_with_definitions, merged, valid};
 
 const POLICY: &str = include_str!("../../../../../charts/dynomite-operator/files/warnings.yaml");
 const WORDS: [&str; 5] = [
-    "needs no password",
+    "without a password",
     "has no TLS",
     "takes the password off",
     "takes TLS off",

@@ -47,7 +47,7 @@ pub struct Region<'a> {
     pub ring: TestRing<'a>,
     pub namespace: &'a Namespace,
     cluster: &'a TestCluster,
-    _relay: Load,
+    relay: Option<Load>,
 }
 
 impl<'a> Region<'a> {
@@ -57,13 +57,14 @@ impl<'a> Region<'a> {
         namespace: &'a Namespace,
         datacenter: &str,
         port: u16,
+        size: usize,
     ) -> Result<Self> {
         let address = format!("{RELAY_HOST}:{port}");
         let manifest = json!({
             "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
             "metadata": {"name": "ring"},
             "spec": {
-                "datacenter": datacenter, "nodesPerRack": tokens(),
+                "datacenter": datacenter, "nodesPerRack": size,
                 "racks": [{"name": "a"}, {"name": "b"}, {"name": "c"}],
                 "consistency": {"read": "DC_ONE", "write": "DC_QUORUM"},
                 "gateway": {"address": address},
@@ -72,19 +73,31 @@ impl<'a> Region<'a> {
             },
         });
         let ring = TestRing::manifest(cluster, namespace, &manifest.to_string())?;
-        let gateway = wait_for("the gateway Service", LIMIT, || {
-            service(namespace, "ring-gateway", 8443).map(Ok)
-        })?;
-        let relay = Load::start_program(
-            "dynomite-distance",
-            &[&address, &gateway, &Partition::file().to_string_lossy()],
-        )?;
         Ok(Self {
             ring,
             namespace,
             cluster,
-            _relay: relay,
+            relay: Some(start_relay(namespace, &address)?),
         })
+    }
+
+    /// Creates a deleted ring again, at the same published address.
+    pub fn create_again(&mut self, spec: &Value) -> Result<()> {
+        self.relay.take().map(Load::end).transpose()?;
+        let manifest = json!({
+            "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
+            "metadata": {"name": "ring"}, "spec": spec,
+        });
+        let address = spec["gateway"]["address"].as_str().context("an address")?;
+        self.ring = TestRing::manifest(self.cluster, self.namespace, &manifest.to_string())?;
+        self.relay = Some(start_relay(self.namespace, address)?);
+        Ok(())
+    }
+
+    pub fn size(&self) -> Result<usize> {
+        Ok(serde_json::from_value(
+            self.ring.get()?["spec"]["nodesPerRack"].take(),
+        )?)
     }
 
     pub fn plugin(&self, words: &str) -> Result<String> {
@@ -150,7 +163,7 @@ impl<'a> Region<'a> {
     /// The counters in the stores of one rack.
     pub fn counters(&self) -> Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
-        for ordinal in 0..tokens() {
+        for ordinal in 0..self.size()? {
             let text = self
                 .ring
                 .redis_cli(&format!("ring-a-{ordinal}"), &["EVAL", COUNTERS, "0"])?;
@@ -188,7 +201,7 @@ impl<'a> Region<'a> {
             home["remotes"][0]["reachable"] == true && home["remotes"][0]["lagSeconds"] == 0
         })?;
         dynomite_e2e::order::wait_ordered(self.cluster, &self.ring, LIMIT)?;
-        self.ring.wait_settled(3 * tokens(), LIMIT)
+        self.ring.wait_settled(3 * self.size()?, LIMIT)
     }
 
     pub fn print_state(&self) {
@@ -197,6 +210,17 @@ impl<'a> Region<'a> {
             eprintln!("{}", self.ring.logs(pod));
         }
     }
+}
+
+fn start_relay(namespace: &Namespace, address: &str) -> Result<Load> {
+    let gateway = wait_for("the gateway Service", LIMIT, || {
+        service(namespace, "ring-gateway", 8443).map(Ok)
+    })?;
+    let partition = Partition::file();
+    Load::start_program(
+        "dynomite-distance",
+        &[address, &gateway, &partition.to_string_lossy()],
+    )
 }
 
 fn service(namespace: &Namespace, name: &str, port: u16) -> Result<String> {

@@ -85,7 +85,7 @@ fn a_ring_that_cannot_move_keys_is_told_another_way() {
         ),
         (
             |world| world.name_home("dc1", 1, false),
-            ["has a home", "detach"],
+            ["has a home", "--with"],
         ),
         (
             |world| {
@@ -114,7 +114,7 @@ fn leaving_one_node_needs_consent() {
     assert_refused(
         &mut world,
         "KeysWouldSeparate",
-        &["counted 0", "allowSeparateKeys"],
+        &["start is 0", "allowSeparateKeys"],
     );
     edit_reports(&mut world, |report| {
         let facts = report
@@ -269,4 +269,26 @@ fn the_status_follows_an_accepted_change_and_a_home_waits_for_its_end() {
     assert_eq!((status.ranges.len(), status.nodes_per_rack), (3, Some(3)));
     assert_eq!(holds(&world, ConditionType::Rescaled), Some(true));
     assert!(world.in_pass(|pass| pass.ring.home.desired().is_some()));
+}
+
+#[test]
+fn an_annotation_runs_the_checks_of_a_size_and_changes_nothing() {
+    let mut world = scaled(1, 1);
+    let key = dynomite_api::annotations::ANNOTATION_CHECK_SIZE.to_owned();
+    world.resource.annotations_mut().insert(key, "2".to_owned());
+    for reason in ["KeysWouldSeparate", "SizeFits"] {
+        (0..5).for_each(|_| drop(world.pass()));
+        let status = world.resource.status.as_ref().expect("a status");
+        let told = status.plan.iter().find(|it| it.reason == reason);
+        assert!(
+            told.is_some_and(|it| it.message.contains("nodesPerRack 2 ")),
+            "{:?}",
+            status.plan
+        );
+        assert_eq!(holds(&world, ConditionType::Stalled), Some(false));
+        assert!(!begins(&world));
+        world.edit(|spec| {
+            spec.rescale = from_value(json!({"allowSeparateKeys": true})).expect("a field");
+        });
+    }
 }

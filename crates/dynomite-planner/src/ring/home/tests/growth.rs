@@ -121,6 +121,7 @@ fn a_ring_detaches_once_every_node_has_delivered_its_writes() {
         (linked_nodes(&world).len(), wanted(&world, NODES[0])),
         (2, None)
     );
+    assert_eq!(said(&world, ConditionType::DatacentersLevel), "Detaching");
     world.mute.push("ring-a-1".to_owned());
     report(&mut world, 0, 0);
     run(&mut world);
@@ -130,6 +131,9 @@ fn a_ring_detaches_once_every_node_has_delivered_its_writes() {
     assert!(linked_nodes(&world).is_empty() && !says(&world, "--force"));
     assert_eq!(said(&world, ConditionType::Available), "Detached");
     assert_eq!(said(&world, ConditionType::DatacentersLevel), "Detached");
+    assert!(!status(&world).remotes[0].reachable);
+    let mut documents = world.lives.values().flat_map(|it| &it.desired);
+    assert!(documents.all(|it| it.desired_order().is_some_and(|it| it.is_unlinked)));
 }
 
 #[test]
@@ -214,4 +218,19 @@ fn a_home_grows_alone_and_links_only_afterwards_and_by_its_new_map() {
     offer(&mut world, &tokens);
     world.settle();
     assert_eq!(linked_nodes(&world).len(), 6);
+}
+
+#[test]
+fn a_datacenter_without_its_link_secret_is_not_reached() {
+    // A ring that has been linked keeps its last valid link.
+    for (was_linked, reason) in [(false, "DatacenterUnreachable"), (true, "Reached")] {
+        let mut world = ring(2);
+        join(&mut world, TWO);
+        if was_linked {
+            world.settle();
+        }
+        world.put_source(&SourceName::secret("far-link"), None);
+        run(&mut world);
+        assert_eq!(said(&world, ConditionType::RemotesKnown), reason);
+    }
 }

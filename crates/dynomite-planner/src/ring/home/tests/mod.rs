@@ -382,3 +382,42 @@ fn the_status_warns_of_a_promotion_that_would_cut_a_datacenter_off() {
             .is_some_and(|it| it.contains("join"))
     );
 }
+
+#[test]
+fn no_condition_says_that_a_missing_datacenter_is_reached() {
+    let holds = |world: &FakeCluster, of| {
+        let status = world.resource.status.as_ref().expect("it was published");
+        condition(&status.conditions, of)
+            .expect("it is set")
+            .status
+            .clone()
+    };
+    let mut world = follower(3, 1);
+    assert_eq!(holds(&world, ConditionType::RemotesKnown), "True");
+    world.far().is_away = true;
+    run(&mut world);
+    assert_eq!(holds(&world, ConditionType::RemotesKnown), "False");
+    world.far().is_away = false;
+    run(&mut world);
+    assert_eq!(holds(&world, ConditionType::RemotesKnown), "True");
+
+    // A `detach` empties the list of the home.
+    let mut world = home(3, 1);
+    world.edit(|spec| spec.remote_datacenters.clear());
+    run(&mut world);
+    assert_eq!(holds(&world, ConditionType::DatacentersLevel), "Unknown");
+    assert_eq!(said(&world, ConditionType::DatacentersLevel), "NotLinked");
+}
+
+#[test]
+fn a_former_home_that_is_created_again_reports_no_switchover() {
+    let mut world = FakeCluster::new(resource(3, 1));
+    world.name_home("dc1", 1, false);
+    world.far().is_away = true;
+    run(&mut world);
+    let status = serde_json::to_string(&world.resource.status).expect("a status");
+    assert!(
+        status.contains("AwaitingDatacenter") && !status.contains("SwitchingOver"),
+        "{status}"
+    );
+}

@@ -7,11 +7,11 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::{Load, power, wait_for};
 use serde_json::json;
 
-use super::{LIMIT, PAUSE_LIMIT, Partition, Region, Regions, with_regions};
+use super::{LIMIT, PAUSE_LIMIT, Partition, Region, Regions, tokens, with_regions};
 
 #[test]
 fn local_writes_outlast_disasters() -> Result<()> {
-    with_regions("e2e-local", |regions| {
+    with_regions("e2e-local", tokens(), |regions| {
         regions.switch_local_writes(true)?;
         regions.overflow_while_writing().context("overflow")?;
         regions

@@ -1,5 +1,6 @@
 //! Two regions with a home, 50 ms apart: joining, faults, switchovers and a forced promotion.
 
+mod growth;
 mod local_writes;
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ struct Regions<'a> {
 
 #[test]
 fn regions_with_a_home_lose_no_write_and_end_up_equal() -> Result<()> {
-    with_regions("e2e", |regions| {
+    with_regions("e2e", tokens(), |regions| {
         regions.survive_faults()?;
         regions.write_locally().context("local writes")?;
         regions.fail_over()?;
@@ -34,7 +35,7 @@ fn regions_with_a_home_lose_no_write_and_end_up_equal() -> Result<()> {
 }
 
 /// Runs a test on two regions that have joined.
-fn with_regions(prefix: &str, test: fn(&mut Regions<'_>) -> Result<()>) -> Result<()> {
+fn with_regions(prefix: &str, size: usize, test: fn(&mut Regions<'_>) -> Result<()>) -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let (near, far) = (
@@ -42,8 +43,8 @@ fn with_regions(prefix: &str, test: fn(&mut Regions<'_>) -> Result<()>) -> Resul
         Namespace::create(&cluster, &format!("{prefix}-far"))?,
     );
     let mut regions = Regions {
-        near: Region::create(&cluster, &near, "dc1", 18441)?,
-        far: Region::create(&cluster, &far, "dc2", 18442)?,
+        near: Region::create(&cluster, &near, "dc1", 18441, size)?,
+        far: Region::create(&cluster, &far, "dc2", 18442, size)?,
         counted: BTreeMap::new(),
     };
     let outcome = regions.join(&cluster).and_then(|()| test(&mut regions));
@@ -164,7 +165,7 @@ impl Regions<'_> {
 
     fn join(&self, cluster: &TestCluster) -> Result<()> {
         for region in self.both() {
-            region.ring.wait_settled(3 * tokens(), LIMIT)?;
+            region.ring.wait_settled(3 * region.size()?, LIMIT)?;
         }
         data::fill(cluster, &self.near.ring, "ring-a-0", "before", 200)?;
         let data = data::in_sync(&self.near.ring)?;
