@@ -237,6 +237,8 @@ pub struct HomeFacts {
     pub last_write_at: u64,
     /// Whether the store may have data that the home lacks, so that a copy must keep its files.
     pub has_own_data: bool,
+    /// Whether the home's log began with other data than this replica's log, as after a join or a restore.
+    pub has_other_base: bool,
     /// Whether the home hears a datacenter that this replica does not hear. A switchover would cut that one off.
     pub misses_datacenter: bool,
     /// The writes that this replica had and the home of this epoch lacked when it was promoted by force.

@@ -126,7 +126,8 @@ impl StatusEvent {
 /// Whether a ring is detached from its home on purpose, or has not copied that home yet.
 fn is_joining(status: &DynomiteClusterStatus) -> bool {
     let level = condition(&status.conditions, ConditionType::DatacentersLevel);
-    level.is_some_and(|it| JOINING.contains(&it.reason.as_str()))
+    let copies = || status.all_nodes().any(|it| is_planned_copy(&it.message));
+    level.is_some_and(|it| JOINING.contains(&it.reason.as_str()) || copies())
         || status.home.as_ref().is_some_and(|it| it.lacks_data)
 }
 

@@ -154,6 +154,7 @@ impl Observations {
             epoch: known,
             last_write_at: self.own(view).map_or(0, |it| it.tally.written_at),
             has_own_data: epoch::mandate(view).is_none() && self.has_own_data(view),
+            has_other_base: reading::needs_copy(view) && reading::has_other_base(view),
             misses_datacenter: view.role.reader().is_some() && reading::misses_datacenter(view),
             undelivered: self.undelivered,
             remotes: remotes.collect(),

@@ -106,10 +106,13 @@ pub(crate) fn needs_copy(view: &View) -> bool {
     epoch::inheritance(view).is_none()
         && sources(view)
             .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
-        && (!sources(view).any(continues)
-            || sources(view)
-                .filter_map(Channel::position)
-                .all(|it| it.base != log.base()))
+        && (!sources(view).any(continues) || has_other_base(view))
+}
+
+/// Whether no replica of the home has a log that began with the same data as this replica's log.
+pub(crate) fn has_other_base(view: &View) -> bool {
+    let mut positions = sources(view).filter_map(Channel::position);
+    (view.life.log()).is_some_and(|log| positions.all(|it| it.base != log.base()))
 }
 
 /// The entry after which the log has only entries that changed nothing and that the home lacks. A former

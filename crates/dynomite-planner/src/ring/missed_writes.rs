@@ -19,7 +19,7 @@ use crate::spec::Cluster;
 
 /// Marks the order to copy for a node that lacks no write. The node repeats the order in its finding.
 const NO_WRITE_MISSING: &str = "no write is missing";
-/// The same for a node whose data is from before its ring had a home.
+/// The same for a node whose data is from before a join, or before a restore of the home.
 const JOINS_HOME: &str = "has joined a home";
 
 /// Whether a node's message speaks of a copy that a switch to leaders or a join always needs. Its Event is no warning.
@@ -54,7 +54,7 @@ pub struct Behind {
     pub drops: u64,
     /// Whether it lacks no write, but began the order of its token with other data.
     pub other_base: bool,
-    /// Whether its data is from before its ring had a home.
+    /// Whether its data is from before a join, or before a restore of the home.
     pub joins: bool,
     /// Whether a comparison found keys in which it differs from the majority.
     pub outvoted: bool,
@@ -87,7 +87,7 @@ impl Behind {
         if let Some(rejection) = &self.rejection {
             format!("{rejection}, so the node needs a copy")
         } else if self.joins {
-            format!("node {node} {JOINS_HOME}, and needs a copy of the home's data")
+            format!("node {node} {JOINS_HOME} or its home was restored, so it needs a copy")
         } else if self.is_behind_home() {
             format!("node {node} needs a copy, because the home's log does not continue its data")
         } else if self.outvoted {

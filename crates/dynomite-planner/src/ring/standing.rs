@@ -96,8 +96,12 @@ impl<'n> Member<'n> {
     /// The home has every write of a following replica, so its lag keeps no other replica from leaving.
     fn judge_as_follower_of_home(&self, is_home_reached: bool) -> Judged<'n> {
         let standing = if self.facts.needs_copy && self.has_current_facts() {
+            // Release 0.5 reports no base, and a log from before the first home mostly shows a join too.
+            let has_other_base = self.facts.home.as_ref().is_some_and(|it| it.has_other_base);
             let term = self.facts.position.map(|it| it.elected.term);
-            Standing::Behind(Behind::home(term.is_some_and(|it| !it.epoch().is_named())))
+            Standing::Behind(Behind::home(
+                has_other_base || term.is_some_and(|it| !it.epoch().is_named()),
+            ))
         } else {
             Standing::InSync
         };
